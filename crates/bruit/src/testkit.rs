@@ -18,10 +18,10 @@
 use crate::builder::full;
 use crate::event::{Event, told};
 use crate::start::{Local, Stack};
-use bruit_lab::cluster::name;
 use bruit_node::{Node, Settings};
 use bruit_proto::guest::Guest;
 use bruit_proto::{Context, Nobody, PeerId, Peers, Protocol, Record, Tags, Wire};
+use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
 use bruit_stacks::history::{self, Entry, EntryId, What};
 use bruit_stacks::swim::{Member, Status};
@@ -30,7 +30,7 @@ use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use bruit_lab::{Links, Traffic, World};
+pub use bruit_sim::{Links, Traffic, World};
 
 /// [`Cluster::run_until`] gives up after so much virtual time.
 pub const PATIENCE: Duration = Duration::from_secs(600);
@@ -232,7 +232,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// The world below, for everything else. The nodes have started and are joining.
     pub fn world(&mut self) -> &mut World<P> {
         if let Some(mut make) = self.make.take() {
-            let born = move |birth: bruit_lab::Birth<'_>| {
+            let born = move |birth: bruit_sim::Birth<'_>| {
                 let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), birth.seed);
@@ -259,7 +259,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 /// Whether every node that runs sees exactly those that run as alive.
 pub fn converged(world: &World<Full>) -> bool {
     let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
-    let mut ids: Vec<PeerId> = up.iter().map(|i| bruit_lab::cluster::id(*i)).collect();
+    let mut ids: Vec<PeerId> = up.iter().map(|i| bruit_sim::id(*i)).collect();
     ids.sort_unstable();
     up.iter().all(|i| {
         let members = world.protocol(*i).swim().members();

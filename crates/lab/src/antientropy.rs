@@ -6,10 +6,10 @@ pub mod pair;
 pub mod spread;
 pub mod stale;
 
-use crate::cycles::{CYCLE, Complete, Cycles};
 use bruit_antientropy::{AntiEntropy, Config, Database, Entry, Invalid, Keep, Key};
 use bruit_kit::{Hlc, Set};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 use std::sync::Arc;
 
 /// A key of eight bytes and as many more as are said: the least, and what a hash of 24 bytes takes.

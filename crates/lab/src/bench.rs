@@ -11,10 +11,8 @@ pub mod state;
 mod trial;
 
 use crate::cluster::{cluster, with_state};
-use crate::links::Links;
-use crate::runner;
-use crate::world::World;
 use bruit_node::Mode;
+use bruit_sim::{Links, World, runner};
 use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 

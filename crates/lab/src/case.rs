@@ -1,11 +1,12 @@
 //! A case: everything that decides one run, in a file. The seed draws it; the file is what is replayed and shrunk.
 
-use crate::check::PACKETS_PER_S;
-use crate::links::{Delay, Links};
+use bruit_sim::{Delay, Links};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// M8: datagrams and bytes of one node in a second, over ten of them, with 41 nodes under every fault at once.
+pub(crate) const PACKETS_PER_S: u64 = 200;
 /// A processor that takes no longer than this for an event keeps pace with the most that M8 lets a node send: its queue is
 /// short, and a false death has no excuse. A slower one may be behind by its whole socket buffer when it is probed or
 /// accused, and be declared dead before it has heard of it.

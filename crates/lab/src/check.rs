@@ -13,8 +13,9 @@ mod violation;
 mod watch;
 
 use crate::case::Case;
-use crate::{runner, shrink, swarm};
-pub(crate) use run::{PACKETS_PER_S, Run};
+use crate::{shrink, swarm};
+use bruit_sim::runner;
+pub(crate) use run::Run;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -91,23 +92,23 @@ fn plant(name: &str) {
 fn plant(_: &str) {}
 
 /// Runs a swarm of cases; `progress` hears of each as it ends.
-pub fn run(options: &Options, progress: impl FnMut(u64, &Verdict)) -> Report {
-    run_drawn(swarm::draw, options, progress)
+pub fn run(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
+    run_drawn(swarm::draw, options, &mut progress)
 }
 
 /// The same of nodes that know their neighbours alone.
-pub fn run_partial(options: &Options, progress: impl FnMut(u64, &Verdict)) -> Report {
-    let report = run_drawn(swarm::draw_partial, options, progress);
+pub fn run_partial(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
+    let report = run_drawn(swarm::draw_partial, options, &mut progress);
     // Most paths are of what such nodes do not have.
     Report { marks: BTreeMap::new(), ..report }
 }
 
 /// The same of nodes that share the ring, and have no database.
-pub fn run_ring(options: &Options, progress: impl FnMut(u64, &Verdict)) -> Report {
-    Report { marks: BTreeMap::new(), ..run_drawn(swarm::draw_ring, options, progress) }
+pub fn run_ring(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
+    Report { marks: BTreeMap::new(), ..run_drawn(swarm::draw_ring, options, &mut progress) }
 }
 
-fn run_drawn(draw: fn(u64) -> Case, options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
+fn run_drawn(draw: fn(u64) -> Case, options: &Options, progress: &mut dyn FnMut(u64, &Verdict)) -> Report {
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     let verdicts = runner::each(
         seeds,
@@ -161,7 +162,7 @@ mod tests {
         let slow = Entry { at_ms: 20_000, act: Act::Slow { node: 11, service_us, queue: 64, ms: 60_000 } };
         let events = (0..400).map(|i| Entry { at_ms: 20_000 + 50 * i, act: Act::Event { node: (i % 11) as u32, bytes: 64 } });
         let script = start.chain([slow]).chain(events).collect();
-        let (links, carry) = (crate::links::Links::default(), crate::case::Carry::Backlog);
+        let (links, carry) = (bruit_sim::Links::default(), crate::case::Carry::Backlog);
         let drawn = swarm::draw(1);
         Case { nodes: 12, seeds: vec![0], links, carry, segments: 0, calm_ms: 90_000, end_ms: 200_000, script, ..drawn }
     }
@@ -196,7 +197,7 @@ mod tests {
         ];
         let script: Vec<Entry> = start.chain(faults).collect();
         let case = |seed| {
-            let (drawn, links, carry) = (swarm::draw(1), crate::links::Links::default(), crate::case::Carry::Backlog);
+            let (drawn, links, carry) = (swarm::draw(1), bruit_sim::Links::default(), crate::case::Carry::Backlog);
             let (seeds, script) = (vec![0, 1, 2], script.clone());
             Case { seed, nodes: 6, seeds, links, carry, tombstone_s: 60, calm_ms: 170_000, end_ms: 300_000, script, ..drawn }
         };

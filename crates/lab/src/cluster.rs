@@ -1,26 +1,17 @@
 //! Worlds of whole clusters: nodes that run what the library's do.
 
-use crate::links::Links;
-use crate::world::{Birth, Disk, World};
 use bruit_aggregate::Aggregate;
 use bruit_kv::Kv;
 use bruit_node::{KeyRing, Mode, Node, Seal, Settings};
 use bruit_proto::{Nobody, PeerId, Peers, Record, Tags, Time, mix};
+use bruit_sim::{Birth, Disk, Links, World};
 use bruit_stacks::beside::{Listener, Watcher};
 use bruit_stacks::{CoreConfig, Full, Membership, history, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The name of node `i`: eight bytes, up to a thousand of them.
-pub fn name(i: u32) -> String {
-    format!("node-{i:03}")
-}
-
-/// The id of node `i`.
-pub fn id(i: u32) -> PeerId {
-    PeerId::named(&name(i))
-}
+pub use bruit_sim::{id, name};
 
 /// What the process of this birth runs: [`Full`] under a name, with what the disk of its host holds, in the open or sealed.
 pub fn full(birth: &Birth<'_>, config: &CoreConfig, name: &str, seal: Option<Seal>) -> Node<Full> {

@@ -5,9 +5,8 @@
 //! costs is told by a second world of the same seed, without endpoint state.
 
 use crate::cluster::{cluster, id, join, with_state};
-use crate::links::Links;
-use crate::world::World;
 use bruit_proto::{Change, Peers, Rng};
+use bruit_sim::{Links, World};
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
 use bruit_state::{Config, Detector};
 use serde::Serialize;

@@ -1,9 +1,9 @@
 //! Push or pull, by how much news there is (Demers et al. 1987, section 1.4): push is silent when there is none, pull asks
 //! in each cycle; where there is much each question is answered, and pull leaves fewer out for as many tellings.
 
-use crate::cycles::{CYCLE, Complete, Cycles};
 use bruit_proto::Rng;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

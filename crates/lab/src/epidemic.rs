@@ -1,8 +1,8 @@
 //! One rumor among N nodes in synchronous cycles: what the literature's tables measure.
 
-use crate::cycles::{CYCLE, Complete, Cycles, Overlay};
 use bruit_kit::Set;
 use bruit_rumor::{Config, Invalid, Rumor};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 use std::sync::Arc;
 
 /// Whether one rumor is known.

@@ -50,9 +50,9 @@ mod tree;
 mod truth;
 mod whole;
 
-use crate::cycles::{Cycles, Overlay, Tally};
-use crate::fuse::Fuse;
 use bruit_proto::{PeerId, Protocol};
+use bruit_sim::Fuse;
+use bruit_sim::cycles::{Cycles, Overlay, Tally};
 use outcome::Sums;
 use population::Population;
 use std::ops::RangeInclusive;
@@ -112,23 +112,18 @@ pub fn run(setup: &Setup, experiment: &Experiment, each: impl FnMut(&Round)) -> 
     Ok(Known::new(setup, experiment)?.watch(experiment, each))
 }
 
-/// Does something with a subject, whichever it is.
-trait Visitor {
-    type Output;
-
-    fn visit<S: Subject>(self, subject: &S) -> Self::Output;
+/// A subject, whichever it is. Each is compiled once for each engine, however many callers there are.
+trait AnySubject {
+    fn in_cycles(&self, experiment: &Experiment, each: &mut dyn FnMut(&Round)) -> Outcome;
+    fn timed(&self, experiment: &Experiment, each: &mut dyn FnMut(&timed::Course) -> bool) -> Outcome;
 }
 
-struct InCycles<'a, F> {
-    experiment: &'a Experiment,
-    each: F,
-}
-
-impl<F: FnMut(&Round)> Visitor for InCycles<'_, F> {
-    type Output = Outcome;
-
-    fn visit<S: Subject>(self, subject: &S) -> Outcome {
-        watch(subject, self.experiment, self.each)
+impl<S: Subject> AnySubject for S {
+    fn in_cycles(&self, experiment: &Experiment, each: &mut dyn FnMut(&Round)) -> Outcome {
+        watch(self, experiment, each)
+    }
+    fn timed(&self, experiment: &Experiment, each: &mut dyn FnMut(&timed::Course) -> bool) -> Outcome {
+        timed::watch(self, experiment, each)
     }
 }
 

@@ -1,8 +1,7 @@
 //! SWIM alone, among nodes that know each other from the start.
 
-use crate::links::Links;
-use crate::solo::Solo;
 use bruit_proto::{Record, Tags};
+use bruit_sim::{Links, Solo};
 use bruit_swim::{Base, Config, Order, Profile, Swim};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;

@@ -1,9 +1,9 @@
 //! A rumor whose counter was computed misses no more nodes than it was computed for: shown by runs.
 
-use crate::cycles::Complete;
 use crate::epidemic::Epidemic;
-use crate::runner::each;
 use bruit_rumor::{Config, Invalid, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::runner::each;
 use serde::Serialize;
 
 /// How sure the bound of a [`Proof`] is: one sound claim in a hundred is not shown.

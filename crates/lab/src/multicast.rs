@@ -2,7 +2,7 @@
 //! whom, and what a failure leaves behind.
 //!
 //! Links take a millisecond, and a node sends eight items in each. Time in the trees and for direct mail is that of
-//! [`Solo`]; gossip runs in synchronous [`Cycles`](crate::cycles).
+//! [`Solo`]; gossip runs in synchronous [`Cycles`](bruit_sim::cycles).
 
 mod gossip;
 mod group;
@@ -16,11 +16,10 @@ pub use mail::{Mailing, flood, mail};
 pub use star::requests;
 pub use tree::{Planting, tree};
 
-use crate::links::Links;
-use crate::solo::Solo;
 use bruit_kit::Set;
 use bruit_multicast::{Counters, Mail, Tree};
 use bruit_proto::{Change, Duration, PeerId, Protocol, Time};
+use bruit_sim::{Links, Solo};
 
 /// How long a packet takes.
 pub(crate) const HOP: Duration = Duration::from_millis(1);

@@ -5,7 +5,9 @@
 
 use crate::case::Case;
 use crate::check::{Invariant, Options, Violation, verify};
-use crate::{runner, shrink, swarm};
+use crate::{shrink, swarm};
+use Invariant::{A1, D2, D3, D4, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3};
+use bruit_sim::runner;
 
 /// A fault that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +17,6 @@ pub struct Mutant {
     /// The invariants that are there to catch it; another that does is as good.
     pub meant_for: &'static [Invariant],
 }
-
-use Invariant::{A1, D2, D3, D4, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3};
 
 /// All of them.
 pub const ALL: [Mutant; 30] = [
@@ -105,7 +105,7 @@ mod tests {
         let script: Vec<Entry> = start.chain([cut]).chain([0, 1, 2, 4].map(event)).collect();
         let case = |mutant: &str| {
             let case = swarm::draw(1);
-            let (links, carry, mutant) = (crate::links::Links::default(), Carry::Backlog, mutant.into());
+            let (links, carry, mutant) = (bruit_sim::Links::default(), Carry::Backlog, mutant.into());
             let (seeds, script) = (vec![0], script.clone());
             Case { nodes: 8, seeds, links, carry, calm_ms: 40_000, end_ms: 60_000, mutant, script, ..case }
         };

@@ -9,12 +9,11 @@ mod cyclon;
 mod flood;
 mod node;
 
-use crate::links::{Delay, Links};
-use crate::solo::Solo;
 use bruit_hyparview::{Config, HyParView};
 use bruit_kit::Roster;
 use bruit_plumtree::Plumtree;
 use bruit_proto::{PeerId, Record, Rng, Tags, Time};
+use bruit_sim::{Delay, Links, Solo};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};

@@ -4,7 +4,7 @@
 //! protocol is [`State`]'s own, alone in a world ([`Solo`]).
 
 use crate::bench::state::{BORN, id, knows_all, node, until};
-use crate::solo::Solo;
+use bruit_sim::Solo;
 use bruit_state::{Config, Message, Round, State};
 use serde::Serialize;
 use std::cell::RefCell;

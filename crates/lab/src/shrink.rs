@@ -3,7 +3,7 @@
 
 use crate::case::{Act, Case, Entry};
 use crate::check::{Violation, verify};
-use crate::links::Links;
+use bruit_sim::Links;
 
 /// The smallest case found within `effort` runs, and what does not hold in it.
 pub fn smallest(case: Case, violation: Violation, effort: u32) -> (Case, Violation) {

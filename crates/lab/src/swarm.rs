@@ -4,8 +4,8 @@
 mod database;
 
 use crate::case::{Act, Carry, Case, Entry, KEEPS_PACE_US, Slots};
-use crate::links::{Bandwidth, Burst, Delay, Links};
 use bruit_proto::Rng;
+use bruit_sim::{Bandwidth, Burst, Delay, Links};
 use std::time::Duration;
 
 /// Faults happen for so long.

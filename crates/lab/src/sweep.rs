@@ -14,8 +14,8 @@ mod row;
 mod shard;
 
 use crate::experiment::{Experiment, Known, Outcome, Setup};
-use crate::runner;
 use bruit_proto::mix;
+use bruit_sim::runner;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use axis::Axis;

@@ -16,7 +16,7 @@ const EXCEPT: [&str; 2] = [
     // Plants faults for the checkers, per thread; empty without the feature `mutants`.
     "crates/proto/src/mutant.rs",
     // Runs whole worlds side by side, which share nothing.
-    "crates/lab/src/runner.rs",
+    "crates/sim/src/runner.rs",
 ];
 
 /// Finds `words` in the code of `of`, its comments left out, and says where.

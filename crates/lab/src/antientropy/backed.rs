@@ -163,9 +163,9 @@ impl<F: Fast> Backed<F> {
 mod tests {
     use super::*;
     use crate::antientropy::item;
-    use crate::cycles::{CYCLE, Complete, Cycles};
     use bruit_proto::laws::Subject;
     use bruit_rumor::Stop;
+    use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 
     /// A rumor by push with a counter of `k`, backed each so many cycles.
     fn node(me: PeerId, k: u32, sync_every: u32, redistributes: bool) -> Backed<Rumor<Items>> {

@@ -1,10 +1,10 @@
 //! Two nodes that reconcile once: bytes, messages, round trips.
 
 use crate::antientropy::{Name, Nothing, item};
-use crate::cycles::{Complete, Cycles};
 use bruit_antientropy::{AntiEntropy, Config, Database, Keep, Message};
 use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Duration, PeerId, Rng, Wire};
+use bruit_sim::cycles::{Complete, Cycles};
 use std::sync::Arc;
 
 /// Longer than any run: nobody begins of itself.

@@ -2,12 +2,12 @@
 //! as long as it is hot.
 
 use crate::antientropy::{item, nodes};
-use crate::cycles::{CYCLE, Complete, Cycles, Overlay, Tally};
 use crate::epidemic::One;
 use bruit_antientropy::Config;
 use bruit_kit::Set;
 use bruit_proto::{Protocol, Rng};
 use bruit_rumor::{self as rumor, Rumor};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay, Tally};
 use std::sync::Arc;
 
 /// What to run.

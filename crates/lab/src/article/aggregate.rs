@@ -1,9 +1,9 @@
 use super::{Claim, Effort};
-use crate::cycles::{CYCLE, Complete, Cycles};
 use crate::experiment::{Experiment, run};
 use crate::paper::Verdict;
 use crate::paper::averaging::{Pairs, left, lossy};
 use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, PushPull};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 
 const ABOUT: &str = "aggregation";
 

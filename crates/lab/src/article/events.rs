@@ -2,11 +2,10 @@ use super::Claim;
 use super::swim::formed;
 use crate::bench::{Options, measure};
 use crate::cluster::cluster;
-use crate::links::Links;
 use crate::paper::Verdict;
-use crate::world::World;
 use bruit_events::Filter;
 use bruit_kit::transmit_limit;
+use bruit_sim::{Links, World};
 use bruit_stacks::{CoreConfig, Full};
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 use super::rumor::{USEFUL, courses, mean, push};
 use super::{Claim, Effort};
-use crate::cycles::Complete;
 use crate::epidemic::Epidemic;
 use crate::paper::Verdict;
-use crate::runner::each;
 use bruit_kit::Set;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::runner::each;
 
 /// Table 3 of Demers et al. 1987, pull with k=3: the share of sites that are missed. Push and pull has all its contacts, and
 /// pushes besides.

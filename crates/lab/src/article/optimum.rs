@@ -2,10 +2,9 @@ use super::Claim;
 use super::rumor::USEFUL;
 use super::swim::joined;
 use crate::cluster::id;
-use crate::links::Links;
 use crate::paper::{Mean, Verdict};
-use crate::runner::each;
-use crate::world::World;
+use bruit_sim::runner::each;
+use bruit_sim::{Links, World};
 use bruit_stacks::{Event, Full, FullEvent};
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 use super::Claim;
 use crate::cluster::{cluster, form, id, join};
-use crate::links::Links;
 use crate::paper::Verdict;
 use crate::paper::ring::MOVED;
 use bruit_proto::{Change, PeerId};
 use bruit_ring::{Ring, SLOTS};
+use bruit_sim::Links;
 use bruit_stacks::{CoreConfig, Event, FullEvent};
 use std::collections::BTreeSet;
 use std::time::Duration;

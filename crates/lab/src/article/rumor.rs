@@ -1,9 +1,9 @@
 use super::{Claim, Effort};
-use crate::cycles::Complete;
 use crate::epidemic::{Course, Epidemic, course};
 use crate::paper::{Mean, Verdict};
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::runner::each;
 
 const SITES: u32 = 1000;
 /// A pusher makes one contact a cycle. Of a share i of pushers, i s are useful and s (1 - e^-i) sites are new, for those

@@ -1,10 +1,9 @@
 use super::Claim;
 use crate::bench::quiet::Cluster;
 use crate::cluster::{cluster, form};
-use crate::links::Links;
 use crate::paper::{Mean, Verdict};
-use crate::world::World;
 use bruit_proto::{PeerId, Protocol, Rng};
+use bruit_sim::{Links, World};
 use bruit_stacks::{CoreConfig, Full, beside};
 use bruit_swim::Message;
 use bruit_wire::{Captured, messages};

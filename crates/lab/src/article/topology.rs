@@ -1,8 +1,8 @@
 use super::Claim;
-use crate::cycles::{Complete, Subnets};
 use crate::paper::demers_spatial::{Routed, routed};
 use crate::paper::{Mean, Verdict};
-use crate::runner::each;
+use bruit_sim::cycles::{Complete, Subnets};
+use bruit_sim::runner::each;
 
 pub(super) const SUBNETS: Claim = Claim {
     name: "subnets",

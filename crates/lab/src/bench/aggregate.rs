@@ -5,13 +5,10 @@
 use super::Spread;
 use super::trial::milliseconds;
 use crate::cluster::{full_and, join, name, with_number};
-use crate::cycles::Complete;
-use crate::links::Links;
-use crate::runner;
-use crate::solo::Solo;
-use crate::world::{Birth, World};
 use bruit_aggregate::{Aggregate, Answer, Event, Question};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
+use bruit_sim::cycles::Complete;
+use bruit_sim::{Birth, Links, Solo, World, runner};
 use bruit_stacks::{CoreConfig, Full};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;

@@ -6,7 +6,7 @@ use super::state::{Figures, Options as StateOptions, Setting};
 use super::trial::{Bench, milliseconds};
 use super::{Options, Spread};
 use crate::cluster::id;
-use crate::runner;
+use bruit_sim::runner;
 use bruit_state::{Config, Round};
 use std::sync::Arc;
 use std::time::Duration;

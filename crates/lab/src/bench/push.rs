@@ -5,12 +5,11 @@
 
 mod by_hand;
 
-use crate::cycles::Complete;
 use crate::epidemic::One;
-use crate::links::{Delay, Links};
-use crate::solo::Solo;
 use bruit_kit::Set;
 use bruit_rumor::{Config, Rumor, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::{Delay, Links, Solo};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! How fast the lab is: quiet SWIM nodes that share one view, and nothing else.
 
 use crate::members;
-use crate::solo::Solo;
+use bruit_sim::Solo;
 use bruit_swim::{Config, Message, Profile, Swim};
 use std::time::Duration;
 

@@ -3,9 +3,8 @@
 use super::Spread;
 use super::trial::milliseconds;
 use crate::cluster::{form, id, with_state};
-use crate::links::Links;
-use crate::world::World;
 use bruit_proto::Rng;
+use bruit_sim::{Links, World};
 use bruit_stacks::sharing::{Config, Shares, Standing};
 use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;

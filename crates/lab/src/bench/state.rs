@@ -4,9 +4,8 @@
 //! two bytes; after two days they have three.
 
 use super::Spread;
-use crate::runner;
-use crate::solo::Solo;
 use bruit_proto::{PeerId, Restored, Rng};
+use bruit_sim::{Solo, runner};
 use bruit_state::{Config, Round, State};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

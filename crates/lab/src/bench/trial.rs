@@ -2,9 +2,9 @@
 
 use super::{Options, Trial};
 use crate::cluster::{form, id};
-use crate::world::{Traffic, World};
 use bruit_events::{Covered, Filter};
 use bruit_proto::{Change, Rng, Tags};
+use bruit_sim::{Traffic, World};
 use bruit_stacks::{Event, Full, FullEvent};
 use bruit_swim as swim;
 use std::time::Duration;

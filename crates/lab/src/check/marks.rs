@@ -1,7 +1,7 @@
 //! Coverage marks: rare paths, each of which a long swarm must have taken at some node, or its silence says little.
 
-use crate::world::Traffic;
 use bruit_aggregate::{Aggregate, Counters};
+use bruit_sim::Traffic;
 use bruit_stacks::Full;
 use std::collections::BTreeSet;
 

@@ -15,11 +15,10 @@ use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
 use crate::cluster::{full_and, id, join, name, seal, with_copy, with_number};
-use crate::links::Links;
-use crate::world::{Traffic, World};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
+use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history::What;
 use bruit_stacks::{CoreConfig, Full, Membership};
 use bruit_swim as swim;
@@ -35,8 +34,6 @@ use users::Users;
 const HEAR: Duration = Duration::from_millis(100);
 /// How often while a user waits for a write: what is said of it is held against disks that go on writing.
 const ACKNOWLEDGED: Duration = Duration::from_millis(1);
-/// M8: datagrams and bytes of one node in a second, over ten of them, with 41 nodes under every fault at once.
-pub(crate) const PACKETS_PER_S: u64 = 200;
 
 /// What the run knows of the process on a host.
 #[derive(Clone, Debug)]

@@ -1,5 +1,5 @@
 use super::violation::{Invariant, Violation};
-use crate::world::Traffic;
+use bruit_sim::Traffic;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

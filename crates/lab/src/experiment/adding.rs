@@ -1,8 +1,8 @@
 use super::averaging::{accuracy, value};
 use super::{Estimate, Experiment, Setup, State, Subject};
-use crate::cycles::Complete;
 use bruit_aggregate::{Aggregate, Config, Question};
 use bruit_proto::{Context, PeerId, Record, Tags, Time};
+use bruit_sim::cycles::Complete;
 use std::sync::Arc;
 
 /// The name of the nodes' number.

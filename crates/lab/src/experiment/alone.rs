@@ -1,5 +1,5 @@
 use super::{
-    Adding, Backing, Crash, Estimating, Experiment, Flooding, Mailing, Mongering, Reconciling, Setup, SpanningTree, Visitor,
+    Adding, AnySubject, Backing, Crash, Estimating, Experiment, Flooding, Mailing, Mongering, Reconciling, Setup, SpanningTree,
 };
 use bruit_aggregate::averaging::{Exchange, Flows, Mass};
 
@@ -73,19 +73,21 @@ impl Alone {
         matches!(self, Alone::Aggregate(_))
     }
 
-    pub(super) fn visit<V: Visitor>(&self, visitor: V) -> V::Output {
+    /// Inlined, it would make each crate that calls it compile all subjects again.
+    #[inline(never)]
+    pub(super) fn subject(&self) -> &dyn AnySubject {
         match self {
-            Alone::Rumor(subject) => visitor.visit(subject),
-            Alone::BackedRumor(subject) => visitor.visit(subject),
-            Alone::AntiEntropy(subject) => visitor.visit(subject),
-            Alone::Mail(subject) => visitor.visit(subject),
-            Alone::BackedMail(subject) => visitor.visit(subject),
-            Alone::Tree(subject) => visitor.visit(subject),
-            Alone::Flood(subject) => visitor.visit(subject),
-            Alone::Aggregate(subject) => visitor.visit(subject),
-            Alone::PushSum(subject) => visitor.visit(subject),
-            Alone::PushPull(subject) => visitor.visit(subject),
-            Alone::FlowUpdating(subject) => visitor.visit(subject),
+            Alone::Rumor(subject) => subject,
+            Alone::BackedRumor(subject) => subject,
+            Alone::AntiEntropy(subject) => subject,
+            Alone::Mail(subject) => subject,
+            Alone::BackedMail(subject) => subject,
+            Alone::Tree(subject) => subject,
+            Alone::Flood(subject) => subject,
+            Alone::Aggregate(subject) => subject,
+            Alone::PushSum(subject) => subject,
+            Alone::PushPull(subject) => subject,
+            Alone::FlowUpdating(subject) => subject,
         }
     }
 }

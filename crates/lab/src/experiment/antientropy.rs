@@ -1,9 +1,9 @@
 use super::{Experiment, Setup, State, Subject};
 use crate::antientropy::{Items, Name, Node, item};
-use crate::cycles::{CYCLE, Complete};
 use bruit_antientropy::{AntiEntropy, Compare, Config, Exchange, Keep};
 use bruit_kit::Set;
 use bruit_proto::{Context, PeerId};
+use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
 /// The one item: its name and its stamp.

@@ -1,7 +1,7 @@
 use super::{Estimate, Experiment, Setup, Share, State, Subject};
-use crate::cycles::{CYCLE, Complete};
 use bruit_aggregate::averaging::{Averaging, Method};
 use bruit_proto::{Context, PeerId, Rng};
+use bruit_sim::cycles::{CYCLE, Complete};
 use std::marker::PhantomData;
 
 /// The greatest value of a node; the least is 0.

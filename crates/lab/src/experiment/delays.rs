@@ -1,6 +1,6 @@
 use super::timed::{CRASHED, Change};
 use super::{Outcome, State};
-use crate::cycles::CYCLE;
+use bruit_sim::cycles::CYCLE;
 
 /// When so many of the live nodes knew the item, to the microsecond, from what each turned into, in order of time.
 pub(super) struct Delays {

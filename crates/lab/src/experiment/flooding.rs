@@ -1,7 +1,7 @@
 use super::{Experiment, Setup, State, Subject};
-use crate::cycles::Alone;
 use crate::overlay::{Cyclon, Flood, Node, Spread};
 use bruit_proto::{Context, PeerId, Rng};
+use bruit_sim::cycles::Alone;
 
 /// A flood over partial views, as Cyclon makes them: nodes pass an item on once, to `fan-out` of their neighbours, hop by hop.
 #[derive(Clone, Debug)]

@@ -1,8 +1,8 @@
 use super::State;
 use crate::cluster::id;
-use crate::world::World;
 use bruit_events::{self as events, EventId, Filter, Standing};
 use bruit_proto::{PeerId, Peers, Protocol, Tags};
+use bruit_sim::World;
 use bruit_stacks::beside::Message;
 use bruit_stacks::{Full, state};
 use bruit_swim as swim;

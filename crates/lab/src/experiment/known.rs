@@ -1,5 +1,5 @@
-use super::timed::{self, Course};
-use super::{Alone, CATALOG, Crash, Experiment, InCycles, Outcome, Round, Setup, Whole};
+use super::timed::Course;
+use super::{Alone, CATALOG, Crash, Experiment, Outcome, Round, Setup, Whole};
 
 /// What a [`Setup`] can name: a protocol alone, or one among those that whole nodes run.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ impl Known {
     /// If there are fewer than two nodes.
     pub fn watch(&self, experiment: &Experiment, mut each: impl FnMut(&Round)) -> Outcome {
         match self {
-            Known::Alone(alone) if !self.is_timed(experiment) => alone.visit(InCycles { experiment, each }),
+            Known::Alone(alone) if !self.is_timed(experiment) => alone.subject().in_cycles(experiment, &mut each),
             _ => self.watch_timed(experiment, |course| {
                 if course.round.cycle > 0 {
                     each(&course.round);
@@ -57,10 +57,10 @@ impl Known {
     ///
     /// # Panics
     /// See [`watch`](Known::watch).
-    pub fn watch_timed(&self, experiment: &Experiment, each: impl FnMut(&Course) -> bool) -> Outcome {
+    pub fn watch_timed(&self, experiment: &Experiment, mut each: impl FnMut(&Course) -> bool) -> Outcome {
         match self {
-            Known::Alone(alone) => timed::watch(alone, experiment, experiment.latency.unwrap_or_default(), each),
-            Known::Whole(whole) => whole.watch(experiment, each),
+            Known::Alone(alone) => alone.subject().timed(experiment, &mut each),
+            Known::Whole(whole) => whole.watch(experiment, &mut each),
         }
     }
 

@@ -1,4 +1,4 @@
-use crate::links::{Delay, Links};
+use bruit_sim::{Delay, Links};
 use std::fmt;
 use std::str::FromStr;
 

@@ -1,11 +1,11 @@
 use super::{Experiment, Setup, Share, State, Subject};
-use crate::cycles::CYCLE;
 use crate::epidemic::One;
 use crate::multicast::Group;
 use bruit_kit::Set;
 use bruit_multicast::mail::{self, Config};
 use bruit_multicast::{Mail, Pace};
 use bruit_proto::{Context, PeerId, Peers, Rng};
+use bruit_sim::cycles::CYCLE;
 use std::sync::Arc;
 
 /// Direct mail of one item, hop by hop. Settings: `known` (the share of the others that the sender knows, drawn by the seed),

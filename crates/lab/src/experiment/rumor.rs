@@ -1,9 +1,9 @@
 use super::{Experiment, Setup, State, Subject};
-use crate::cycles::{CYCLE, Complete};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_proto::{Context, PeerId};
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
 /// Rumor mongering of one item. Settings: `exchange` (push, pull, push-pull, push-then-pull with `copies` and `hops`),

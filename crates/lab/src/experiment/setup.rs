@@ -1,5 +1,5 @@
 use super::catalog;
-use crate::cycles::CYCLE;
+use bruit_sim::cycles::CYCLE;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;

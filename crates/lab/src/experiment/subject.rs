@@ -1,6 +1,6 @@
 use super::Experiment;
-use crate::cycles::Overlay;
 use bruit_proto::{Context, PeerId, Peers, Protocol};
+use bruit_sim::cycles::Overlay;
 
 /// What a node is in an epidemic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

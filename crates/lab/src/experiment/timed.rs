@@ -11,11 +11,10 @@
 use super::population::Population;
 use super::record::Record;
 use super::truth::Truth;
-use super::{Alone, Experiment, Latency, Outcome, Round, Subject, Sums, Visitor};
-use crate::cycles::{CYCLE, Overlay};
-use crate::fuse::Fuse;
-use crate::solo::{Solo, Witness};
+use super::{Experiment, Outcome, Round, Subject, Sums};
 use bruit_proto::{PeerId, Protocol, Time};
+use bruit_sim::cycles::{CYCLE, Overlay};
+use bruit_sim::{Fuse, Solo, Witness};
 
 /// The byte of a place whose node crashed or left.
 pub(super) const CRASHED: u8 = 3;
@@ -61,74 +60,57 @@ pub struct Course {
     pub packets: Vec<Packet>,
 }
 
-/// Runs a subject with this latency, whatever the experiment says of it; `each` hears of each cycle, and ends the run by
-/// saying no.
+/// Runs a subject; `each` hears of each cycle, and ends the run by saying no.
 ///
 /// # Panics
 /// If there are fewer than two nodes.
-pub(super) fn watch(subject: &Alone, experiment: &Experiment, latency: Latency, each: impl FnMut(&Course) -> bool) -> Outcome {
-    subject.visit(Timed { experiment, latency, each })
-}
-
-struct Timed<'a, F> {
-    experiment: &'a Experiment,
-    latency: Latency,
-    each: F,
-}
-
-impl<F: FnMut(&Course) -> bool> Visitor for Timed<'_, F> {
-    type Output = Outcome;
-
-    fn visit<S: Subject>(mut self, subject: &S) -> Outcome {
-        let experiment = self.experiment;
-        let links = self.latency.links(experiment.loss_ppm);
-        let longest = links.longest().as_micros() as u64;
-        assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
-        let (n, overlay) = (experiment.places(), subject.overlay(experiment));
-        let mut watcher = Watcher { subject, truth: Truth::default(), record: Record::new(n), wasted: 0 };
-        let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
-        let fuse = experiment.fuse(subject, &overlay);
-        let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
-        let mut population = Population::new(experiment);
-        for place in population.gone() {
-            solo.set_up(place, false);
-            watcher.record.crash(0, place);
-        }
-        fuse.into_iter().for_each(|fuse| solo.arm(fuse));
-        solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
-        let (mut outcome, mut heard, mut sums) = (Outcome::default(), 0, Sums::default());
-        for cycle in 0.. {
-            for node in population.crashed(cycle) {
-                solo.set_up(node, false);
-                watcher.record.crash(solo.now().0, node);
-            }
-            for (leaves, joins) in population.turn_over(cycle) {
-                solo.set_up(leaves, false);
-                watcher.record.crash(solo.now().0, leaves);
-                sums.add(subject, &solo.replace(&mut watcher, joins, node(joins)));
-            }
-            watcher.judge(&solo);
-            heard += watcher.record.heard;
-            let mut course = watcher.record.close(cycle);
-            course.round.error = watcher.truth.error(subject, live(&solo).map(|(_, protocol)| protocol));
-            outcome.see(&course.round);
-            outcome.over = experiment.is_over::<S>(&course.round, || {
-                let mut nodes = (0..n).zip(solo.protocols());
-                nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node))
-                    && solo.now().0 > watcher.record.changed_us + longest
-            });
-            let goes_on = (self.each)(&course);
-            if !goes_on || outcome.over || cycle >= experiment.horizon {
-                break;
-            }
-            solo.split(experiment.is_cut(cycle + 1).then_some(n / 2));
-            solo.run_before(&mut watcher, CYCLE);
-        }
-        watcher.record.delays.tell(&mut outcome);
-        solo.protocols().for_each(|protocol| sums.add(subject, protocol));
-        sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.fuse().map_or(0, Fuse::unsaid));
-        outcome
+pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
+    let links = experiment.latency.unwrap_or_default().links(experiment.loss_ppm);
+    let longest = links.longest().as_micros() as u64;
+    assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
+    let (n, overlay) = (experiment.places(), subject.overlay(experiment));
+    let mut watcher = Watcher { subject, truth: Truth::default(), record: Record::new(n), wasted: 0 };
+    let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
+    let fuse = experiment.fuse(subject, &overlay);
+    let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
+    let mut population = Population::new(experiment);
+    for place in population.gone() {
+        solo.set_up(place, false);
+        watcher.record.crash(0, place);
     }
+    fuse.into_iter().for_each(|fuse| solo.arm(fuse));
+    solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
+    let (mut outcome, mut heard, mut sums) = (Outcome::default(), 0, Sums::default());
+    for cycle in 0.. {
+        for node in population.crashed(cycle) {
+            solo.set_up(node, false);
+            watcher.record.crash(solo.now().0, node);
+        }
+        for (leaves, joins) in population.turn_over(cycle) {
+            solo.set_up(leaves, false);
+            watcher.record.crash(solo.now().0, leaves);
+            sums.add(subject, &solo.replace(&mut watcher, joins, node(joins)));
+        }
+        watcher.judge(&solo);
+        heard += watcher.record.heard;
+        let mut course = watcher.record.close(cycle);
+        course.round.error = watcher.truth.error(subject, live(&solo).map(|(_, protocol)| protocol));
+        outcome.see(&course.round);
+        outcome.over = experiment.is_over::<S>(&course.round, || {
+            let mut nodes = (0..n).zip(solo.protocols());
+            nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && solo.now().0 > watcher.record.changed_us + longest
+        });
+        let goes_on = each(&course);
+        if !goes_on || outcome.over || cycle >= experiment.horizon {
+            break;
+        }
+        solo.split(experiment.is_cut(cycle + 1).then_some(n / 2));
+        solo.run_before(&mut watcher, CYCLE);
+    }
+    watcher.record.delays.tell(&mut outcome);
+    solo.protocols().for_each(|protocol| sums.add(subject, protocol));
+    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.fuse().map_or(0, Fuse::unsaid));
+    outcome
 }
 
 /// Who is switched on.

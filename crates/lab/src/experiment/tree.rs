@@ -1,10 +1,10 @@
 use super::{Experiment, Setup, State, Subject};
-use crate::cycles::{CYCLE, Complete};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Message};
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Context, PeerId, Peers};
+use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
 /// Cycles between acknowledgements, unless said otherwise: a round trip takes two.

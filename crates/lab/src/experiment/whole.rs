@@ -7,10 +7,9 @@ use super::record::Record;
 use super::timed::{Course, Packet};
 use super::{Experiment, Outcome, Round, Setup};
 use crate::cluster;
-use crate::cycles::CYCLE;
-use crate::links::Links;
-use crate::world::World;
 use bruit_proto::Protocol;
+use bruit_sim::cycles::CYCLE;
+use bruit_sim::{Links, World};
 use bruit_stacks::{CoreConfig, Full, Membership, Spread, state};
 use bruit_swim as swim;
 use bruit_wire::{Captured, messages};
@@ -92,7 +91,7 @@ impl Whole {
     ///
     /// # Panics
     /// If there are fewer than two nodes.
-    pub(super) fn watch(&self, experiment: &Experiment, each: impl FnMut(&Course) -> bool) -> Outcome {
+    pub(super) fn watch(&self, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
         assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
         Run::begin(self, experiment).live(each)
     }
@@ -185,7 +184,7 @@ impl<'a> Run<'a> {
         Run { experiment, endless: whole.state.is_some(), world, population, entered, start, seen, unheard }
     }
 
-    fn live(&mut self, mut each: impl FnMut(&Course) -> bool) -> Outcome {
+    fn live(&mut self, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
         let mut outcome = Outcome::default();
         for cycle in 0..=self.experiment.horizon {
             if cycle > 0 {

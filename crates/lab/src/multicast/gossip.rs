@@ -1,9 +1,9 @@
 use super::Outcome;
-use crate::cycles::{CYCLE, Complete};
 use crate::epidemic::Epidemic;
 use bruit_kit::Set;
 use bruit_proto::{PeerId, Rng};
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::cycles::{CYCLE, Complete};
 
 /// One rumor among `n`, pushed and then pulled, with packets lost. After its first cycle its origin crashes, and with it so
 /// many in a million of the others, drawn by the seed.

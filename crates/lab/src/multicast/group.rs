@@ -1,5 +1,5 @@
-use crate::cycles::Overlay;
 use bruit_proto::{Except, PeerId, Peers, Rng, Sorted, Upto};
+use bruit_sim::cycles::Overlay;
 
 /// N nodes that know each other, but for those that are down; one of them may know fewer.
 #[derive(Clone, Debug)]

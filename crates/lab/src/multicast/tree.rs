@@ -1,8 +1,8 @@
 use super::{Field, Group, HOP, Items, Outcome};
-use crate::cycles::Overlay;
 use bruit_multicast::tree::Config;
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Duration, PeerId};
+use bruit_sim::cycles::Overlay;
 use std::sync::Arc;
 
 /// A tree, and what happens to it.

@@ -2,9 +2,9 @@
 
 use super::node::Message;
 use super::{Heard, Protocol, Setup, grown, tree, views};
-use crate::solo::Solo;
 use bruit_plumtree::Config;
 use bruit_proto::{PeerId, Rng, Time, Wire};
+use bruit_sim::Solo;
 use serde::Serialize;
 use std::cell::Cell;
 use std::rc::Rc;

@@ -1,10 +1,10 @@
 //! Gossip averaging: which share of the variance a cycle leaves, by who exchanges with whom, and what loss does to the sum.
 
 use super::{Paper, Verdict};
-use crate::cycles::{CYCLE, Complete, Cycles, Overlay};
 use crate::plot::{Axis, Curve, Look, Plot};
 use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, Method};
 use bruit_proto::{PeerId, Rng, Sorted};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 
 /// How many nodes, and how near a share must be to the published one.
 #[derive(Clone, Copy, Debug)]

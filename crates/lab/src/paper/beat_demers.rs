@@ -3,8 +3,8 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::course;
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::runner::each;
 
 /// Runs that leave nobody out, for the claim to hold.
 pub const RUNS: u64 = 1000;

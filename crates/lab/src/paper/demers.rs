@@ -4,8 +4,8 @@ use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::{Course, course};
 use crate::plot::{Axis, Curve, Look, Plot, Point};
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::runner::each;
 
 /// Sites, as in the paper.
 const SITES: u32 = 1000;

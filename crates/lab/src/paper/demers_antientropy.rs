@@ -3,9 +3,9 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::antientropy::{holders, item, nodes};
-use crate::runner::each;
 use bruit_antientropy::{Config, Exchange};
 use bruit_kit::Set;
+use bruit_sim::runner::each;
 
 /// Sites: the paper's formulas are of many.
 const SITES: u32 = 1000;

@@ -2,10 +2,10 @@
 //! between subnets carry.
 
 use super::{Paper, Verdict};
-use crate::cycles::{Complete, Cycles, Line, Overlay, Subnets};
 use crate::epidemic::{Epidemic, One};
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_sim::cycles::{Complete, Cycles, Line, Overlay, Subnets};
+use bruit_sim::runner::each;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub fn runs() -> u64 {
 
 /// Contacts that cross a link of a line in a cycle, on average over links: each site asks one partner.
 fn traffic(line: Line, seed: u64) -> f64 {
-    let config = Arc::new(Config { exchange: Exchange::Pull, every: crate::cycles::CYCLE, ..Config::default() });
+    let config = Arc::new(Config { exchange: Exchange::Pull, every: bruit_sim::cycles::CYCLE, ..Config::default() });
     let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("settings in their bounds");
     let mut cycles: Cycles<Rumor<One>, Line> = Cycles::new(seed, line, node);
     let links = Rc::new(RefCell::new(0_u64));

@@ -3,8 +3,8 @@
 use super::swim_false_positives::{fails, probing};
 use super::{Paper, Verdict};
 use crate::members::solo;
-use crate::runner::each;
-use crate::solo::Solo;
+use bruit_sim::Solo;
+use bruit_sim::runner::each;
 use bruit_swim::Swim;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use super::{Paper, Verdict};
 use crate::overlay::{Outcome, Protocol, Setup, run};
 use crate::plot::{Axis, Curve, Look, Plot};
-use crate::runner::each;
+use bruit_sim::runner::each;
 
 /// How much to run.
 #[derive(Clone, Copy, Debug)]

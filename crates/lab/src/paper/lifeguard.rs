@@ -2,9 +2,9 @@
 
 use super::{Paper, Verdict};
 use crate::members::solo;
-use crate::runner::each;
-use crate::solo::Stalls;
 use bruit_proto::{Change, PeerId, Time};
+use bruit_sim::Stalls;
+use bruit_sim::runner::each;
 use bruit_swim::{Config, Event, Profile};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;

@@ -2,9 +2,9 @@
 
 use super::{Paper, Verdict};
 use crate::cluster::{cluster, id, join, name};
-use crate::links::Links;
-use crate::runner::each;
 use bruit_proto::Change;
+use bruit_sim::Links;
+use bruit_sim::runner::each;
 use bruit_stacks::{CoreConfig, Event, FullEvent};
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::multicast::{Mailing, Outcome, Planting, flood, gossip, mail, requests, tree};
-use crate::runner::each;
 use bruit_multicast::Repair;
+use bruit_sim::runner::each;
 
 /// Children of a node.
 const FAN_OUT: u32 = 4;

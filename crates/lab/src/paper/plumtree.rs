@@ -2,7 +2,7 @@
 
 use super::{Paper, Verdict};
 use crate::overlay::{Item, Outcome, Protocol, Setup, run};
-use crate::runner::each;
+use bruit_sim::runner::each;
 use std::time::Duration;
 
 /// Nodes of the first two runs; the others have 1,000.

@@ -2,10 +2,10 @@
 
 use super::mean::Mean;
 use super::{Paper, Verdict};
-use crate::cycles::Complete;
 use crate::epidemic::Epidemic;
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::runner::each;
 
 /// Runs of each row.
 pub const RUNS: u64 = 400;

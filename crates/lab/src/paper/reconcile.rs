@@ -3,8 +3,8 @@
 
 use super::{Paper, Verdict};
 use crate::antientropy::pair::{Age, Cost, Setup, WITHIN, common, reconcile};
-use crate::runner::each;
 use bruit_antientropy::{Compare, Config};
+use bruit_sim::runner::each;
 
 /// Bytes of a version on the wire: stamp, one of how much later it became news, key.
 const VERSION: f64 = 17.0;

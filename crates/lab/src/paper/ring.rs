@@ -4,9 +4,9 @@ mod scheme;
 mod table;
 
 use super::{Paper, Verdict};
-use crate::runner::each;
 use bruit_proto::{PeerId, mix};
 use bruit_ring::Ring;
+use bruit_sim::runner::each;
 use scheme::{Bounded, Circle, Due, Jump, Maglev, Rendezvous, Scheme};
 use std::time::Duration;
 use table::{Seen, Table};

@@ -4,8 +4,8 @@ use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::until_all_know;
 use crate::plot::{Axis, Curve, Look, Plot, Point};
-use crate::runner::each;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::runner::each;
 
 /// Runs of less than 2^16 nodes; a tenth of them from there on.
 pub const RUNS: u64 = 40;

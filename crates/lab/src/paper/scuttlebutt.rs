@@ -5,7 +5,7 @@ mod precise;
 
 use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Look, Plot};
-use crate::runner;
+use bruit_sim::runner;
 use bruit_state::{Order, State};
 use cluster::{Cluster, Participant, Setup, Stale};
 use precise::Precise;

@@ -1,11 +1,11 @@
 //! Rounds until a broadcast has reached everybody: the formula that Serf's convergence page drew, beside runs of SWIM's news.
 
 use super::{Paper, Verdict};
-use crate::links::Links;
 use crate::members::solo;
 use crate::plot::{Axis, Curve, Look, Plot};
-use crate::runner::each;
 use bruit_proto::Tags;
+use bruit_sim::Links;
+use bruit_sim::runner::each;
 use bruit_swim::{Config, Profile, Swim};
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::members::{published, solo};
-use crate::runner::each;
 use bruit_proto::PeerId;
+use bruit_sim::runner::each;
 use bruit_swim::{Config, Swim};
 use std::time::Duration;
 

@@ -4,9 +4,9 @@ use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::until_all_know;
 use crate::members::{published, solo};
-use crate::runner::each;
 use bruit_proto::{Protocol, Tags};
 use bruit_rumor::{self as rumor, Exchange, Stop};
+use bruit_sim::runner::each;
 use bruit_swim::{Config, Swim};
 use std::time::Duration;
 

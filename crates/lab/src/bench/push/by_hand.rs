@@ -1,6 +1,6 @@
 use super::{EVERY, K, Run, links};
-use crate::links::{Medium, Uplink};
 use bruit_proto::{Rng, mix};
+use bruit_sim::{Medium, Uplink};
 use std::time::Duration;
 
 /// Microseconds in a bucket, the shortest latency.

@@ -1,14 +1,15 @@
 //! What is seen of a run, held against its invariants.
 
-use super::{Known, PACKETS_PER_S, Run};
+use super::{Known, Run};
+use crate::case::PACKETS_PER_S;
 use crate::check::events::Process;
 use crate::check::members::Truth;
 use crate::check::sums;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use crate::world::Told;
 use bruit_events::EventId;
 use bruit_proto::{Change, PeerId, Peers};
+use bruit_sim::Told;
 use bruit_stacks::{Event, FullEvent};
 use bruit_swim::Status;
 use std::time::Duration;

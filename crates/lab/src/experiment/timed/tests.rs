@@ -1,13 +1,13 @@
 use super::super::tests::QUIET;
 use super::*;
 use crate::experiment::record::{FNV, PACKETS};
-use crate::experiment::{Crash, Halves};
+use crate::experiment::{Alone, Crash, Halves};
 
 fn courses(setup: &str, experiment: &Experiment, latency: &str) -> (Vec<Course>, Outcome) {
     let mut courses = Vec::new();
     let (setup, latency) = (setup.parse().expect("well formed"), latency.parse().expect("a latency"));
     let subject = Alone::new(&setup, experiment).expect("a set-up in its bounds");
-    let outcome = watch(&subject, experiment, latency, |course| {
+    let outcome = subject.subject().timed(&Experiment { latency: Some(latency), ..*experiment }, &mut |course| {
         courses.push(course.clone());
         true
     });
@@ -110,7 +110,7 @@ fn of_many_packets_each_of_so_many_is_told() {
 fn whoever_has_seen_enough_ends_it() {
     let mut seen = 0;
     let subject = Alone::new(&"rumor".parse().expect("well formed"), &QUIET).expect("in its bounds");
-    let outcome = watch(&subject, &QUIET, Latency::default(), |_| {
+    let outcome = subject.subject().timed(&QUIET, &mut |_| {
         seen += 1;
         seen < 3
     });

@@ -1,7 +1,7 @@
 use super::precise::Precise;
 use crate::bench::state::{BORN, id, knows_all, node, until};
-use crate::solo::Solo;
 use bruit_proto::{Context, PeerId, Protocol, Rng};
+use bruit_sim::Solo;
 use bruit_state::{Config, Order, Round, State};
 use std::sync::Arc;
 use std::time::Duration;

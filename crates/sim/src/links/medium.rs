@@ -9,7 +9,7 @@ const DEVIATIONS: f64 = 9.0;
 
 /// Links, ready to be drawn from.
 #[derive(Clone, Debug)]
-pub(crate) struct Medium {
+pub struct Medium {
     links: Links,
     /// What the delay above the floor exceeds with a probability of i in [`CELLS`], in microseconds; empty if it is
     /// drawn directly.
@@ -18,7 +18,7 @@ pub(crate) struct Medium {
 
 /// What a node's way out remembers.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Uplink {
+pub struct Uplink {
     /// When the last packet will have left it, in microseconds.
     free_at: u64,
     /// Whether a burst of losses is on.
@@ -40,7 +40,8 @@ impl Deref for Medium {
 }
 
 impl Medium {
-    pub(crate) fn new(links: Links) -> Medium {
+    /// Tabulates the delays of `links`.
+    pub fn new(links: Links) -> Medium {
         let at = |cell: usize| links.exceeded(cell as f64 / CELLS as f64) as u32;
         let quantiles = match links.delay {
             Delay::Uniform | Delay::Pairs | Delay::Regions => Vec::new(),
@@ -82,7 +83,7 @@ impl Medium {
 
     /// Carries a datagram of so many bytes that leaves at `at`: when it arrives, and when once more if it does. None if it
     /// is lost, on its way or because the queue in front of it was full.
-    pub(crate) fn carry(
+    pub fn carry(
         &self,
         (from, to): (u32, u32),
         at: u64,

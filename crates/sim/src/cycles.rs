@@ -4,12 +4,11 @@
 //! The protocols are the product's own. What a node says in a wave was decided on what it knew before that wave.
 
 mod desk;
-mod overlay;
 mod spatial;
 mod streams;
 
 use crate::fuse::Fuse;
-use crate::solo::Tap;
+use crate::overlay::Tap;
 use bruit_proto::{
     Context, FillSink, Origin, Outlet, Path, PeerId, Protocol, Rng, Room, StreamNews, Time, Timers, Wall, Why, Wire,
 };
@@ -18,7 +17,7 @@ use std::slice::from_ref;
 use std::time::Duration;
 use streams::{Due, Endless, Step, Streams};
 
-pub use overlay::{Alone, Complete, Overlay};
+pub use crate::overlay::{Alone, Complete, Overlay};
 pub use spatial::{FromSite, FromSubnet, Line, Subnets};
 
 /// How long a cycle is in the nodes' own time: protocols under test have this as their period.
@@ -178,12 +177,12 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub(crate) fn arm(&mut self, fuse: Fuse<P::Message>) {
+    pub fn arm(&mut self, fuse: Fuse<P::Message>) {
         self.fuse = Some(fuse);
     }
 
     /// The fuse, if there is one.
-    pub(crate) fn fuse(&self) -> Option<&Fuse<P::Message>> {
+    pub fn fuse(&self) -> Option<&Fuse<P::Message>> {
         self.fuse.as_ref()
     }
 

@@ -32,6 +32,16 @@ const WIDEST: u32 = 1_000;
 /// How often [`World::run_until`] looks when nobody has told anything.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
+/// The name of node `i`: eight bytes, up to a thousand of them.
+pub fn name(i: u32) -> String {
+    format!("node-{i:03}")
+}
+
+/// The id of node `i`.
+pub fn id(i: u32) -> PeerId {
+    PeerId::named(&name(i))
+}
+
 /// What a process is born with.
 #[derive(Debug)]
 pub struct Birth<'a> {

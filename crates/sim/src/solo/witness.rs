@@ -2,7 +2,7 @@ use super::Tap;
 use bruit_proto::{Protocol, Time};
 
 /// Sees what happens among the nodes, as it happens; in each bucket node by node.
-pub(crate) trait Witness<P: Protocol> {
+pub trait Witness<P: Protocol> {
     /// A message reaches a node: from which, to which, what.
     fn heard(&mut self, _from: u32, _to: u32, _message: &P::Message) {}
     /// A node's turn is over: when it was, whose, after whose message if it was after one, what the node is now.

@@ -1,5 +1,5 @@
 /// A node that crashes in the middle of a loop of sends: what it says after so many of them nobody hears.
-pub(crate) struct Fuse<M> {
+pub struct Fuse<M> {
     /// Which node; nobody is the last there can be.
     pub(crate) node: u32,
     /// How many sends are left.
@@ -10,7 +10,8 @@ pub(crate) struct Fuse<M> {
 }
 
 impl<M> Fuse<M> {
-    pub(crate) fn new(node: u32, left: u32, counts: fn(&M) -> bool) -> Fuse<M> {
+    /// `node` crashes after `left` of the messages that `counts` accepts.
+    pub fn new(node: u32, left: u32, counts: fn(&M) -> bool) -> Fuse<M> {
         Fuse { node, left, counts, unsaid: 0 }
     }
 
@@ -43,7 +44,7 @@ impl<M> Fuse<M> {
     }
 
     /// Sends that its node counts and that nobody hears.
-    pub(crate) fn unsaid(&self) -> u64 {
+    pub fn unsaid(&self) -> u64 {
         self.unsaid
     }
 }

@@ -1,5 +1,8 @@
 use bruit_proto::{Nobody, PeerId, Peers, Upto};
 
+/// Hears every message that reaches a node: from which, to which, what.
+pub(crate) type Tap<M> = Box<dyn FnMut(u32, u32, &M)>;
+
 /// Whom each node may talk to.
 pub trait Overlay {
     /// What one node sees.

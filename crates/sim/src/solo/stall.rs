@@ -6,14 +6,17 @@ use std::time::Duration;
 /// blocks, a process runs until it sends, and stands there. One that goes on sends that, finds its deadlines passed, and then
 /// all that it was sent.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stalls {
+pub struct Stalls {
     /// So many nodes, from the first.
-    pub(crate) nodes: u32,
-    pub(crate) from: Time,
-    pub(crate) block: Duration,
-    pub(crate) open: Duration,
+    pub nodes: u32,
+    /// When the first block begins.
+    pub from: Time,
+    /// How long a block lasts.
+    pub block: Duration,
+    /// The time between two blocks.
+    pub open: Duration,
     /// Whether a process that goes on notices: then its protocol is told of the pause first, as whole nodes do.
-    pub(crate) noticed: bool,
+    pub noticed: bool,
 }
 
 impl Stalls {

@@ -1,9 +1,11 @@
-use super::*;
-use crate::cycles::Complete;
+//! The engine [`Solo`], tested with real protocols.
+
 use crate::epidemic::One;
-use crate::links::{Bandwidth, Burst, Delay};
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
+use bruit_sim::cycles::Complete;
+use bruit_sim::{Bandwidth, Burst, Delay, Links, Order, Solo, Stalls};
 use std::sync::Arc;
+use std::time::Duration;
 
 const NODES: u32 = 3_000;
 

@@ -1,10 +1,10 @@
 use super::alarms::Alarms;
-use super::desk::{Desk, Spare, To};
+use super::desk::{self, Desk, Spare, To};
 use super::scale::Scale;
-use super::{Common, Stalls, Witness, desk};
-use crate::cycles::Overlay;
+use super::{Common, Stalls, Witness};
 use crate::fuse::Fuse;
 use crate::links::Uplink;
+use crate::overlay::Overlay;
 use crate::wheel::{Entry, Wheel};
 use bruit_kit::Few;
 use bruit_proto::{Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamId, StreamNews, Time, Timers, Wall, Why};
@@ -155,8 +155,8 @@ impl<P: Protocol> Shard<P> {
         self.wheel.take(edge, &mut bucket);
         match common.order {
             Order::Nodes => {}
-            Order::NodesReversed => bucket.sort_by_key(|entry| std::cmp::Reverse(entry.to)),
-            Order::Time => bucket.sort_by_key(|entry| entry.at),
+            Order::NodesReversed => bucket.sort_by_cached_key(|entry| u64::from(!entry.to)),
+            Order::Time => bucket.sort_by_cached_key(|entry| entry.at),
         }
         let mut packets = bucket.drain(..);
         while !packets.as_slice().is_empty() {
@@ -267,12 +267,28 @@ impl<P: Protocol> Shard<P> {
         witness: &mut impl Witness<P>,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
     ) -> R {
+        let (time, me) = (Time(now), self.first + i);
+        let Host { protocol, rng, timers, .. } = &mut self.hosts[i as usize];
+        let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
+        let mut desk = Desk { now: time, acts: 0, timers, said, dials, told, me, ids };
+        let result = f(protocol, &mut Context::new(time, Wall(now / 1000), rng, &common.overlay.view(me), &mut desk));
+        self.settle(common, now, (i, after), witness);
+        result
+    }
+
+    /// Sends what a turn said. Apart from the turn, it is compiled once for a protocol and not for each command.
+    fn settle<O: Overlay>(
+        &mut self,
+        common: &Common<O>,
+        now: u64,
+        (i, after): (u32, Option<u32>),
+        witness: &mut impl Witness<P>,
+    ) {
         let (time, wall, me) = (Time(now), Wall(now / 1000), self.first + i);
         let view = common.overlay.view(me);
         let Host { protocol, rng, timers, count, up } = &mut self.hosts[i as usize];
         let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
         let mut desk = Desk { now: time, acts: 0, timers, said, dials, told, me, ids };
-        let result = f(protocol, &mut Context::new(time, wall, rng, &view, &mut desk));
         while let Some(refused) = desk.dials.pop() {
             let mut cx = Context::new(time, wall, rng, &view, &mut desk);
             protocol.on_stream(&mut cx, refused, StreamNews::Closed(Why::Refused));
@@ -313,6 +329,5 @@ impl<P: Protocol> Shard<P> {
             *up = false;
             witness.crashed(time, me);
         }
-        result
     }
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-pub(crate) use medium::{Medium, Uplink};
+pub use medium::{Medium, Uplink};
 
 /// How latencies are distributed above the floor, on the scale of [`Links::spread_us`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

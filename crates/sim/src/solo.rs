@@ -11,13 +11,11 @@ mod index;
 mod scale;
 mod shard;
 mod stall;
-#[cfg(test)]
-mod tests;
 mod witness;
 
-use crate::cycles::{Alone, Overlay};
 use crate::fuse::Fuse;
 use crate::links::{Links, Medium};
+use crate::overlay::{Alone, Overlay, Tap};
 use crate::runner::side_by_side;
 use bruit_kit::Roster;
 use bruit_proto::{Context, Protocol, Rng, Time, Wire, mix};
@@ -31,14 +29,12 @@ use std::time::Duration;
 
 pub use scale::Weight;
 pub use shard::Order;
-pub(crate) use stall::Stalls;
-pub(crate) use witness::Witness;
+pub use stall::Stalls;
+pub use witness::Witness;
 
 /// The widest bucket, in microseconds.
 const WIDEST: u32 = 1_000;
 
-/// Hears every message that reaches a node: from which, to which, what.
-pub(crate) type Tap<M> = Box<dyn FnMut(u32, u32, &M)>;
 /// Hears what nodes tell their users: when, which node, what.
 type Ear<E> = Box<dyn FnMut(Time, u32, E)>;
 
@@ -205,7 +201,7 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
 
     /// Another node at the place of the `i`-th, which is given back: switched on and just started, with the dice of the place.
     /// Before a witness.
-    pub(crate) fn replace(&mut self, witness: &mut impl Witness<P>, i: u32, protocol: P) -> P {
+    pub fn replace(&mut self, witness: &mut impl Witness<P>, i: u32, protocol: P) -> P {
         let shard = self.shard_of(i);
         let old = self.shards[shard].replace(i, protocol);
         self.command_before(witness, i, |p, cx| p.on_start(cx));
@@ -213,13 +209,13 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub(crate) fn arm(&mut self, fuse: Fuse<P::Message>) {
+    pub fn arm(&mut self, fuse: Fuse<P::Message>) {
         let shard = self.shard_of(fuse.node);
         self.shards[shard].fuse = Some(fuse);
     }
 
     /// The fuse, if there is one.
-    pub(crate) fn fuse(&self) -> Option<&Fuse<P::Message>> {
+    pub fn fuse(&self) -> Option<&Fuse<P::Message>> {
         self.shards.iter().find_map(|shard| shard.fuse.as_ref())
     }
 
@@ -227,7 +223,7 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     ///
     /// # Panics
     /// If blocks do not begin and end with buckets.
-    pub(crate) fn stall(&mut self, stalls: Stalls) {
+    pub fn stall(&mut self, stalls: Stalls) {
         assert!(stalls.fits(self.common.width), "blocks last whole buckets of {} us", self.common.width);
         self.shards.iter_mut().for_each(Shard::may_stand);
         self.common.stalls = Some(stalls);
@@ -280,7 +276,7 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     }
 
     /// As [`command`](Solo::command), before a witness.
-    pub(crate) fn command_before<R>(
+    pub fn command_before<R>(
         &mut self,
         witness: &mut impl Witness<P>,
         i: u32,
@@ -301,7 +297,7 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     }
 
     /// As [`run`](Solo::run), before a witness; the tap hears nothing of it.
-    pub(crate) fn run_before(&mut self, witness: &mut impl Witness<P>, span: Duration) {
+    pub fn run_before(&mut self, witness: &mut impl Witness<P>, span: Duration) {
         for _ in 0..span.as_micros() as u64 / self.common.width {
             for shard in &mut self.shards {
                 shard.bucket(&self.common, self.now, witness);
