@@ -14,16 +14,7 @@ mod state;
 mod state_sockets;
 mod tally;
 
-pub(crate) use agent::agent;
-pub(crate) use aggregate::aggregate;
-pub(crate) use events::events;
-pub(crate) use kv::kv;
-pub(crate) use overlay::overlay;
-pub(crate) use ring::ring;
-pub(crate) use speed::lab;
-pub(crate) use state::state;
-
-use crate::cli::{ClusterOptions, Format};
+use crate::cli::{Bench, ClusterOptions, Format};
 use crate::output::{self, progress};
 use anyhow::Result;
 use bruit_lab::bench::{self, Figures, Options, Spread};
@@ -31,8 +22,22 @@ use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
 
+pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
+    match command {
+        Bench::Cluster(options) => cluster(&options, format),
+        Bench::Agent(options) => agent::agent(&options, format),
+        Bench::Events(options) => events::events(&options, format),
+        Bench::Aggregate(options) => aggregate::aggregate(&options, format),
+        Bench::Kv(options) => kv::kv(&options, format),
+        Bench::Overlay(options) => Ok(overlay::overlay(&options, format)),
+        Bench::Ring(options) => ring::ring(&options, format),
+        Bench::State(options) => state::state(&options, format),
+        Bench::Lab(options) => speed::lab(&options, format),
+    }
+}
+
 /// `bench cluster`.
-pub(crate) fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
+fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
     if let Some(span) = options.soak {
         return soak(options, span, format);
     }

@@ -6,8 +6,8 @@ mod kv;
 mod lab;
 mod ring;
 
-use crate::settings::events::Way;
 use bruit::Membership;
+use bruit_daemon::settings::{AgentOptions, Way};
 use bruit_lab::experiment::Share;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
@@ -20,8 +20,8 @@ pub(crate) use bench::{
 };
 pub(crate) use kv::{How, KvOf};
 pub(crate) use lab::{
-    ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, ReplayOptions,
-    ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
+    ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
+    ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
 pub(crate) use ring::RingOf;
 
@@ -336,95 +336,6 @@ pub(crate) enum Config {
         #[command(flatten)]
         options: Box<AgentOptions>,
     },
-}
-
-/// Settings. Each is also a key of the file and a variable: `--log-format` is `log_format` and `BRUIT_LOG_FORMAT`,
-/// `--state-detector` is `detector` in the table `[state]` and `BRUIT_STATE_DETECTOR`; the file has some more. Flags come
-/// before variables before the file before defaults; tags are added up.
-#[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AgentOptions {
-    /// A TOML file of settings; also BRUIT_CONFIG.
-    #[arg(short, long, value_name = "FILE")]
-    pub(crate) config: Option<PathBuf>,
-    /// The node's name, unique in its cluster. The machine's name unless given.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) node: Option<String>,
-    /// Where to listen, UDP and TCP. 127.0.0.1:7946 unless given, or the next port that is free.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) bind: Option<String>,
-    /// The address by which others reach this node, if it is not the bound one.
-    #[arg(long, value_name = "ADDR:PORT")]
-    pub(crate) advertise: Vec<String>,
-    /// Join through this member, or through the members of a service (DNS SRV). The port is 7946 unless given. Tried again while
-    /// nobody else is known; names are looked up again each minute.
-    #[arg(long, value_name = "HOST:PORT|_SERVICE._PROTO.NAME")]
-    pub(crate) join: Vec<String>,
-    /// Send events to this group of IP multicast, too: once for all nodes on the link of the bound address. The port is 7947
-    /// unless given. The same on all nodes of a link.
-    #[arg(long, value_name = "GROUP[:PORT]")]
-    pub(crate) multicast: Option<String>,
-    /// A tag that all members see, and by which events are addressed.
-    #[arg(long, value_name = "K=V")]
-    pub(crate) tag: Vec<String>,
-    /// Whom the node knows: full, everybody; partial, some neighbours; or both, while a cluster changes from the one to the other.
-    #[arg(long)]
-    pub(crate) membership: Option<String>,
-    /// The network that the protocols' times are made for: lan, wan, or local for one machine.
-    #[arg(long)]
-    pub(crate) profile: Option<String>,
-    /// The cluster's label. Nodes with another label are ignored.
-    #[arg(long)]
-    pub(crate) label: Option<String>,
-    /// The file of the cluster's keys: the first seals, all open. `bruit keys generate` makes one.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) key_file: Option<String>,
-    /// Whether traffic is sealed: require (with a key this is the default), permissive (accept both, while a cluster changes), or
-    /// off. Without a key an agent binds more than loopback only if this says off.
-    #[arg(long)]
-    pub(crate) encrypt: Option<String>,
-    /// The directory for what must survive a restart: incarnation, known members, delivered events, history, the database.
-    /// Nothing is kept unless given.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data_dir: Option<String>,
-    /// Serve the HTTP API on this address, too: read-only unless it is loopback.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) http: Option<String>,
-    /// The log level: error, warn, info, debug, trace or off.
-    #[arg(long, value_name = "LEVEL")]
-    pub(crate) log: Option<String>,
-    /// The log format: text or json.
-    #[arg(long, value_name = "FORMAT")]
-    pub(crate) log_format: Option<String>,
-    /// The longest time that a goodbye takes at SIGTERM.
-    #[arg(long, value_name = "TIME")]
-    pub(crate) leave_within: Option<String>,
-    /// Whether the agent shares the ring: off; ready, as soon as it has found the others; or joining, where it owns nothing until
-    /// `bruit ring ready`.
-    #[arg(long)]
-    pub(crate) ring: Option<String>,
-    /// What becomes of the slots of an agent that crashes or stops: move, to others at once; or hold, until it is back or drained. The
-    /// same on all agents.
-    #[arg(long, value_name = "WHAT")]
-    pub(crate) ring_crash: Option<String>,
-    /// Take HTTP requests on this address, and bring each to the program of the agent that owns its key in the ring.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) forward: Option<String>,
-    /// The program beside this agent, which gets the requests for the agent's own keys.
-    #[arg(long, value_name = "HOST:PORT")]
-    pub(crate) upstream: Option<String>,
-    /// The header that names a request's key. The same on all agents.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) key_header: Option<String>,
-    /// The protocol that spreads events: backlog, rumor, mail or tree. The same on all nodes.
-    #[arg(long, value_name = "WAY")]
-    pub(crate) events_spread: Option<String>,
-    /// The failure detector of endpoint state: swim, phi, or both, where SWIM decides and phi is computed beside it. The same on
-    /// all nodes.
-    #[arg(long, value_name = "DETECTOR")]
-    pub(crate) state_detector: Option<String>,
-    /// The most memory that the database may take, as in 512MiB. The same on all nodes.
-    #[arg(long, value_name = "SIZE")]
-    pub(crate) kv_max: Option<String>,
 }
 
 /// Whom a node of the demo knows.

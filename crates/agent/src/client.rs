@@ -8,13 +8,14 @@ mod print;
 mod reset;
 mod ring;
 
-use crate::agent::{BAD_CONFIG, BAD_SETTINGS, NOT_SAFE};
 use crate::cli::{AggregateOf, Client, EventOf, KvOf, Output, Say, StateOf};
-use crate::config;
 use crate::output;
 use anyhow::{Context, Result};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bruit_daemon::BAD_CONFIG;
+use bruit_daemon::settings::listing;
+use bruit_http::{BAD_SETTINGS, NOT_SAFE};
 use http::{Reply, Socket};
 use serde_json::{Map, Value, json};
 use std::io::{ErrorKind, Read, Write};
@@ -22,6 +23,9 @@ use std::process::ExitCode;
 
 /// More than any agent takes as a payload, so that it is the agent who says what is too long.
 const MAX_INPUT: u64 = 64 << 10;
+
+/// What is said to a client whose agent ends in the middle of an answer.
+const NODE_GONE: &str = "the agent has stopped";
 
 /// Whether the agent is well.
 const HEALTH: &str = "/v1/health";
@@ -34,6 +38,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    const FAILED: u8 = 1;
     const USAGE: u8 = 2;
     const UNREACHABLE: u8 = 3;
     const DENIED: u8 = 4;
@@ -228,7 +233,7 @@ fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Fa
     match (format, &value) {
         (Output::Text, _) => print::text(command, &value),
         (Output::Jsonl, Value::Array(all)) => all.iter().for_each(output::json),
-        _ if matches!(command, Client::Config { origin: false }) => output::json(&config::without_origins(&value)),
+        _ if matches!(command, Client::Config { origin: false }) => output::json(&listing::without_origins(&value)),
         _ => output::json(&value),
     }
     Ok(match command {
@@ -258,7 +263,7 @@ fn refused(status: u16, problem: &Value) -> Failure {
         // The agent has tried for as long as it may.
         429 if problem["code"] == "too-many-events" => Failure::TIMEOUT,
         _ if problem["code"] == BAD_SETTINGS => BAD_CONFIG,
-        _ => crate::FAILED,
+        _ => Failure::FAILED,
     };
     // This command asks only for what an agent of its own version has.
     let lacks = status == 405 || problem["code"] == "no-such-route";
@@ -287,9 +292,9 @@ async fn follow(
         let mut out = std::io::stdout().lock();
         match writeln!(out, "{line}").and_then(|()| out.flush()) {
             Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-            Err(e) => return Err(Failure::new(crate::FAILED, e.to_string())),
+            Err(e) => return Err(Failure::new(Failure::FAILED, e.to_string())),
             Ok(()) => {}
         }
     }
-    Err(Failure::new(Failure::UNREACHABLE, crate::agent::NODE_GONE))
+    Err(Failure::new(Failure::UNREACHABLE, NODE_GONE))
 }

@@ -4,10 +4,10 @@ mod hex;
 mod pcap;
 mod reader;
 
-use crate::agent::BAD_CONFIG;
 use crate::cli::{DecodeOptions, Format};
 use crate::output;
 use anyhow::{Context, Result};
+use bruit_daemon::BAD_CONFIG;
 use reader::{Reader, Told};
 use serde_json::json;
 use std::fmt;

@@ -10,16 +10,11 @@ mod server;
 mod stage;
 mod table;
 
-#[cfg(test)]
-pub(crate) use server::routes;
-
-use crate::agent::Phase;
 use crate::cli::{DemoOptions, Format};
 use crate::output;
-use crate::picture::Picture;
-use crate::settings::events::Events;
 use anyhow::Result;
 use bruit::Profile;
+use bruit_observer::Picture;
 use cluster::Cluster;
 use order::Asked;
 use scenes::Scene;
@@ -60,7 +55,7 @@ async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<
     let picture = Picture::of_many(getrandom::u64()?, membership, cluster::ROUND, STREAMS);
     let (now, shown) = watch::channel(Now::default());
     // All on one machine.
-    let spread = Events { way: options.spread, ..Events::default() }.spread(Profile::Local);
+    let spread = options.spread.spread(Profile::Local, None);
     let mut stage = Stage::new(Cluster::empty(picture, spread, membership, options.ring), now);
     stage.begin("start", "so many nodes in one process, each with sockets of its own", Duration::from_secs(1));
     stage.cluster.start(options.nodes, options.port).await?;
@@ -88,14 +83,14 @@ async fn script(mut stage: Stage, first: Played, format: Format) -> Result<ExitC
         kept &= played.ok;
         print(&played, format).await;
     }
-    Ok(if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(output::exit_code(kept))
 }
 
 /// Serves the page until it is interrupted; scenes are lines.
 async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
-    let (orders, phase) = (mpsc::channel(ORDERS), watch::Sender::new(Phase::Running));
+    let orders = mpsc::channel(ORDERS);
     let served = server::Served { picture: stage.cluster.picture.clone(), orders: orders.0 };
-    let at = server::serve(at, served, phase.subscribe()).await?;
+    let (_server, at) = server::serve(at, served).await?;
     match format {
         Format::Json => output::json(&json!({ "page": format!("http://{at}/") })),
         Format::Text => println!("page http://{at}/"),
@@ -107,22 +102,20 @@ async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, form
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
-    phase.send_replace(Phase::Gone);
     Ok(ExitCode::SUCCESS)
 }
 
 /// The same on a terminal, until somebody quits.
 async fn show(stage: Stage, now: watch::Receiver<Now>, options: &DemoOptions, at: &str) -> Result<ExitCode> {
-    let (orders, phase) = (mpsc::channel(ORDERS), watch::Sender::new(Phase::Running));
+    let orders = mpsc::channel(ORDERS);
     let picture = stage.cluster.picture.clone();
     let served = server::Served { picture: picture.clone(), orders: orders.0.clone() };
-    let at = server::serve(at, served, phase.subscribe()).await?;
+    let (_server, at) = server::serve(at, served).await?;
     let table = table::Table::new(picture, now, orders.0, at);
     tokio::select! {
         directed = direct(stage, orders.1, !options.play, async |_: &Played| {}) => directed?,
         shown = table.run() => shown?,
     }
-    phase.send_replace(Phase::Gone);
     println!("page http://{at}/ is closed, all nodes are stopped");
     Ok(ExitCode::SUCCESS)
 }

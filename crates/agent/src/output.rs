@@ -38,6 +38,11 @@ pub(crate) fn misused(wrong: &str) -> ! {
     Cli::command().error(ErrorKind::ValueValidation, wrong).exit()
 }
 
+/// 0 if what a command checks holds, else 1.
+pub(crate) fn exit_code(holds: bool) -> ExitCode {
+    if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
 /// How much may run side by side.
 pub(crate) fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const DOCUMENT: &str = include_str!("../src/agent/api/openapi.json");
+const DOCUMENT: &str = bruit_daemon::OPENAPI;
 /// Longer than anything here takes; whoever waits so long has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 

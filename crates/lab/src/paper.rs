@@ -5,6 +5,7 @@ pub mod beat_demers;
 pub mod beat_lifeguard;
 pub mod cassandra_round;
 pub mod cassandra_wiki;
+pub mod catalog;
 pub mod demers;
 pub mod demers_antientropy;
 pub mod demers_spatial;

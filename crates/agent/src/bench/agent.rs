@@ -5,10 +5,10 @@ mod child;
 
 use crate::cli::{BenchAgentOptions, Format};
 use crate::output::{self, progress};
-use crate::process;
 use anyhow::{Context, Result, bail};
 use ask::{Asking, Listening};
 use bruit::{Node, Profile};
+use bruit_daemon::process;
 use child::Child;
 use indicatif::ProgressBar;
 use serde::Serialize;
@@ -68,7 +68,7 @@ struct Busy {
 }
 
 pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitCode> {
-    crate::agent::raise_descriptors();
+    bruit_http::raise_descriptors();
     let bar = progress(STEPS, "steps");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let figures = runtime.block_on(measure(options, &bar))?;
@@ -79,7 +79,7 @@ pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitC
     }
     let Idle { rss_mib, anonymous_mib, .. } = figures.idle;
     let small = rss_mib <= BOUNDS_MIB.0 && anonymous_mib <= BOUNDS_MIB.1;
-    Ok(if small { ExitCode::SUCCESS } else { ExitCode::from(crate::FAILED) })
+    Ok(output::exit_code(small))
 }
 
 async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figures> {

@@ -62,7 +62,7 @@ fn report<F: Serialize>(report: Report<F>, format: Format) -> ExitCode {
             report.bounds.iter().for_each(Bound::print);
         }
     }
-    if report.bounds.iter().all(|bound| bound.kept) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    output::exit_code(report.bounds.iter().all(|bound| bound.kept))
 }
 
 fn in_lab(options: &AggregateOptions) -> Figures {

@@ -169,7 +169,7 @@ pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<Exi
         Format::Text => print(&report),
     }
     let heard_all = report.each.iter().all(|row| row.missed == 0 && row.repeated == 0);
-    Ok(if heard_all { ExitCode::SUCCESS } else { ExitCode::from(crate::FAILED) })
+    Ok(output::exit_code(heard_all))
 }
 
 async fn measure(options: &BenchEventsOptions) -> Result<Report> {

@@ -85,7 +85,7 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
             bound.iter().for_each(Bound::print);
         }
     }
-    Ok(if bound.is_none_or(|bound| bound.kept) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(output::exit_code(bound.is_none_or(|bound| bound.kept)))
 }
 
 /// Starts a node on a thread of its own, which lasts as long as this process.

@@ -46,5 +46,5 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
         Format::Json => output::json(&Report { overlays, bounds }),
         Format::Text => bounds.iter().for_each(Bound::print),
     }
-    if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    output::exit_code(kept)
 }

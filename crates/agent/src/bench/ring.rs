@@ -5,10 +5,10 @@ mod forward;
 use super::bound::Bound;
 use crate::cli::{Format, RingBenchOptions};
 use crate::output::{self, progress};
-use crate::process::cpu_of_thread;
 use anyhow::Result;
 use bruit::PeerId;
 use bruit::ring::Ring;
+use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::bench::Spread;
 use bruit_lab::bench::ring::{Options, switches};
 use serde::Serialize;
@@ -69,7 +69,7 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
         }
         Format::Text => bounds.iter().for_each(Bound::print),
     }
-    Ok(if kept { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(output::exit_code(kept))
 }
 
 /// Processor time until another member is in the ring.

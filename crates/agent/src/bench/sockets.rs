@@ -3,11 +3,11 @@
 use super::loopback::{Loopback, SETTLE};
 use crate::cli::ClusterOptions;
 use crate::output::progress;
-use crate::process::{cpu, resident_mib};
 use anyhow::Result;
 use bruit::proto::{Rng, Wire};
 use bruit::stacks::swim::{Message, Update};
 use bruit::{Cut, Encrypt, Filter, KeyRing, Node, Share};
+use bruit_daemon::process::{cpu, resident_mib};
 use bruit_lab::bench::{Figures, Trial};
 use indicatif::ProgressBar;
 use std::time::Duration;

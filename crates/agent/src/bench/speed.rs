@@ -2,8 +2,8 @@
 
 use crate::cli::{Format, LabOptions, LabProtocol};
 use crate::output::{self, progress};
-use crate::process;
 use anyhow::{Context, Result, ensure};
+use bruit_daemon::process;
 use bruit_lab::bench::push::{ByCrate, ByHand, Run};
 use bruit_lab::bench::quiet::Cluster;
 use clap::ValueEnum;

@@ -40,7 +40,7 @@ pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> 
         Format::Json => output::json(&report),
         Format::Text => print(&report),
     }
-    Ok(if report.bounds.iter().all(|bound| bound.kept) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(output::exit_code(report.bounds.iter().all(|bound| bound.kept)))
 }
 
 fn in_lab(options: &StateOptions, alone: Vec<u32>) -> Figures {

@@ -1,6 +1,6 @@
 //! Numbers that each node says, and what all add up to.
 
-use crate::figure::Figure;
+use bruit_daemon::figure::Figure;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 

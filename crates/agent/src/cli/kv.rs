@@ -1,6 +1,6 @@
 //! The database that is whole on every node.
 
-use crate::kv::expected;
+use bruit_daemon::kv::expected;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;

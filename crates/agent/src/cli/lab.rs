@@ -3,6 +3,7 @@
 mod compare;
 mod multicast;
 mod overlay;
+mod paper;
 mod protocol;
 mod sweep;
 
@@ -16,6 +17,7 @@ use std::path::PathBuf;
 pub(crate) use compare::{CompareOptions, Compared, Detector, DetectorOptions};
 pub(crate) use multicast::RunMulticastOptions;
 pub(crate) use overlay::{OverlayOptions, PartialOptions};
+pub(crate) use paper::Papers;
 pub(crate) use protocol::Protocol;
 pub(crate) use sweep::{ReportOptions, SweepOptions};
 
@@ -155,7 +157,7 @@ pub(crate) struct PaperOptions {
     #[arg(long, global = true)]
     pub(crate) plot: bool,
     #[command(subcommand)]
-    pub(crate) which: Option<crate::paper::Papers>,
+    pub(crate) which: Option<Papers>,
 }
 
 #[derive(Args, Debug)]

@@ -2,7 +2,7 @@
 
 use super::Failure;
 use super::http::{ALIVE, Socket, within};
-use crate::place;
+use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpStream, UnixStream};
@@ -29,8 +29,8 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
 
 fn named(name: &str) -> Result<Option<PathBuf>, Failure> {
     let mut denied = None;
-    for folder in place::folders() {
-        let path = place::socket(&folder, name);
+    for folder in socket_path::folders() {
+        let path = socket_path::socket(&folder, name);
         match path.try_exists() {
             Ok(true) => return Ok(Some(path)),
             Err(error) if error.kind() == ErrorKind::PermissionDenied => denied = denied.or(Some(closed(&folder, &error))),
@@ -46,7 +46,7 @@ fn is_address(text: &str) -> bool {
 
 async fn only() -> Result<Socket, Failure> {
     let mut denied = None;
-    for folder in place::folders() {
+    for folder in socket_path::folders() {
         let mut found = match alive(&folder).await {
             Ok(found) => found,
             Err(error) => {
@@ -69,7 +69,7 @@ async fn only() -> Result<Socket, Failure> {
 
 async fn running() -> String {
     let mut names = Vec::new();
-    for folder in place::folders() {
+    for folder in socket_path::folders() {
         names.extend(alive(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
     }
     if names.is_empty() { "none does".into() } else { format!("there are {}", names.join(", ")) }
@@ -78,7 +78,7 @@ async fn running() -> String {
 /// Sockets that somebody listens at, or that we may not ask, or whose queue is full.
 async fn alive(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut found = Vec::new();
-    for (name, path) in place::sockets(folder)? {
+    for (name, path) in socket_path::sockets(folder)? {
         let asked = UnixStream::connect(&path).await;
         if asked.is_ok() || asked.is_err_and(|e| [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind())) {
             found.push((name, path));

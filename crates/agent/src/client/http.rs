@@ -1,7 +1,7 @@
 //! One request on one connection to an agent.
 
 use super::{Failure, HEALTH, Request};
-use crate::agent::NODE_GONE;
+use crate::client::NODE_GONE;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -137,7 +137,7 @@ impl Happenings {
             }
             self.seen = self.held.len().saturating_sub(1);
             if self.held.len() > MAX_EVENT {
-                return Err(Failure::new(crate::FAILED, "the agent sends an event without end"));
+                return Err(Failure::new(Failure::FAILED, "the agent sends an event without end"));
             }
             let frame = async { Ok(self.body.frame().await) };
             match within(SILENCE, &self.place, "what happened since is not known", frame).await? {

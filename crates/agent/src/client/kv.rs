@@ -4,11 +4,12 @@ mod import;
 
 use super::http::escape;
 use super::{Failure, Reply, Request, find, follow, print, refused};
-use crate::agent::{BAD_CONFIG, NOT_WHOLE};
 use crate::cli::{How, KvOf, Output};
-use crate::kv::{Change, value_of};
 use crate::output;
 use bruit::kv::MAX_VALUE;
+use bruit_daemon::BAD_CONFIG;
+use bruit_daemon::kv::{Change, value_of};
+use bruit_http::NOT_WHOLE;
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -144,7 +145,7 @@ fn unreadable(name: &str, error: &io::Error, help: &str) -> Failure {
 }
 
 fn broken(error: &io::Error) -> Failure {
-    Failure::new(crate::FAILED, format!("standard output: {error}"))
+    Failure::new(Failure::FAILED, format!("standard output: {error}"))
 }
 
 /// Keys in order, a page at a time.

@@ -8,8 +8,8 @@ mod state;
 mod why;
 
 use crate::cli::{Client, EventOf};
-use crate::config;
 pub(super) use aggregate::line as added_up;
+use bruit_daemon::settings::listing;
 use serde_json::Value;
 use state::key;
 pub(super) use state::rebuilt;
@@ -37,7 +37,7 @@ pub(super) fn text(command: &Client, value: &Value) {
         Client::Reload => reload(value),
         Client::History => history(value),
         Client::Keys => keys(value),
-        Client::Config { origin } => print!("{}", config::written(value, *origin)),
+        Client::Config { origin } => print!("{}", listing::written(value, *origin)),
         Client::Log { .. } => println!("{}", word(&value["filter"])),
         Client::Why { .. } => why::text(value),
         Client::State(command) => state::text(command, value),

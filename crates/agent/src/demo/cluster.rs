@@ -2,11 +2,11 @@
 
 use super::faults::Islands;
 use super::order::Way;
-use crate::agent::become_ready;
-use crate::picture::{Picture, Runs, Watched};
 use anyhow::{Context, Result, bail};
 use bruit::stacks::state::Detector;
 use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StateConfig};
+use bruit_daemon::become_ready;
+use bruit_observer::{Picture, Runs, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

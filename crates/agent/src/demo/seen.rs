@@ -1,7 +1,7 @@
 //! How the others see a node.
 
-use crate::picture::View;
 use bruit::{PeerId, Status};
+use bruit_observer::View;
 use std::fmt;
 
 /// By how many of the others, each status.

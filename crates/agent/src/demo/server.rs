@@ -1,21 +1,17 @@
 //! The page of the demo: the picture of all its nodes, and the controls that break them.
 
 use super::order::{Asked, Order, Way};
-use crate::agent::{self, Listener, Phase, Problem, Seats, change};
-use crate::picture::{self, Picture};
 use anyhow::{Context, Result};
 use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{FromRef, Query, State};
+use axum::extract::State;
 use axum::http::StatusCode;
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{get, post};
+use bruit_http::{Answer, Body, Problem, Query, Routes, Server, body_json, router};
+use bruit_observer::Picture;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::net::SocketAddr;
-use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot, watch};
-
-type Answer = Result<Json<Value>, Problem>;
+use tokio::sync::{mpsc, oneshot};
 
 /// What a request of the page finds.
 #[derive(Clone)]
@@ -24,24 +20,14 @@ pub(crate) struct Served {
     pub(super) orders: mpsc::Sender<Asked>,
 }
 
-impl FromRef<Served> for Picture {
-    fn from_ref(served: &Served) -> Picture {
-        served.picture.clone()
-    }
-}
-
-/// Serves the page at `at` until the sender of `phase` says that it is over; where that is.
-pub(super) async fn serve(at: &str, served: Served, phase: watch::Receiver<Phase>) -> Result<SocketAddr> {
-    let listener = TcpListener::bind(at).await.with_context(|| format!("cannot serve the page at {at}"))?;
-    let at = listener.local_addr()?;
-    let routes = routes().into_iter().chain(picture::routes()).collect();
-    let router = agent::guarded(routes, served);
-    tokio::spawn(agent::serve_at(Listener::Tcp(listener), Seats::new(agent::connections()), router, phase));
-    Ok(at)
+/// Serves the page at `at`; where that is.
+pub(super) async fn serve(at: &str, served: Served) -> Result<(Server, SocketAddr)> {
+    let router = served.picture.router().merge(router(routes(), served));
+    Server::at(at, router).await.with_context(|| format!("cannot serve the page at {at}"))
 }
 
 /// What only the demo serves.
-pub(crate) fn routes() -> Vec<(&'static str, &'static str, MethodRouter<Served>)> {
+fn routes() -> Routes<Served> {
     vec![
         ("POST", "/v1/leave", post(leave)),
         ("POST", "/v1/demo/kill", post(|served, body| one(served, body, Order::Kill))),
@@ -72,8 +58,8 @@ struct One {
     node: String,
 }
 
-async fn one(State(served): State<Served>, body: change::Body, what: fn(String) -> Order) -> Answer {
-    let One { node } = change::read(&body)?;
+async fn one(State(served): State<Served>, body: Body, what: fn(String) -> Order) -> Answer {
+    let One { node } = body_json(&body)?;
     order(&served, what(node)).await
 }
 
@@ -82,8 +68,7 @@ struct At {
     at: String,
 }
 
-async fn leave(State(served): State<Served>, at: Result<Query<At>, QueryRejection>) -> Answer {
-    let Query(At { at }) = at.map_err(|e| Problem::bad(e.body_text()))?;
+async fn leave(State(served): State<Served>, Query(At { at }): Query<At>) -> Answer {
     order(&served, Order::Leave(at)).await.map(|_| Json(json!({ "left": true })))
 }
 
@@ -95,8 +80,8 @@ struct Island {
     way: Way,
 }
 
-async fn cut(State(served): State<Served>, body: change::Body) -> Answer {
-    let Island { nodes, way } = change::read(&body)?;
+async fn cut(State(served): State<Served>, body: Body) -> Answer {
+    let Island { nodes, way } = body_json(&body)?;
     order(&served, Order::Cut(nodes, way)).await
 }
 
@@ -110,12 +95,35 @@ struct Loss {
     percent: u32,
 }
 
-async fn loss(State(served): State<Served>, body: change::Body) -> Answer {
-    let Loss { percent } = change::read(&body)?;
+async fn loss(State(served): State<Served>, body: Body) -> Answer {
+    let Loss { percent } = body_json(&body)?;
     order(&served, Order::Loss(percent)).await
 }
 
 /// The scenes that were played, in order.
 async fn scenes(State(served): State<Served>) -> Answer {
     Ok(Json(served.picture.scenes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    /// A key may have slashes, for which OpenAPI has no sign.
+    fn named<S>(routes: Routes<S>) -> impl Iterator<Item = (String, String)> {
+        routes.into_iter().map(|(method, path, _)| (method.to_owned(), path.replace("{*", "{")))
+    }
+
+    #[test]
+    fn the_document_describes_every_route_and_no_other() {
+        let document: serde_json::Value = serde_json::from_str(bruit_daemon::OPENAPI).expect("JSON");
+        let mut described = BTreeSet::new();
+        for (path, methods) in document["paths"].as_object().expect("paths") {
+            let named = methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");
+            described.extend(named.map(|method| (method.to_uppercase(), path.clone())));
+        }
+        let served = named(routes()).chain(named(bruit_daemon::routes())).chain(named(bruit_observer::routes()));
+        assert_eq!(described, served.collect());
+    }
 }

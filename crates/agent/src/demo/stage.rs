@@ -2,9 +2,9 @@
 
 use super::cluster::Cluster;
 use super::seen::Seen;
-use crate::picture::View;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
+use bruit_observer::View;
 use serde::Serialize;
 use std::fmt;
 use std::time::Duration;

@@ -3,8 +3,8 @@
 use super::order::{Asked, Order, Way};
 use super::seen::Seen;
 use super::stage::Now;
-use crate::picture::{Picture, Runs, Watched};
 use anyhow::Result;
+use bruit_observer::{Picture, Runs, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};

@@ -118,7 +118,7 @@ fn below_the_drivers_little_comes_from_outside() {
     let listed: BTreeSet<(String, String)> =
         rows.iter().flat_map(|r| r[1].split(", ").map(|name| (r[0].to_owned(), name.to_owned()))).collect();
     let mut used = workspace().outside;
-    used.retain(|(from, _)| !["bruit", "agent"].contains(&from.as_str()));
+    used.retain(|(from, _)| !crate::tidy::REAL.contains(&from.as_str()));
     let differ = used.symmetric_difference(&listed).map(|(from, to)| format!("{from}: {to}"));
     none_of("ARCHITECTURE.md, 'from the registry', differs from what cargo says", &differ.collect::<Vec<_>>());
 }

@@ -6,7 +6,7 @@ use crate::repository::{Text, none_of, texts};
 const MAX_LINES: usize = 600;
 
 /// The crates that meet the real world. All others are told the time, handed their dice and lend their effects.
-const REAL: [&str; 2] = ["bruit", "agent"];
+pub(crate) const REAL: [&str; 5] = ["bruit", "http", "observer", "daemon", "agent"];
 
 /// This file names what must not be named.
 const THIS: &str = "crates/agent/tests/house/tidy.rs";
@@ -119,4 +119,29 @@ fn what_is_absent_would_be_seen() {
     let text = Text { path: "crates/x/src/y.rs".into(), text: "use std::fs; // std::thread\n".into() };
     assert_eq!(words(&[&text], &["std::fs", "std::thread"]), ["crates/x/src/y.rs:1: std::fs"]);
     assert_eq!(marks(&[text], &["std::thread"]), ["crates/x/src/y.rs:1: std::thread"]);
+}
+
+#[test]
+fn every_file_of_a_page_is_served() {
+    let all = texts(&["rs", "html", "js", "css", "svg"]);
+    for (folder, list) in [
+        ("crates/observer/src/page/", "crates/observer/src/page.rs"),
+        ("crates/agent/src/lab_page/", "crates/agent/src/lab/serve/page.rs"),
+    ] {
+        let list = &all.iter().find(|t| t.path == list).expect(list).text;
+        let files: Vec<String> = all.iter().filter_map(|t| Some(format!("{:?}", t.path.strip_prefix(folder)?))).collect();
+        assert!(files.len() > 10, "{folder}: {files:?}");
+        none_of("a file that is not served", &files.into_iter().filter(|file| !list.contains(file)).collect::<Vec<_>>());
+    }
+}
+
+/// Operators filter the log by these names, so they must not change when a file moves.
+#[test]
+fn every_line_of_the_log_names_its_target() {
+    let rust = texts(&["rs"]);
+    let is_bare = |t: &Text, call| t.text.split(call).skip(1).any(|rest: &str| !rest.trim_start().starts_with("target: "));
+    let bare = rust
+        .iter()
+        .filter(|t| t.is_source() && [" error!(", " warn!(", " info!(", " debug!("].iter().any(|call| is_bare(t, *call)));
+    none_of("logs under its module's path", &bare.map(|t| t.path.clone()).collect::<Vec<_>>());
 }

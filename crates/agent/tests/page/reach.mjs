@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addressed, spread, watchesAll } from "../../src/page/events.js";
+import { addressed, spread, watchesAll } from "../../../observer/src/page/events.js";
 
 /** Four nodes that live, of which these are watched. */
 const world = (...watched) => {

@@ -20,7 +20,7 @@ impl Child {
             command.env_remove(variable);
         }
         let process = command.env("XDG_RUNTIME_DIR", &folder).stdin(Stdio::null()).spawn().context("cannot start an agent")?;
-        let socket = crate::place::socket(&folder.join("bruit"), name);
+        let socket = bruit_daemon::socket_path::socket(&folder.join("bruit"), name);
         Ok(Child { process, folder, socket })
     }
 

@@ -1,11 +1,11 @@
 //! `bruit kv import`: lines become writes of many changes. At a line that cannot be written it ends; all before it is written.
 
 use super::{ask, post, unreadable};
-use crate::agent::BAD_CONFIG;
 use crate::client::Failure;
-use crate::kv::Change;
 use crate::output;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
+use bruit_daemon::BAD_CONFIG;
+use bruit_daemon::kv::Change;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -83,7 +83,7 @@ pub(super) async fn run(agent: Option<&str>, file: &Path) -> Result<usize, Failu
 fn change(line: &[u8]) -> Result<(Change, usize), String> {
     let line = line.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(line);
     let change: Change = serde_json::from_slice(line).map_err(|e| format!("{e}; a line is as `bruit kv export` prints it"))?;
-    let _fine = crate::kv::write(std::slice::from_ref(&change))?;
+    let _fine = bruit_daemon::kv::write(std::slice::from_ref(&change))?;
     let bytes = change.value()?.map_or(0, |value| value.len());
     Ok((change, bytes))
 }

@@ -118,7 +118,7 @@ mod tests {
         let coverage = json!({ "answered": 2, "of": 5, "missing": ["c\u{1b}"], "unnamed": 2 });
         let with = |more: Value| {
             let mut all = coverage.clone();
-            crate::picture::merge(&mut all, more);
+            bruit_observer::merge(&mut all, more);
             line(&all)
         };
         assert_eq!(with(json!({ "fn": "avg", "value": 1.5 })), "1.5  (2 of 5 answered; missing: c\\u{1b}, 2 more)");

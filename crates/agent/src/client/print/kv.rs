@@ -1,7 +1,7 @@
 //! The database for people.
 
 use super::{moment, shown, word};
-use crate::kv::value_of;
+use bruit_daemon::kv::value_of;
 use indicatif::BinaryBytes;
 use serde_json::Value;
 use std::io::{self, IsTerminal, Write};

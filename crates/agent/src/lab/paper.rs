@@ -1,0 +1,163 @@
+//! `bruit lab paper`: what was published, run again.
+
+use crate::cli::{Format, PaperOptions, Papers};
+use crate::output::{self, progress, threads};
+use anyhow::{Context, Result};
+use bruit_daemon::process::cpu_of_thread;
+use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
+use bruit_lab::paper::{Bound, Paper, Seen, Verdict};
+use serde::Serialize;
+use serde_json::json;
+use std::process::ExitCode;
+
+/// A paper as JSON.
+#[derive(Serialize)]
+struct Told<'a> {
+    #[serde(flatten)]
+    paper: &'a Paper,
+    ok: bool,
+}
+
+/// `lab paper`.
+pub(crate) fn run(options: &PaperOptions, format: Format) -> Result<ExitCode> {
+    let ok = match &options.which {
+        None => {
+            list(format);
+            true
+        }
+        Some(how @ Papers { one: Some(entry), .. }) => one(entry, how, options, format)?,
+        Some(how) => all(how, options, format)?,
+    };
+    Ok(output::exit_code(ok))
+}
+
+fn one(entry: &Entry, how: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
+    let paper = paper(entry, how);
+    let ok = paper.holds();
+    let picture = paper.picture(entry.about, &typed());
+    match format {
+        Format::Json => output::json(&Told { paper: &paper, ok }),
+        Format::Text => {
+            print(&paper);
+            if options.plot {
+                println!();
+                picture.text().iter().for_each(|line| println!("{line}"));
+            }
+        }
+    }
+    if let Some(file) = &options.svg {
+        std::fs::write(file, picture.svg()).with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(ok)
+}
+
+/// The command as it was typed, but for where its picture goes.
+pub(crate) fn typed() -> String {
+    let words = std::env::args().skip(1);
+    let mut kept = vec![String::from("bruit")];
+    let mut to_file = false;
+    for word in words {
+        if !std::mem::replace(&mut to_file, word == "--svg") && !word.starts_with("--svg") {
+            kept.push(word);
+        }
+    }
+    kept.join(" ")
+}
+
+/// All papers, a line each with what is missed; whether nothing is.
+fn all(how: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
+    anyhow::ensure!(options.svg.is_none() && !options.plot, "one paper at a time is drawn");
+    let bar = progress(PAPERS.len() as u64, "papers");
+    let mut ok = true;
+    for entry @ Entry { name, .. } in PAPERS {
+        bar.set_message(*name);
+        let paper = paper(entry, how);
+        ok &= paper.holds();
+        bar.inc(1);
+        bar.suspend(|| match format {
+            Format::Json => output::json(&summary(name, &paper)),
+            Format::Text => summary_lines(name, &paper).iter().for_each(|line| println!("{line}")),
+        });
+    }
+    bar.finish_and_clear();
+    Ok(ok)
+}
+
+/// A paper in `all`, as JSON.
+fn summary(name: &str, paper: &Paper) -> serde_json::Value {
+    let missed: Vec<&Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
+    json!({ "paper": name, "ok": paper.holds(), "claims": paper.verdicts.len(), "missed": missed })
+}
+
+fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
+    let missed: Vec<&Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
+    let (all, ok) = (paper.verdicts.len(), if paper.holds() { "ok" } else { "MISSED" });
+    let mut lines = vec![format!("{name:<20} {:>3} of {all:>3}  {ok:<6}  {}", all - missed.len(), paper.source)];
+    let width = missed.iter().map(|verdict| verdict.claim.chars().count()).max().unwrap_or(0);
+    lines.extend(missed.iter().map(|verdict| format!("  {}", line(verdict, width))));
+    lines
+}
+
+fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers) -> Paper {
+    let bar = progress(0, "runs");
+    let progress = &|done, runs| {
+        bar.set_length(runs);
+        bar.set_position(done);
+    };
+    let paper = (entry.run)(&Run { quick, rounds, rules, threads: threads(), cpu: cpu_of_thread, progress });
+    bar.finish_and_clear();
+    paper
+}
+
+fn list(format: Format) {
+    for Entry { name, about, .. } in PAPERS {
+        match format {
+            Format::Json => output::json(&json!({ "paper": name, "about": about })),
+            Format::Text => println!("{name:<20} {about}"),
+        }
+    }
+}
+
+fn print(paper: &Paper) {
+    println!("{}", paper.source);
+    let width = paper.verdicts.iter().map(|verdict| verdict.claim.len()).max().unwrap_or(0);
+    if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Seen::Figure(_))) {
+        println!("{:<width$} {:>12} {:>23}", "claim", "seen", "bound");
+    }
+    paper.verdicts.iter().for_each(|verdict| println!("{}", line(verdict, width)));
+    paper.drawing.iter().for_each(|line| println!("{line}"));
+    paper.notes.iter().for_each(|note| println!("note: {note}"));
+}
+
+/// Figures in columns, words below their claim.
+pub(crate) fn line(verdict: &Verdict, width: usize) -> String {
+    let Verdict { claim, seen, bound, ok } = verdict;
+    let ok = if *ok { "ok" } else { "MISSED" };
+    match (seen, bound) {
+        (Seen::Figure(seen), Bound::Range([low, high])) => format!("{claim:<width$} {seen:>12.5} {low:>11.5}..{high:<10.5} {ok}"),
+        (seen, bound) => {
+            let words = |of: &Seen| if let Seen::Words(words) = of { words.clone() } else { String::new() };
+            let Bound::Words(published) = bound else { return String::new() };
+            format!("{claim}: {ok}\n  seen   {}\n  bound  {published}", words(seen))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_paper_is_a_line_and_what_it_misses() {
+        let holds = Verdict::range("a", 1.0, 0.0, 2.0);
+        let missed = Verdict::range("b", 3.0, 0.0, 2.0);
+        let mut paper = Paper { source: "of somebody", verdicts: vec![holds], ..Paper::default() };
+        assert_eq!(summary_lines("it", &paper), ["it                     1 of   1  ok      of somebody"]);
+        paper.verdicts.push(missed);
+        let lines = summary_lines("it", &paper);
+        assert!(
+            lines.len() == 2 && lines[0].contains("1 of   2  MISSED") && lines[1].contains("b") && lines[1].contains("3.00000")
+        );
+        assert_eq!(summary("it", &paper)["missed"][0]["claim"], "b");
+    }
+}

@@ -1,0 +1,88 @@
+//! What the control socket answers.
+
+mod aggregate;
+mod change;
+mod events;
+mod kv;
+mod look;
+mod peers;
+mod phi;
+mod reach;
+mod ring;
+mod state;
+mod why;
+
+use crate::agent::Agent;
+use axum::Router;
+use axum::http::header;
+use axum::middleware::from_fn_with_state;
+use axum::response::IntoResponse;
+use axum::routing::{delete, get, patch, post, put};
+use bruit_http::{Routes, guarded};
+use std::sync::Arc;
+
+/// All of this for programs: OpenAPI 3.1.
+pub const OPENAPI: &str = include_str!("api/openapi.json");
+
+/// What is asked how, and who answers. `openapi.json` describes each; a test compares.
+pub fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/info", get(look::info)),
+        ("GET", "/v1/config", get(look::config)),
+        ("GET", "/v1/health", get(look::health)),
+        ("GET", "/v1/members", get(look::members)),
+        ("GET", "/v1/members/{name}", get(look::member)),
+        ("GET", "/v1/peers", get(peers::all)),
+        ("GET", "/v1/members/{name}/why", get(why::why)),
+        ("POST", "/v1/members/{name}/ping", post(reach::ping)),
+        ("POST", "/v1/reachability", post(reach::reachability)),
+        ("POST", "/v1/join", post(change::join)),
+        ("POST", "/v1/leave", post(change::leave)),
+        ("POST", "/v1/force-leave", post(change::force_leave)),
+        ("GET", "/v1/events", get(events::all)),
+        ("GET", "/v1/events/tree", get(events::tree)),
+        ("PUT", "/v1/tags", put(change::set_tags)),
+        ("PATCH", "/v1/tags", patch(change::merge_tags)),
+        ("POST", "/v1/reload", post(change::reload)),
+        ("GET", "/v1/history", get(look::history)),
+        ("GET", "/v1/state", get(state::all)),
+        ("GET", "/v1/state/keys/{key}", get(state::get)),
+        ("GET", "/v1/state/namespaces/{namespace}", get(state::namespace)),
+        ("POST", "/v1/state/namespaces/{namespace}", post(state::reset)),
+        ("GET", "/v1/state/namespaces/{namespace}/{key}", get(state::get_in)),
+        ("GET", "/v1/aggregates", get(aggregate::all)),
+        ("GET", "/v1/aggregates/{name}", get(aggregate::get)),
+        ("PUT", "/v1/aggregates/{name}", put(aggregate::set)),
+        ("DELETE", "/v1/aggregates/{name}", delete(aggregate::remove)),
+        ("GET", "/v1/aggregates/{name}/stream", get(aggregate::watch)),
+        ("GET", "/v1/kv", get(kv::list)),
+        ("POST", "/v1/kv", kv::large(post(kv::write))),
+        ("GET", "/v1/kv/{*key}", get(kv::get)),
+        ("PUT", "/v1/kv/{*key}", kv::large(put(kv::put))),
+        ("DELETE", "/v1/kv/{*key}", delete(kv::remove)),
+        ("GET", "/v1/database", get(kv::status)),
+        ("GET", "/v1/database/stream", get(kv::watch)),
+        ("POST", "/v1/database/merge", post(kv::merge)),
+        ("PUT", "/v1/ring", put(ring::stand)),
+        ("POST", "/v1/ring/drain", post(ring::drain)),
+        ("GET", "/v1/ring/keys/{*key}", get(ring::owners)),
+        ("GET", "/v1/phi", get(phi::phi)),
+        ("GET", "/v1/keys", get(look::keys)),
+        ("GET", "/v1/log", get(look::log)),
+        ("PUT", "/v1/log", put(change::set_log)),
+        ("GET", "/v1/openapi.json", get(openapi)),
+        ("GET", "/metrics", get(look::metrics)),
+        ("GET", "/livez", get(look::livez)),
+        ("GET", "/readyz", get(look::readyz)),
+    ]
+}
+
+pub(super) fn router(agent: Arc<Agent>) -> Router {
+    let all = from_fn_with_state(Arc::clone(&agent), peers::needs_all);
+    let observed = agent.picture.router();
+    guarded(bruit_http::router(routes(), agent).merge(observed)).layer(all)
+}
+
+async fn openapi() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
+}

@@ -1,0 +1,71 @@
+//! The ring: who owns a key, and how this agent stands.
+
+use crate::agent::Agent;
+use axum::Json;
+use axum::extract::State;
+use bruit::PeerId;
+use bruit::ring::{Standing, slot};
+use bruit_http::{Answer, Body, Path, Problem, Query, body_json};
+use bruit_observer::zone;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Many {
+    n: Option<usize>,
+}
+
+/// The owners of a key, the first one first.
+pub(super) async fn owners(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(Many { n }): Query<Many>) -> Answer {
+    let shares = agent.node.ring().shares()?;
+    let owners = shares.owners(&key, n.unwrap_or(1)).map_err(bruit::CallError::from)?;
+    let owners: Vec<Value> = owners
+        .iter()
+        .map(|owner| {
+            json!({
+                "name": owner.record.name(),
+                "addresses": owner.record.addresses(),
+                "zone": zone(&owner.record),
+                "serves": owner.serves,
+                "held": owner.held,
+            })
+        })
+        .collect();
+    Ok(Json(json!({ "key": key, "slot": slot(&key), "owners": owners })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stand {
+    standing: String,
+}
+
+/// How this agent stands from now on.
+pub(super) async fn stand(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let Stand { standing } = body_json(&body)?;
+    let standing: Standing =
+        standing.parse().map_err(|_| Problem::bad(format!("`{standing}` is none of `joining`, `ready`, `leaving`, `left`")))?;
+    let (ring, name) = (agent.node.ring(), agent.node.name());
+    ring.stand(standing).await?;
+    let stands = ring.shares()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
+    Ok(Json(json!({ "name": name, "standing": stands.name() })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Drain {
+    name: Option<String>,
+    #[serde(default)]
+    within_ms: u64,
+}
+
+/// A member gives up its slots; this agent, unless another is named.
+pub(super) async fn drain(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let Drain { name, within_ms } = body_json(&body)?;
+    let name = name.as_deref().unwrap_or(agent.node.name());
+    let stands = agent.node.ring().drain(name, Duration::from_millis(within_ms)).await?;
+    Ok(Json(json!({ "name": name, "standing": stands.name() })))
+}

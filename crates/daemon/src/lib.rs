@@ -1,0 +1,254 @@
+//! `bruit agent`: one node, one process, until it is told to leave.
+
+mod agent;
+mod api;
+mod behind;
+mod condition;
+mod control;
+pub mod figure;
+mod forward;
+mod kept;
+pub mod kv;
+mod log;
+mod metrics;
+mod outbox;
+pub mod process;
+mod reload;
+mod ring;
+pub mod settings;
+mod signals;
+pub mod socket_path;
+mod supervisor;
+
+pub use api::{OPENAPI, routes};
+pub use ring::become_ready;
+
+use agent::Agent;
+use agent::Phase;
+use anyhow::{Context, Result, anyhow};
+use bruit::ring::Standing;
+use bruit::{CoreConfig, Membership, Node, StartError};
+use bruit_http::{FINISH, Listener, Seats, Server, connections};
+use futures_util::future::join_all;
+use sd_notify::NotifyState;
+use settings::AgentOptions;
+use settings::{Loaded, PORT, Settings};
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+const LOG: &str = "bruit::agent";
+/// Settings that cannot be used (EX_CONFIG of sysexits.h).
+pub const BAD_CONFIG: u8 = 78;
+/// What waits for the disk when the node stops is waited for so long.
+const DISK: Duration = Duration::from_secs(2);
+/// So many agents run on one machine without being told their ports, from [`PORT`] on.
+const PORTS: u16 = 32;
+
+/// Runs an agent to its end; with `colours` its log has some.
+///
+/// # Errors
+/// The system gives no thread or runtime. All else is logged, and told by the exit code.
+pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
+    let loaded = match settings::load(&options, None) {
+        Ok(loaded) => loaded,
+        Err(faults) => {
+            eprintln!("{faults}");
+            return Ok(ExitCode::from(BAD_CONFIG));
+        }
+    };
+    let log = log::Log::start(&loaded.settings, colours).context("cannot start to log")?;
+    let last = log.last_words();
+    reload::tell(&loaded.doubts);
+    // One thread: gossip is a few packets a second, and each further one has its stack and its share of the heap.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let done = runtime.block_on(serve(options, loaded, log));
+    // A name that is still being looked up is nobody's business any more.
+    runtime.shutdown_background();
+    supervisor::finish();
+    Ok(done.unwrap_or_else(|error| {
+        // Started again it would find the same.
+        let later = matches!(error.downcast_ref(), Some(StartError::DataLater { .. }));
+        last.say(&error, if later { BAD_CONFIG.into() } else { ExitCode::FAILURE })
+    }))
+}
+
+async fn serve(options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<ExitCode> {
+    // Before anything runs: a signal that comes early is a signal.
+    let signals = signals::Signals::new().context("cannot listen for signals")?;
+    let connections = connections();
+    // Before the node: what cannot be served is known before others know us.
+    let (http, forward) = (listen(&loaded.settings.http).await?, listen(&loaded.settings.forward).await?);
+    let serves = forward.as_ref().map(TcpListener::local_addr).transpose()?;
+    let node = start(&loaded.settings, serves).await?;
+    offer(&node).await?;
+    let socket = socket_path::socket(&socket_path::folder(), node.name());
+    let control = match control::bind(&socket).await {
+        Ok(control) => control,
+        Err(error) => {
+            node.stop().await;
+            return Err(error);
+        }
+    };
+    let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
+    let agent = Arc::new(Agent::new(node, options, loaded, log, at, connections));
+    let listeners = [Some(Listener::Unix(control, socket.clone())), http.map(Listener::Tcp)].into_iter().flatten();
+    let (seats, router) = (Seats::new(connections), api::router(Arc::clone(&agent)));
+    let mut serving: Vec<_> = listeners.map(|at| Server::start(at, Arc::clone(&seats), router.clone(), FINISH)).collect();
+    if let (Some(at), Some(forward), Some(upstream)) = (forward, agent.forward.clone(), agent.settings().upstream) {
+        let router = forward::router(forward, upstream);
+        serving.push(Server::start(Listener::Tcp(at), Seats::new(connections), router, agent.settings().leave_within));
+    }
+    if let Some(damage) = agent.node.damage() {
+        warn!(target: LOG, %damage, "what the data directory held is damaged");
+    }
+    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %socket.display(), "agent runs");
+    agent.kept.set(&agent.node, &agent.loaded().settings.aggregate.keep);
+    if agent.settings().ring == Some(Standing::Ready) {
+        tokio::spawn(become_ready(agent.node.clone()));
+    }
+    tokio::spawn(Arc::clone(&agent).keep_journal());
+    tokio::spawn(tell_of_disk(Arc::clone(&agent)));
+    tokio::spawn(signals.obey(Arc::clone(&agent)));
+    supervisor::tell(&[NotifyState::Ready]);
+    tokio::spawn(supervisor::keep(Arc::clone(&agent)));
+    let left = until_gone(&agent).await;
+    agent.phase.send_replace(Phase::Gone);
+    join_all(serving.into_iter().map(Server::stop)).await;
+    forget(&socket);
+    left.map(|()| ExitCode::SUCCESS)
+}
+
+async fn listen(at: &Option<String>) -> Result<Option<TcpListener>> {
+    let Some(at) = at else { return Ok(None) };
+    Ok(Some(TcpListener::bind(at).await.with_context(|| format!("cannot serve HTTP at {at}"))?))
+}
+
+/// The agent's whole life; an error if it ends otherwise than asked.
+async fn until_gone(agent: &Agent) -> Result<()> {
+    let mut phase = agent.phase.subscribe();
+    let phase = *phase.wait_for(|phase| *phase != Phase::Running).await.context("nobody says what to do")?;
+    match phase {
+        Phase::NameTaken => {
+            stop(agent).await;
+            let name = agent.node.name();
+            Err(anyhow!("another running node is called {name:?}: stop that one, or start this one with another --node"))
+        }
+        Phase::Lost => Err(anyhow!("the node has stopped by itself")),
+        Phase::Running | Phase::Leaving | Phase::Gone => {
+            info!(target: LOG, "leaving");
+            supervisor::tell(&[NotifyState::Stopping]);
+            let within = agent.loaded().settings.leave_within;
+            let asker = agent.leave_asked_by.get().map_or("a signal", String::as_str);
+            if timeout(within, agent.node.asked_by(asker).leave()).await.is_err() {
+                warn!(target: LOG, ?within, "the goodbye was not acknowledged in time");
+                stop(agent).await;
+            }
+            info!(target: LOG, "left");
+            Ok(())
+        }
+    }
+}
+
+/// Stops the node; a disk that does not answer is not waited for.
+async fn stop(agent: &Agent) {
+    if timeout(DISK, agent.node.stop()).await.is_err() {
+        warn!(target: LOG, "the disk does not answer: what was not written is lost");
+    }
+}
+
+/// Says when the data directory takes nothing, and when it does again.
+async fn tell_of_disk(agent: Arc<Agent>) {
+    let node = agent.node.handle();
+    while let Ok(storage) = node.storage_turns(true).await {
+        let why = storage.failing.unwrap_or_default();
+        warn!(target: LOG, why, "the data directory cannot be written: after a restart this node will not know what happens now");
+        let Ok(storage) = node.storage_turns(false).await else { return };
+        info!(target: LOG, lost = storage.lost, "the data directory can be written again");
+    }
+}
+
+fn forget(socket: &std::path::Path) {
+    if let Err(error) = std::fs::remove_file(socket) {
+        warn!(target: LOG, %error, socket = %socket.display(), "cannot remove the control socket");
+    }
+}
+
+/// Starts the node where it was told to be, or on the first port that is free.
+async fn start(settings: &Settings, serves: Option<SocketAddr>) -> Result<Node> {
+    let host = hostname();
+    let at = match &settings.bind {
+        Some((at, Some(port))) => return Ok(begin(settings, format!("{at}:{port}"), &host, serves).await?),
+        Some((at, None)) => at,
+        None => "127.0.0.1",
+    };
+    for port in PORT..PORT + PORTS {
+        // The first agent of a machine has the machine's name, the others say which they are.
+        let name = if port == PORT { host.clone() } else { format!("{host}-{port}") };
+        match begin(settings, format!("{at}:{port}"), &name, serves).await {
+            Err(StartError::InUse { .. }) => {}
+            started => return Ok(started?),
+        }
+    }
+    Err(anyhow!("the ports from {PORT} to {} of {at} are all in use: say which to take with --bind", PORT + PORTS - 1))
+}
+
+async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Node, StartError> {
+    let mut node = Node::bind(bind)
+        .name(settings.node.as_deref().unwrap_or(name))
+        .label(&settings.label)
+        .config(CoreConfig {
+            spread: settings.events.way.spread(settings.profile, settings.events.rumor_every),
+            ..CoreConfig::of(settings.profile)
+        })
+        .membership(settings.membership)
+        .aggregate(settings.aggregate.config(settings.profile))
+        .seeds(&settings.join);
+    if settings.ring.is_some() {
+        node = node.ring(bruit::ring::Config { serves, on_crash: settings.ring_crash, ..Default::default() });
+    }
+    if settings.membership != Membership::Partial {
+        node = node.state(settings.state.clone()).kv(settings.kv.clone());
+    }
+    // Where nothing is said the node itself judges by where it is bound: a name may lead elsewhere by now.
+    if let Some(encrypt) = settings.encrypt {
+        node = node.encrypt(encrypt);
+    }
+    if let Some(keys) = &settings.keys {
+        node = node.keys(keys.clone());
+    }
+    if let Some(group) = settings.multicast {
+        node = node.multicast(group);
+    }
+    if let Some(dir) = &settings.data_dir {
+        node = node.data_dir(dir);
+    }
+    for at in &settings.advertise {
+        node = node.advertise(*at);
+    }
+    for (key, value) in &settings.tags {
+        node = node.tag(key, value);
+    }
+    node.start().await
+}
+
+/// Says of this machine what the system tells; elsewhere than on Linux, nothing.
+async fn offer(node: &Node) -> Result<()> {
+    for (name, read) in [("load1", process::load as fn() -> Result<f64>), ("memory_used", process::used)] {
+        if read().is_ok() {
+            node.aggregate().offer(name, move || read().unwrap_or(f64::NAN)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// What this machine calls itself.
+fn hostname() -> String {
+    let read = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::fs::read_to_string("/etc/hostname"));
+    let name = read.ok().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
+    name.or_else(|| std::env::var("HOSTNAME").ok()).unwrap_or_else(|| "node".into())
+}

@@ -1,0 +1,53 @@
+//! Settings on the command line.
+
+use super::{At, Layer, Origin, SETTINGS, Shape, Value};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// The flags of an agent, as they were typed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgentOptions {
+    pub(super) config: Option<PathBuf>,
+    /// By the name of their setting.
+    given: BTreeMap<&'static str, Vec<String>>,
+}
+
+impl AgentOptions {
+    pub(super) fn layer(&self) -> Layer {
+        let given = SETTINGS.iter().filter_map(|setting| {
+            let (flag, texts) = (setting.flag?.0, self.given.get(setting.name)?.clone());
+            let at = At::Word(format!("{flag} {}", texts.join(" ")));
+            Some((setting, Value { texts, origin: Origin::Flag(flag), at }))
+        });
+        given.collect()
+    }
+}
+
+impl Args for AgentOptions {
+    fn augment_args(command: Command) -> Command {
+        let file = Arg::new("config").short('c').long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
+        let flags = SETTINGS.iter().filter_map(|setting| {
+            let (flag, value) = setting.flag?;
+            let action = if matches!(setting.shape, Shape::List | Shape::Table) { ArgAction::Append } else { ArgAction::Set };
+            let default = setting.default.filter(|text| !text.is_empty()).map(|text| format!(" [default: {text}]"));
+            let help = setting.help.to_owned() + &default.unwrap_or_default();
+            Some(Arg::new(setting.name).long(flag.trim_start_matches('-')).value_name(value).action(action).help(help))
+        });
+        command.arg(file.help("A TOML file of settings; also BRUIT_CONFIG")).args(flags)
+    }
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for AgentOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let names = SETTINGS.iter().filter(|setting| setting.flag.is_some()).map(|setting| setting.name);
+        let given = names.filter_map(|name| Some((name, matches.get_many::<String>(name)?.cloned().collect())));
+        Ok(AgentOptions { config: matches.get_one("config").cloned(), given: given.collect() })
+    }
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|read| *self = read)
+    }
+}

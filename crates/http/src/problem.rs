@@ -1,0 +1,163 @@
+//! Errors as RFC 9457 says: `application/problem+json` with types that stay.
+
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bruit::stacks::{aggregate, events, kv, state, swim};
+use bruit::{CallError, JoinError, Stopped};
+use serde_json::{Value, json};
+
+/// The code for settings that cannot be used: clients end with 78.
+pub const BAD_SETTINGS: &str = "bad-config";
+
+/// The code for a node that does not have all of the database yet.
+pub const NOT_WHOLE: &str = "not-whole";
+/// The code for what is written, but not yet safe where it was to be.
+pub const NOT_SAFE: &str = "not-safe";
+
+const REFUSED_NUMBER: &str = "refused-number";
+
+/// What most routes answer.
+pub type Answer = Result<axum::Json<Value>, Problem>;
+
+/// One error of the interface. Its type is `urn:bruit:problem:` and the code, which never changes its meaning.
+#[derive(Debug)]
+pub struct Problem {
+    status: StatusCode,
+    code: &'static str,
+    detail: String,
+    /// Each of several faults, with `detail`, `at` and `help`.
+    errors: Option<Value>,
+}
+
+impl Problem {
+    /// `code` is for programs, `detail` for people.
+    pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
+        Problem { status, code, detail: detail.into(), errors: None }
+    }
+
+    /// What is wrong, for people.
+    pub fn detail(&self) -> &str {
+        &self.detail
+    }
+
+    /// The request cannot be understood.
+    pub fn bad(detail: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::BAD_REQUEST, "bad-request", detail)
+    }
+
+    /// What was typed is no number that a node can say.
+    pub fn refused_number(detail: impl Into<String>) -> Problem {
+        Problem::new(StatusCode::CONFLICT, REFUSED_NUMBER, detail)
+    }
+
+    /// The same, and what it is about.
+    pub fn of(self, what: &str) -> Problem {
+        Problem { detail: format!("{what}: {}", self.detail), ..self }
+    }
+
+    /// Settings cannot be used; `errors` lists each fault.
+    pub fn bad_settings(detail: String, errors: Value) -> Problem {
+        Problem { status: StatusCode::UNPROCESSABLE_ENTITY, code: BAD_SETTINGS, detail, errors: Some(errors) }
+    }
+
+    /// No member has this name.
+    pub fn unknown_member(name: &str) -> Problem {
+        Problem::new(StatusCode::NOT_FOUND, "unknown-member", format!("no member is called {name:?}"))
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let Problem { status, code, detail, errors } = self;
+        let mut body = json!({
+            "type": format!("urn:bruit:problem:{code}"),
+            "title": code.replace('-', " "),
+            "status": status.as_u16(),
+            "code": code,
+            "detail": detail,
+        });
+        if let Some(errors) = errors {
+            body["errors"] = errors;
+        }
+        let kind = HeaderValue::from_static("application/problem+json");
+        let mut response = (status, [(header::CONTENT_TYPE, kind)], body.to_string()).into_response();
+        if status == StatusCode::TOO_MANY_REQUESTS || code == NOT_WHOLE {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
+    }
+}
+
+impl From<Stopped> for Problem {
+    fn from(stopped: Stopped) -> Problem {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", stopped.to_string())
+    }
+}
+
+impl From<JoinError> for Problem {
+    fn from(error: JoinError) -> Problem {
+        match &error {
+            JoinError::Resolve { .. } => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "unresolved-seed", error.to_string()),
+            JoinError::NameTaken { .. } => Problem::new(StatusCode::CONFLICT, "name-taken", error.to_string()),
+            JoinError::Stopped(stopped) => (*stopped).into(),
+            _ => Problem::new(StatusCode::BAD_GATEWAY, "no-seed-answered", error.to_string()),
+        }
+    }
+}
+
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Problem {
+        let (status, code) = match &error {
+            CallError::Partial(_) => (StatusCode::CONFLICT, "needs-all-members"),
+            CallError::Membership(swim::Refused::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-member"),
+            CallError::Membership(swim::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
+            CallError::Membership(swim::Refused::Leaving) => (StatusCode::CONFLICT, "leaving"),
+            CallError::State(state::Refused::Schema { .. }) => (StatusCode::CONFLICT, "against-schema"),
+            CallError::State(state::Refused::Namespace(_)) => (StatusCode::NOT_FOUND, "unknown-namespace"),
+            CallError::State(state::Refused::Rebuilding(_)) => (StatusCode::CONFLICT, "rebuilding"),
+            CallError::NoNumber { .. } | CallError::Aggregate(aggregate::Refused::Unknown(_)) => {
+                (StatusCode::NOT_FOUND, "unknown-number")
+            }
+            CallError::Aggregate(aggregate::Refused::Breach(_)) => (StatusCode::CONFLICT, "against-schema"),
+            CallError::Aggregate(aggregate::Refused::Busy) => (StatusCode::TOO_MANY_REQUESTS, "busy"),
+            CallError::Aggregate(_) => (StatusCode::CONFLICT, REFUSED_NUMBER),
+            CallError::Kv(refused) => match refused {
+                kv::Refused::Unknown(_) => (StatusCode::NOT_FOUND, "unknown-key"),
+                kv::Refused::Changed(..) => (StatusCode::PRECONDITION_FAILED, "changed"),
+                kv::Refused::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "too-large"),
+                kv::Refused::Busy => (StatusCode::TOO_MANY_REQUESTS, "busy"),
+                kv::Refused::NotWhole => (StatusCode::SERVICE_UNAVAILABLE, NOT_WHOLE),
+                kv::Refused::Full(_) => (StatusCode::INSUFFICIENT_STORAGE, "full"),
+                kv::Refused::Disk => (StatusCode::INSUFFICIENT_STORAGE, "disk-failing"),
+                _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+            },
+            CallError::Unowned(_) => (StatusCode::NOT_FOUND, "no-owner"),
+            CallError::NotInRing(_) => (StatusCode::NOT_FOUND, "unknown-member"),
+            CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
+            CallError::NoRing => (StatusCode::CONFLICT, "no-ring"),
+            CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
+            CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, "too-many-events"),
+            CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-key"),
+            CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
+            CallError::NotRemoved(_) => (StatusCode::CONFLICT, "written-elsewhere"),
+            CallError::Event(events::Refused::Joining) => (StatusCode::SERVICE_UNAVAILABLE, "joining"),
+            CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
+            _ => (StatusCode::UNPROCESSABLE_ENTITY, "out-of-bounds"),
+        };
+        Problem::new(status, code, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_is_to_wait_is_told_how_long() {
+        let response = Problem::from(CallError::TooManyEvents).into_response();
+        assert_eq!(
+            (response.status(), &response.headers()[header::RETRY_AFTER]),
+            (StatusCode::TOO_MANY_REQUESTS, &"1".parse().unwrap())
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! HTTP/1.1 on the control socket and, if asked, on TCP. Whoever is slow, silent or huge costs only a seat.
+
+use super::caller::Caller;
+use super::descriptors::connections;
+use super::router::guarded;
+use super::seats::{Seat, Seats, Work};
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Request, Response};
+use hyper::body::{Bytes, Frame, Incoming, SizeHint};
+use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use socket2::SockRef;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, UnixListener};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tokio_io_timeout::TimeoutStream;
+use tracing::warn;
+
+/// A connection says what it wants within this, each time, or is closed.
+const HEADERS: Duration = Duration::from_secs(10);
+/// Whoever takes nothing for so long is not waited for.
+const WRITE: Duration = Duration::from_secs(30);
+/// What hyper reads ahead and writes behind for one connection.
+const BUFFER: usize = 16 << 10;
+/// What the kernel keeps for a slow reader, of which it takes the double: 1,000 of them cost it 64 MiB.
+const KERNEL_BUFFER: usize = 32 << 10;
+/// After the system would not accept a connection, usually for want of descriptors.
+const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// Once a server is stopped, a connection that was let in may still ask for so long, and answers are finished.
+pub const FINISH: Duration = Duration::from_secs(1);
+/// Connections that the system lets wait for a listener: no more are taken at the end, however many go on coming.
+const BACKLOG: usize = 1024;
+
+/// Where connections come from.
+pub enum Listener {
+    /// With its file, which says who may use it.
+    Unix(UnixListener, PathBuf),
+    /// A port.
+    Tcp(TcpListener),
+}
+
+/// A connection's bytes, whatever carries them.
+trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+
+impl Listener {
+    async fn accept(&self) -> io::Result<(Box<dyn Io>, Caller)> {
+        Ok(match self {
+            Listener::Unix(listener, file) => {
+                let (stream, _) = listener.accept().await?;
+                let caller = Caller::process(stream.peer_cred()?, &std::fs::metadata(file)?);
+                let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                (Box::new(stream), caller)
+            }
+            Listener::Tcp(listener) => {
+                let (stream, at) = listener.accept().await?;
+                let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                stream.set_nodelay(true)?;
+                let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
+                (Box::new(stream), Caller::Network { at, loopback })
+            }
+        })
+    }
+}
+
+/// Serves until it is stopped or dropped.
+pub struct Server {
+    running: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+impl Server {
+    /// Serves at `listener`. At its end, answers that are on their way may take `finish`.
+    pub fn start(listener: Listener, seats: Arc<Seats>, router: Router, finish: Duration) -> Server {
+        let (running, gone) = oneshot::channel();
+        Server { running, task: tokio::spawn(serve(listener, seats, router, gone, finish)) }
+    }
+
+    /// Serves [guarded] routes at `host:port`; the address that it got.
+    ///
+    /// # Errors
+    /// The address cannot be bound.
+    pub async fn at(address: &str, router: Router) -> io::Result<(Server, SocketAddr)> {
+        let listener = TcpListener::bind(address).await?;
+        let bound = listener.local_addr()?;
+        Ok((Server::start(Listener::Tcp(listener), Seats::new(connections()), guarded(router), FINISH), bound))
+    }
+
+    /// Takes no more connections, and waits for the answers that are on their way.
+    pub async fn stop(self) {
+        drop(self.running);
+        let _ = self.task.await;
+    }
+}
+
+async fn serve(listener: Listener, seats: Arc<Seats>, router: Router, mut gone: oneshot::Receiver<()>, finish: Duration) {
+    // Each connection holds a receiver.
+    let ending = watch::Sender::new(());
+    let (mut last, mut backlog) = (false, 0..BACKLOG);
+    loop {
+        let accepted = if last {
+            // The system has let them in already, and would break them off.
+            if backlog.next().is_none() {
+                break;
+            }
+            let Ok(accepted) = timeout(Duration::ZERO, listener.accept()).await else { break };
+            accepted
+        } else {
+            tokio::select! {
+                _ = &mut gone => {
+                    last = true;
+                    continue;
+                }
+                accepted = listener.accept() => accepted,
+            }
+        };
+        let (stream, caller) = match accepted {
+            Ok(accepted) => accepted,
+            Err(_) if last => break,
+            Err(error) => {
+                warn!(target: "bruit::agent::server", %error, "cannot accept a connection");
+                sleep(ACCEPT_AGAIN).await;
+                continue;
+            }
+        };
+        let seat = tokio::select! {
+            biased;
+            seat = seats.take() => seat,
+            () = sleep(FINISH), if last => break,
+            _ = &mut gone, if !last => break,
+        };
+        tokio::spawn(attend(stream, caller, seat, router.clone(), ending.subscribe()));
+    }
+    drop(listener);
+    ending.send_replace(());
+    let _ = timeout(finish, ending.closed()).await;
+}
+
+/// One connection, until it ends, breaks, or its seat is needed.
+async fn attend(stream: Box<dyn Io>, caller: Caller, seat: Arc<Seat>, router: Router, mut ending: watch::Receiver<()>) {
+    let mut stream = TimeoutStream::new(stream);
+    stream.set_write_timeout(Some(WRITE));
+    let router = TowerToHyperService::new(router);
+    let asked = Notify::new();
+    let service = service_fn(|mut request: Request<Incoming>| {
+        let work = seat.work();
+        asked.notify_one();
+        request.extensions_mut().insert(caller);
+        let answer = router.call(request);
+        async move { answer.await.map(|answer: Response<Body>| answer.map(|body| AtWork { body, _work: work })) }
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEADERS).max_buf_size(BUFFER);
+    let mut connection = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service));
+    let end = async {
+        let _ = ending.changed().await;
+        // hyper would close a connection whose first request it has not read yet.
+        let _ = timeout(FINISH, asked.notified()).await;
+    };
+    // A client that breaks off is its own business.
+    tokio::select! {
+        _ = &mut connection => return,
+        () = seat.dismissed() => return,
+        () = end => connection.as_mut().graceful_shutdown(),
+    }
+    let _ = connection.await;
+}
+
+/// An answer's body, which keeps its connection at work until it is sent.
+struct AtWork {
+    body: Body,
+    _work: Work,
+}
+
+impl hyper::body::Body for AtWork {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,23 @@
+//! The page of watched nodes.
+
+use axum::response::IntoResponse;
+use bruit_http::{Files, Path, Problem, files};
+
+/// All of them; a test compares.
+const FILES: Files = files![
+    "page/":
+    "accusations.js" "actions.js" "ask.js" "averages.js" "charts.js" "clock.js" "cluster.js" "commands.js" "consensus.js"
+    "controls.js" "dom.js" "events.js" "exchange.js" "feed.js" "glyph.js" "history.js" "icon.svg" "index.html" "ink.js"
+    "inside.js" "layout.js" "legend.js" "links.js" "main.js" "meter.js" "moment.js" "notation.js" "panel.js" "plot.js" "ring.js"
+    "scenes.js" "series.js" "style.css" "summary.js" "theme.js" "timeline.js" "traffic.js" "tree.js" "types.js" "views.css"
+    "words.js" "world.js"
+];
+
+pub(super) async fn index() -> Result<impl IntoResponse, Problem> {
+    FILES.get("index.html")
+}
+
+/// Serves one file of the page.
+pub async fn file(Path(name): Path<String>) -> Result<impl IntoResponse, Problem> {
+    FILES.get(&name)
+}

@@ -1,0 +1,28 @@
+//! What is asked how of whatever watches nodes.
+
+mod events;
+mod ring;
+pub(crate) mod state;
+
+use super::{Picture, look, page, stream};
+use axum::routing::{delete, get, post, put};
+use bruit_http::Routes;
+
+/// The routes that agent and demo have in common.
+pub fn routes() -> Routes<Picture> {
+    vec![
+        ("GET", "/", get(page::index)),
+        ("GET", "/page/{file}", get(page::file)),
+        ("GET", "/v1/picture", get(look::picture)),
+        ("GET", "/v1/nodes/{name}", get(look::node)),
+        ("GET", "/v1/stream", get(stream::stream)),
+        ("GET", "/v1/trace", get(state::trace)),
+        ("GET", "/v1/ring", get(ring::all)),
+        ("GET", "/v1/ring/plan", get(ring::plan)),
+        ("POST", "/v1/events", post(events::say)),
+        ("PUT", "/v1/state/keys/{key}", put(state::set)),
+        ("DELETE", "/v1/state/keys/{key}", delete(state::remove)),
+        ("PUT", "/v1/state/namespaces/{namespace}/{key}", put(state::set_in)),
+        ("DELETE", "/v1/state/namespaces/{namespace}/{key}", delete(state::remove_in)),
+    ]
+}
