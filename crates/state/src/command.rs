@@ -1,7 +1,6 @@
 //! What the user of a node may ask for.
 
 use crate::common::Kept;
-use crate::config::Detector;
 use crate::endpoint::Status;
 use crate::event::{Event, Refused};
 use crate::message::Message;
@@ -117,9 +116,7 @@ impl<S: Spread> State<S> {
     /// # Errors
     /// [`Refused`] when nobody knows it, when it is alive or this node itself, or when membership decides.
     pub fn assassinate(&mut self, cx: &mut Context<'_, Self>, node: PeerId) -> Result<(), Refused> {
-        if self.config.detector != Detector::Phi {
-            return Err(Refused::Membership);
-        }
+        self.liveness().may_remove()?;
         if node == self.me {
             return Err(Refused::Own);
         }

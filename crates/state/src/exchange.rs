@@ -4,9 +4,9 @@
 //! the SYN stands for all of these, and only where sums differ are they listed. Agents of 0.1.0 pass over that sum, and answer
 //! for all who are not listed: they get complete lists.
 
-use crate::config::Detector;
 use crate::delta::{Delta, bound};
 use crate::digest::{Digest, Verdict, compare};
+use crate::liveness::Liveness;
 use crate::message::{Ack, Ack2, Message, Sums, Syn};
 use crate::notation::Exchange;
 use crate::spread::Spread;
@@ -89,11 +89,13 @@ impl<S: Spread> State<S> {
         self.send_syns(cx, To::Peer(to), LOW, HIGH, |entry| brief && rests(entry));
     }
 
-    /// Whom rounds leave out; membership says at once who is gone, phi takes a dead node for gone when news of that has
-    /// reached everybody.
-    pub(crate) fn rests(&self, now: Time) -> impl Fn(&Entry) -> bool + use<S> {
-        let (decides, long) = (self.config.detector == Detector::Phi, self.config.quarantine);
-        move |entry| if decides { entry.rests(now, long) } else { !entry.alive }
+    /// Whom rounds leave out.
+    pub(crate) fn rests<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
+    where
+        S: 'a,
+    {
+        let (liveness, quarantine): (&'a dyn Liveness<S>, _) = (self.liveness(), self.config.quarantine);
+        move |entry| liveness.is_gone(entry, now, quarantine)
     }
 
     /// The sum over a range, by heartbeats over those alone who are left out of rounds: the others change every sum.
@@ -179,7 +181,7 @@ impl<S: Spread> State<S> {
         }
         wants.retain(|want| !self.is_quarantined(cx, want.node, want.generation));
         let (deltas, more) = self.deltas(cx, &wants, &tells);
-        if wants.is_empty() && deltas.is_empty() && self.config.detector == Detector::Swim {
+        if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
             return;
         }
         self.counters.acks += 1;
@@ -219,7 +221,7 @@ impl<S: Spread> State<S> {
             let Ack { wants, deltas: ack, .. } = ack;
             self.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
         }
-        if !deltas.is_empty() || self.config.detector != Detector::Swim {
+        if !deltas.is_empty() || self.config.beats() {
             self.counters.ack2s += 1;
             cx.reply(from.path, Message::Ack2(Ack2 { deltas, more }));
         }

@@ -1,10 +1,9 @@
 //! Shared values whose writer is gone: somebody else says them before it is forgotten, or they would go with it.
 
-use crate::config::Detector;
 use crate::spread::Spread;
 use crate::state::State;
 use crate::value::{Key, Value};
-use bruit_proto::{Context, PeerId, Peers, Sorted};
+use bruit_proto::{Context, PeerId, Sorted};
 
 /// The writer is half forgotten when its first heir takes over. The next one follows a sixteenth of the time later, if the first
 /// does not: agents of 0.1.0 inherit nothing.
@@ -50,7 +49,7 @@ impl<S: Spread> State<S> {
     /// How many of the living follow a node on the ring of ids before this one does; no more than there are heirs.
     fn rank(&self, cx: &Context<'_, Self>, node: PeerId) -> u32 {
         let live = Sorted(&self.live);
-        let peers: &dyn Peers = if self.config.detector == Detector::Phi { &live } else { cx.peers };
+        let peers = self.liveness().peers(&live, cx.peers);
         let after = |peer: PeerId| peer.0.wrapping_sub(node.0).wrapping_sub(1);
         let before = std::iter::successors(peers.next(node), |peer| peers.next(*peer)).take(HEIRS as usize);
         before.take_while(|peer| after(*peer) < after(self.me)).count() as u32

@@ -105,7 +105,7 @@ impl<S: Spread> State<S> {
                     cx.notify(Event::Restarted(node));
                     self.hand_back(cx, from, delta, lost);
                 }
-                self.began(cx, node, delta.status);
+                self.liveness().on_generation(self, cx, node, delta.status);
             }
             Taken::GoesOn(lost) => {
                 self.spread.forget(node);

@@ -50,6 +50,7 @@ mod home;
 mod inherit;
 mod keep;
 mod learn;
+mod liveness;
 mod message;
 mod nodes;
 pub mod notation;

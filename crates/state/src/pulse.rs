@@ -1,4 +1,3 @@
-use crate::config::Detector;
 use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Duration, PeerId, Time};
@@ -38,8 +37,7 @@ impl<S: Spread> State<S> {
         let entry = self.table.get(node)?;
         let arrivals = entry.arrivals.as_ref()?;
         let phi = self.phi(node, now)?;
-        let decided = self.config.detector == Detector::Phi;
-        let alive = if decided { entry.alive } else { phi <= self.config.threshold };
+        let alive = self.liveness().is_alive_by_phi(entry, phi <= self.config.threshold);
         Some(Pulse { phi, mean: arrivals.mean(), samples: arrivals.len(), silence: arrivals.silence(now), alive })
     }
 

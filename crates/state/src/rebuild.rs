@@ -1,7 +1,6 @@
 //! A namespace that went bad is forgotten and asked for again, at a limited rate (S3, 20 July 2008: state that was wrong
 //! everywhere had to be wiped by hand, for eight hours).
 
-use crate::config::Detector;
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::event::{Event, Refused};
@@ -9,7 +8,7 @@ use crate::learn::admits;
 use crate::message::{Ack, Message};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
-use bruit_proto::{Context, PeerId};
+use bruit_proto::{Context, PeerId, Sorted};
 use std::collections::BTreeMap;
 
 /// Packets asked for in a round: 10, each of one node: 11 kB a second at most.
@@ -66,12 +65,7 @@ impl<S: Spread> State<S> {
         let Some((node, version)) = rebuild.left.iter().nth(i).map(|(node, version)| (*node, *version)) else { return };
         let generation = table.get(node).map_or(0, |entry| entry.endpoint.heart_beat.generation);
         let mut out = Vec::new();
-        if self.config.detector == Detector::Phi {
-            let live = &self.live;
-            out.extend(live.get(cx.rng.below(live.len() as u32) as usize).copied());
-        } else {
-            cx.pick(1, &|_| false, &mut out);
-        }
+        self.liveness().peers(&Sorted(&self.live), cx.peers).pick(cx.rng, 1, &|_| false, &mut out);
         for peer in out {
             self.counters.acks += 1;
             let wants = vec![Digest { node, generation, version }];

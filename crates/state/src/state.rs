@@ -1,4 +1,4 @@
-use crate::config::{Config, Detector};
+use crate::config::Config;
 use crate::counters::Counters;
 use crate::delta::{Delta, bound};
 use crate::detect::MAX_JUDGED;
@@ -16,11 +16,8 @@ use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
 use crate::table::Table;
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
-use bruit_kit::Schema;
-use bruit_proto::{
-    Change, Context, Duration, Lost, Origin, Outlet, PeerId, Peers, Protocol, Receipt, Room, Sorted, Time, Wire, mutant,
-};
+use bruit_kit::{Hlc, Schema};
+use bruit_proto::{Change, Context, Duration, Lost, Origin, Outlet, PeerId, Protocol, Receipt, Room, Sorted, Time, Wire, mutant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -240,7 +237,7 @@ impl<S: Spread> State<S> {
 
     /// How many there are to tell.
     pub(crate) fn peers(&self, cx: &Context<'_, Self>) -> u32 {
-        if self.config.detector == Detector::Phi { self.live.len() as u32 } else { cx.peers.cluster_size() }
+        self.liveness().peers(&Sorted(&self.live), cx.peers).cluster_size()
     }
 
     /// This node's own endpoint.
@@ -287,7 +284,7 @@ impl<S: Spread> State<S> {
             return;
         }
         let (live, mut out) = (Sorted(&self.live), Vec::new());
-        let peers: &dyn Peers = if self.config.detector == Detector::Phi { &live } else { cx.peers };
+        let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
         let Some(delta) = self.table.delta(node, above, cx.now) else { return };
         let (deltas, _) = bound(vec![delta], 0, self.config.packet - 1, &self.config, cx.rng);
@@ -351,7 +348,7 @@ impl<S: Spread> State<S> {
 
     fn fill_packet(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
         let peers = self.peers(cx);
-        if self.config.detector != Detector::Phi && !cx.peers.is_member(to) {
+        if !self.liveness().admits(Some(to), cx.peers) {
             return;
         }
         let State { spread, table, counters, config, .. } = self;
@@ -395,20 +392,15 @@ impl<S: Spread> Protocol for State<S> {
         if let Some(own) = self.table.entry(self.me, cx.now) {
             own.alive = true;
         }
-        if self.config.detector == Detector::Phi && !self.seeds.is_empty() {
-            self.begin_shadow(cx);
-        } else {
-            self.begin(cx, None);
-        }
+        self.liveness().on_start(self, cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        let stranger = || from.peer.is_none_or(|peer| !cx.peers.is_member(peer));
         if from.path.stream().is_some() {
             cx.reject(from, "state speaks by datagram");
         } else if from.peer == Some(self.me) {
             cx.reject(from, "state of one who calls itself as I do");
-        } else if self.config.detector != Detector::Phi && stranger() {
+        } else if !self.liveness().admits(from.peer, cx.peers) {
             cx.reject(from, "state of a stranger");
         } else {
             match self.phase {
@@ -434,16 +426,8 @@ impl<S: Spread> Protocol for State<S> {
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        if peer == self.me {
-            return;
-        }
-        match (self.config.detector, change) {
-            (_, Change::Changed) | (Detector::Phi, Change::Down) => {}
-            (_, Change::Suspected) => self.doubt(peer, cx.now),
-            (Detector::Phi, Change::Up) => self.found(cx, peer),
-            (Detector::Swim | Detector::Both, Change::Up) => self.up(cx, peer),
-            (_, Change::Left) => self.left(cx, peer),
-            (Detector::Swim | Detector::Both, Change::Down) => self.down(cx, peer),
+        if peer != self.me {
+            self.liveness().on_peer(self, cx, peer, change);
         }
     }
 

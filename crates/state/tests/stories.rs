@@ -2,8 +2,9 @@
 
 mod common;
 
-use bruit_proto::Duration;
+use bruit_proto::{Duration, Notation};
 use bruit_state::{Config, Detector, State};
+use common::beside::Message;
 use common::{Cluster, id, secs, story};
 
 struct Story {
@@ -27,7 +28,7 @@ impl Story {
 
     /// Tells what happens in this time: what was said, then what listeners were told.
     fn tell(&mut self, heading: &str, millis: u64, begin: impl FnOnce(&mut Cluster)) {
-        self.cluster.net.record();
+        self.cluster.net.record_in(Notation::note);
         begin(&mut self.cluster);
         self.cluster.net.run(Duration::from_millis(millis));
         let said = self.cluster.net.story();
@@ -103,7 +104,10 @@ fn back_from_quarantine() {
 fn a_change_among_members() {
     let mut members = common::beside::Members::with(4, 1, 0, Config { detector: Detector::Swim, ..Config::default() });
     members.run(3);
-    members.net.record();
+    members.net.record_in(|message, name| match message {
+        Message::Beat(_) => "beat".into(),
+        Message::State(message) => message.note(name),
+    });
     members.set(2, "load", "0.5");
     members.run(2);
     story::check("a_change_among_members", &(members.net.story().join("\n") + "\n"));
