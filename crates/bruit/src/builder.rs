@@ -1,19 +1,18 @@
-use crate::address;
 use crate::encrypt::Encrypt;
 use crate::error::StartError;
 use crate::event::{misfit, told};
 use crate::inbox::Post;
 use crate::node::Node;
-use crate::own;
 use crate::record::record_first_join;
 use crate::seeds::keep_joining;
 use crate::start::{Driver, Local, Stack};
+use crate::{address, own};
 use bruit_node::KeyRing;
-use bruit_stacks::history;
 use bruit_stacks::swim::Profile;
-use bruit_stacks::{CoreConfig, Full, Membership};
+use bruit_stacks::{CoreConfig, Full, Membership, history};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 
 /// The lane of the database, whose rows may be millions: they have a log of their own.
@@ -208,6 +207,17 @@ impl Builder {
     /// # Panics
     /// Outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
+        self.boxed().await
+    }
+
+    /// A future is compiled in the crate that polls it. Behind a box the node's task is compiled here, once, and optimised as this
+    /// crate is.
+    #[inline(never)]
+    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+        Box::pin(self.assemble())
+    }
+
+    async fn assemble(self) -> Result<Node, StartError> {
         let Builder { driver, config, membership, seeds, own, .. } = self;
         config.events.check()?;
         #[cfg(feature = "ring")]

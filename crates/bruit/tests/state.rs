@@ -137,7 +137,7 @@ async fn a_key_written_on_both_sides_of_a_cut_has_one_value_after_it() {
 /// Mission row S6: a flipped bit is counted and changes nothing. What `a` sends to `b` goes through a socket of ours, for that
 /// is what `b` advertises; the packet that brings a value comes first in all its damaged forms, then as it was.
 #[tokio::test]
-async fn s6_a_flipped_bit_is_counted_and_changes_nothing() {
+async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let between = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("a socket");
     let at = between.local_addr().expect("an address");
     let node = |name: &str| Node::bind("127.0.0.1:0").name(name).profile(Profile::Local).state(StateConfig::default());

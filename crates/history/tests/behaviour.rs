@@ -4,7 +4,7 @@ mod common;
 
 use bruit_history::{Config, Event, History, Refused, What};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Duration, PeerId, Restored};
+use bruit_proto::{Duration, Notation, PeerId, Restored};
 use common::{Cluster, story};
 use std::collections::BTreeMap;
 
@@ -356,7 +356,7 @@ fn a_cut_heals() {
     cluster.append(2, "right");
     cluster.run(2);
     cluster.net.heal();
-    cluster.net.record();
+    cluster.net.record_in(Notation::note);
     cluster.until_equal(MINUTE).expect("equal");
     cluster.net.run(Duration::from_millis(20));
     let lines = cluster.net.story();

@@ -7,6 +7,7 @@ mod beat;
 mod desk;
 mod disk;
 mod pipes;
+mod story;
 
 use crate::context::{Batch, Context, Receipt};
 use crate::mix;
@@ -21,6 +22,7 @@ use disk::Disk;
 use pipes::{End, Pipes};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use story::{Line, Note};
 
 pub use beat::{Beat, Pulse};
 
@@ -74,6 +76,7 @@ pub struct Harness<P: Protocol> {
     now: Time,
     trace: u64,
     story: Option<Vec<String>>,
+    notation: Option<Note<P::Message>>,
 }
 
 impl<P: Protocol> Harness<P> {
@@ -104,6 +107,7 @@ impl<P: Protocol> Harness<P> {
             now: Time::ZERO,
             trace: 0,
             story: None,
+            notation: None,
         };
         for i in 1..=n {
             harness.turn(i, |p, cx| p.on_start(cx));
@@ -149,6 +153,13 @@ impl<P: Protocol> Harness<P> {
     /// From now on keep one line for each thing that happens.
     pub fn record(&mut self) {
         self.story = Some(Vec::new());
+    }
+
+    /// As [`record`](Harness::record), for people to read: given [`Notation::note`](crate::Notation::note), messages stand as
+    /// `bruit decode` prints them.
+    pub fn record_in(&mut self, notation: Note<P::Message>) {
+        self.notation = Some(notation);
+        self.record();
     }
 
     /// The lines kept since the last call.
@@ -275,7 +286,7 @@ impl<P: Protocol> Harness<P> {
                 _ => {
                     let i = timer.expect("one of the two is due").1;
                     let t = self.sites[i as usize - 1].desk.timers.take_due(self.now).expect("it is due");
-                    self.note(|| format!("{i} timer {t:?}"));
+                    self.note(i, &Line::Timer(&t));
                     self.turn(i, |p, cx| p.on_timer(cx, t));
                 }
             }
@@ -288,7 +299,7 @@ impl<P: Protocol> Harness<P> {
         let to = self.index(to).map_or(to, |i| self.id(i));
         let lost = self.dice.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
         let (a, b) = (self.index(from).unwrap_or(0), self.index(to).unwrap_or(0));
-        self.note(|| format!("{a} {} {b} {messages:?}", if lost { "-x" } else { "->" }));
+        self.note(a, &Line::Packet(if lost { "-x" } else { "->" }, b, &messages));
         if !lost {
             let delay = self.dice.between(self.links.delay.0, self.links.delay.1);
             self.later(delay, Due::Packet { from, to, messages });
@@ -343,11 +354,13 @@ impl<P: Protocol> Harness<P> {
         self.due.insert((self.now + after, self.order), due);
     }
 
-    fn note(&mut self, line: impl FnOnce() -> String) {
-        let line = format!("{:?} {}", self.now, line());
-        self.trace = line.bytes().fold(self.trace, |h, b| mix(h ^ u64::from(b)));
+    fn note(&mut self, site: u32, line: &Line<'_, P>) {
+        let exact = format!("{:?} {site} {}", self.now, line.exact());
+        self.trace = exact.bytes().fold(self.trace, |h, b| mix(h ^ u64::from(b)));
+        let name = |id| self.index(id).map_or_else(|| format!("{id:?}"), |i| i.to_string());
+        let told = self.notation.map_or(exact, |note| format!("{:?} {site} {}", self.now, line.noted(note, &name)));
         if let Some(story) = &mut self.story {
-            story.push(line);
+            story.push(told);
         }
     }
 
@@ -370,7 +383,7 @@ impl<P: Protocol> Harness<P> {
         }
         for (stream, message) in done.written {
             let end = End { site: me, stream };
-            self.note(|| format!("{i} => {stream:?} {message:?}"));
+            self.note(i, &Line::Written(stream, &message));
             self.pipes.touch(end, self.now);
             self.later(delay * 2, Due::Written { to: end, message });
         }
@@ -398,7 +411,7 @@ impl<P: Protocol> Harness<P> {
         let full = chunk.left() == 0;
         let delay = self.stream_delay() * 2;
         for message in chunk.0 {
-            self.note(|| format!("{i} => {:?} {message:?}", end.stream));
+            self.note(i, &Line::Written(end.stream, &message));
             self.later(delay, Due::Written { to: end, message });
         }
         if full {
@@ -447,7 +460,7 @@ impl<P: Protocol> Harness<P> {
             }
             self.pipes.forget(to);
         }
-        self.note(|| format!("{i} stream {:?} {what:?}", to.stream));
+        self.note(i, &Line::Stream(to.stream, what));
         self.turn(i, |p, cx| p.on_stream(cx, to.stream, what));
         if what == StreamNews::Opened {
             self.fill_stream(to);

@@ -75,14 +75,14 @@ mod tests {
     use super::*;
     use crate::Profile;
 
-    /// serf-wire section 10: 33 members double the interval, 65 triple it, 129 make it four times, 1000 six, 10,000 ten.
+    /// memberlist's `pushPullScale`: 33 members double the interval, 65 triple it, 129 make it four times, 1000 six, 10,000 ten.
     #[test]
     fn push_pull_scales_as_memberlist_does() {
         let times = |n| Config::push_pull_every(n).as_secs() / 30;
         assert_eq!([2, 32, 33, 64, 65, 129, 1000, 10_000].map(times), [1, 1, 2, 2, 3, 4, 6, 10]);
     }
 
-    /// serf-wire section 8.3: multiplier 4 wants two confirmations, none among three members.
+    /// memberlist's `suspectNode`: multiplier 4 wants two confirmations, none among three members.
     #[test]
     fn confirmations_of_both() {
         let k = |config: &Config| [2, 3, 4, 100].map(|n| config.confirmations(n));

@@ -209,7 +209,7 @@ mod tests {
         [0, 1, 2, 3].map(|c| suspicion_timeout(config, n, c).as_millis())
     }
 
-    /// Lifeguard section IV-B with memberlist's values (serf-wire section 8.3): n = 100 lasts 8 to 48 s, n = 1000 12
+    /// Lifeguard section IV-B with memberlist's values: n = 100 lasts 8 to 48 s, n = 1000 12
     /// to 72 s, n = 3 exactly 4 s.
     #[test]
     fn memberlists_timeouts() {

@@ -89,7 +89,7 @@ fn sigterm_while_partitioned_ends_in_time_and_is_no_failure() {
 /// Mission row S2: nodes gossip about themselves and about others they have gossiped about. A and C do not hear each other,
 /// and C's heartbeats reach A through B.
 #[test]
-fn s2_a_cut_from_c_still_hears_its_heart_through_b() {
+fn a_cut_from_c_still_hears_its_heart_through_b() {
     let hosts = match Hosts::up(2) {
         Ok(hosts) => hosts,
         Err(why) => return skipped("network namespaces", &why),

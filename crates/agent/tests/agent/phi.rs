@@ -30,7 +30,7 @@ const LS: [&str; 5] = ["state", "ls", "--phi", "--agent", "a"];
 
 /// Mission row U4: a second family of failure detectors, live.
 #[test]
-fn u4_phi_beside_membership_and_every_disagreement() {
+fn phi_beside_membership_and_every_disagreement() {
     let machine = Machine::new();
     let [_a, _b, mut c] = three(&machine, "both");
     let heard =

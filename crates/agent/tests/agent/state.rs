@@ -100,7 +100,7 @@ fn until_metric(machine: &Machine, line: &str) {
 
 /// Mission row S6: server state spreads, and one bad value cannot poison it.
 #[test]
-fn s6_a_bad_value_is_refused_where_it_is_set_and_dropped_where_it_arrives() {
+fn a_bad_value_is_refused_where_it_is_set_and_dropped_where_it_arrives() {
     let machine = Machine::new();
     let _agents = guarded(&machine, LOAD);
     let out = machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]);

@@ -1,71 +1,52 @@
 use std::fmt;
 use std::time::Duration;
 
-/// What must hold of every run: the codes of `docs/simulator.md` and of the story that a replay tells.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Invariant {
-    /// Always: nobody holds an incarnation above what the member itself has issued.
-    M1,
-    /// Always: per observer and process, (incarnation, status) of a member never goes back.
-    M2,
-    /// In the calm: a crash and a change are known to all in time, and every member probes every other within 3N
-    /// periods: 2N-1 while view and clock stand.
-    M3,
-    /// In gentle runs: no living node is declared dead.
-    M4,
-    /// After the calm: all live views are equal, and those that left are left.
-    M5,
-    /// Always: whoever is dead or left returns only by a higher incarnation or as another process.
-    M6,
-    /// Of two processes under one name one goes on, the other is told.
-    M7,
-    /// Always: packets, rates and streams within their bounds.
-    M8,
-    /// A living node is alive in all views within a bound after the faults end.
-    M9,
-    /// Always: of whom a node has told that they are up, they are the live members in its table.
-    M10,
-    /// Always: what is delivered was said, byte by byte.
-    D1,
-    /// Always: an event is delivered at most once in a process's life.
-    D2,
-    /// An event that anybody has is delivered at everyone who was a member when it was said: at the end, and in time if it
-    /// was said in the calm.
-    D3,
-    /// Always: who is reported to have an event has delivered it, in this process or an earlier one.
-    D4,
-    /// After the calm: all histories are equal, and what a node acknowledged and its disk still holds is in them.
-    H1,
-    /// Always: an answer is the sum of the numbers of those that it says it covers.
-    A1,
-    /// At the end: what somebody has asked each second is, at all nodes, the sum of all.
-    A2,
-    /// Who says that it has all of the database has what others had when it began; after the calm every member has all, and all the
-    /// same.
-    K1,
-    /// A write is on as many disks as its user is told; after the calm it is current at all members, or overwritten by a later
-    /// one, unless all disks that had it were lost.
-    K2,
-    /// Always: what a watcher knows from changes alone is what its node holds.
-    K3,
-    /// Always: no node goes back to an earlier version of a key, so no delete is undone.
-    K4,
-    /// Always: what a node holds was written, and no stamp is given to two writes.
-    K5,
-    /// Always: a node holds no more keys than were written, and of what waits no more than there is.
-    K6,
-    /// Always: the accusers of a suspicion are different members, and not the accused.
-    L1,
-    /// After the calm, where nodes know their neighbours alone: these are one island, and both ends know of each link.
-    O1,
-    /// Always: nodes that know the same owners have the same ring, however they came to know them.
-    R1,
-    /// After the calm: all have one ring, and for each slot exactly one node acts, which runs and is ready or leaving.
-    R2,
-    /// In the calm: a request is served after two forwards at most, by a node that owns slots or did a moment ago.
-    R3,
-    /// Always: nothing panics.
-    P1,
+macro_rules! invariants {
+    ($($code:ident: $meaning:literal,)+) => {
+        /// What must hold of every run. `docs/simulator.md` has the same table.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Invariant {
+            $(#[doc = $meaning] $code,)+
+        }
+
+        /// Each with its meaning, in their order.
+        const MEANINGS: &[(Invariant, &str)] = &[$((Invariant::$code, $meaning)),+];
+    };
+}
+
+invariants! {
+    M1: "nobody holds an incarnation of a member that the member has not issued",
+    M2: "no node's view of a member goes back to an older incarnation or status",
+    M3: "while no faults happen, all nodes learn of a crash or a change in time, and each member probes every other within \
+         three laps",
+    M4: "without severe faults no living node is declared dead",
+    M5: "after the faults all live nodes have the same view, and members that left are shown as left",
+    M6: "a member that is dead or left comes back only with a higher incarnation or as a new process",
+    M7: "of two processes with one name, one goes on and the other learns of it",
+    M8: "packets, rates and streams stay within their bounds",
+    M9: "a living node is alive in all views soon after the faults end",
+    M10: "the members that a node has reported as up are the live ones in its table",
+    D1: "what is delivered was sent, byte by byte",
+    D2: "a process delivers an event at most once",
+    D3: "an event that any node has is delivered at every node that was a member when it was sent",
+    D4: "a node that is reported to have an event has delivered it",
+    H1: "after the faults all histories are equal, and nothing that was acknowledged is missing",
+    A1: "an answer is the sum of the numbers of the members that it says it covers",
+    A2: "after the faults, what some node has asked each second is the sum of all, at all nodes",
+    K1: "a node that says it has all of the database has what the others had when it started; after the faults all members have \
+         all of it, and the same",
+    K2: "a write is on as many disks as its user is told; after the faults it is at all members, or a later write of its key \
+         is, unless every disk that had it was lost",
+    K3: "what follows from the changes that a watcher reads is what its node holds",
+    K4: "no node goes back to an earlier version of a key, so no delete is undone",
+    K5: "what a node holds was written, and no two writes have one version",
+    K6: "a node holds no more keys than were written, and a bounded number of things that wait",
+    L1: "the accusers of a suspicion are different members, and the accused is not among them",
+    O1: "where nodes know their neighbours alone, these are one island, and both ends know of each link",
+    R1: "nodes that know the same owners have the same ring",
+    R2: "after the faults all have one ring, and exactly one running owner acts for each slot",
+    R3: "while nodes join and leave the ring by plan, an owner serves each request after two forwards at most",
+    P1: "nothing panics",
 }
 
 /// An invariant that did not hold.
@@ -95,13 +76,22 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:.3} s: {:?}", self.at.as_secs_f64(), self.invariant)?;
         self.node.iter().try_for_each(|node| write!(f, " at node {node}"))?;
-        write!(f, ": {}", self.what)
+        write!(f, ": {} (must hold: {})", self.what, MEANINGS[self.invariant as usize].1)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_code_is_explained_where_it_is_printed_and_in_the_manual() {
+        let manual = include_str!("../../../../docs/simulator.md");
+        for &(invariant, meaning) in MEANINGS {
+            assert!(Violation { at: Duration::ZERO, invariant, node: None, what: String::new() }.to_string().contains(meaning));
+            assert!(manual.contains(&format!("| {invariant:?} | {meaning} |")), "{invariant:?}");
+        }
+    }
 
     #[test]
     fn alike_is_what_says_the_same_of_others() {
