@@ -7,23 +7,23 @@ mod lab;
 mod ring;
 
 use bruit::Membership;
-use bruit_daemon::settings::{AgentOptions, Way};
+use bruit_daemon::settings::{AgentOptions, Dissemination};
 use bruit_lab::experiment::Share;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use aggregate::{AggregateOf, Asked, Whom};
+pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
     OverlayBenchOptions, RingBenchOptions, StateDetector, StateOptions,
 };
-pub(crate) use kv::{How, KvOf};
+pub(crate) use kv::{KvCommand, WriteOptions};
 pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
     ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
-pub(crate) use ring::RingOf;
+pub(crate) use ring::RingCommand;
 
 /// A gossip system: who is in a cluster, who has failed, events for every member, and data that all share.
 #[derive(Debug, Parser)]
@@ -92,7 +92,7 @@ pub(crate) enum Command {
     Client(Client),
     /// Read and write the database: small data that is whole on every node, such as configuration. The latest write holds.
     #[command(subcommand)]
-    Kv(KvOf),
+    Kv(KvCommand),
     /// Check the settings of an agent, or show them.
     #[command(subcommand)]
     Config(Config),
@@ -172,19 +172,19 @@ pub(crate) enum Client {
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Event {
         #[command(subcommand)]
-        of: Option<EventOf>,
+        of: Option<EventCommand>,
         #[command(flatten)]
-        say: Say,
+        say: EventOptions,
     },
     /// Read and write endpoint state: keys that each node publishes, and keys that all share.
     #[command(subcommand)]
-    State(StateOf),
+    State(StateCommand),
     /// Numbers that each node says, such as its load, and what all of them add up to.
     #[command(subcommand, name = "agg")]
-    Aggregate(AggregateOf),
+    Aggregate(AggregateCommand),
     /// Who owns a key: the agents that share the ring, and who joins and leaves it.
     #[command(subcommand)]
-    Ring(RingOf),
+    Ring(RingCommand),
     /// Show why a member is alive, suspect, dead or left: who suspected it, who confirmed, what the agent's own probe tried, phi
     /// and the agent's own health then, and how it ended.
     Why {
@@ -224,7 +224,7 @@ pub(crate) enum Client {
 
 /// Something to say.
 #[derive(Args, Debug)]
-pub(crate) struct Say {
+pub(crate) struct EventOptions {
     /// The event's name.
     #[arg(required = true)]
     pub(crate) name: Option<String>,
@@ -246,7 +246,7 @@ pub(crate) struct Say {
 
 /// What was said.
 #[derive(Debug, Subcommand)]
-pub(crate) enum EventOf {
+pub(crate) enum EventCommand {
     /// List recent events, and the agent's state for each: S susceptible (it lacks the event), I infective (it still passes copies
     /// on), R removed (it has stopped).
     Ls {
@@ -258,7 +258,7 @@ pub(crate) enum EventOf {
 
 /// What to do with endpoint state. A key is the agent's own, or with a namespace the whole cluster's.
 #[derive(Debug, Subcommand)]
-pub(crate) enum StateOf {
+pub(crate) enum StateCommand {
     /// Set a key that the agent publishes, or one that all share.
     Set {
         /// `load`, or `bucket/n_val` for all.
@@ -340,16 +340,16 @@ pub(crate) enum Config {
 
 /// Whom a node of the demo knows.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum Known {
+pub(crate) enum DemoMembership {
     Full,
     Partial,
 }
 
-impl From<Known> for Membership {
-    fn from(known: Known) -> Membership {
+impl From<DemoMembership> for Membership {
+    fn from(known: DemoMembership) -> Membership {
         match known {
-            Known::Full => Membership::Full,
-            Known::Partial => Membership::Partial,
+            DemoMembership::Full => Membership::Full,
+            DemoMembership::Partial => Membership::Partial,
         }
     }
 }
@@ -371,10 +371,10 @@ pub(crate) struct DemoOptions {
     pub(crate) http: Option<String>,
     /// How events travel.
     #[arg(long, value_enum, default_value = "backlog")]
-    pub(crate) spread: Way,
+    pub(crate) spread: Dissemination,
     /// Whom each node knows: everybody, or some neighbours.
     #[arg(long, value_enum, default_value = "full")]
-    pub(crate) membership: Known,
+    pub(crate) membership: DemoMembership,
     /// The nodes share a hash ring, and the page shows how its slots move.
     #[arg(long, conflicts_with = "membership")]
     pub(crate) ring: bool,

@@ -8,7 +8,7 @@ mod print;
 mod reset;
 mod ring;
 
-use crate::cli::{AggregateOf, Client, EventOf, KvOf, Output, Say, StateOf};
+use crate::cli::{AggregateCommand, Client, EventCommand, EventOptions, KvCommand, Output, StateCommand};
 use crate::output;
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -61,12 +61,12 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         let socket = find::agent(agent).await?;
         match command {
             Client::Monitor => monitor(socket, format, &[]).await,
-            Client::Aggregate(AggregateOf::Watch { .. }) => {
+            Client::Aggregate(AggregateCommand::Watch { .. }) => {
                 follow(socket, &request.path, format, |summary| Some(print::added_up(summary))).await
             }
-            Client::State(StateOf::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
-            Client::State(StateOf::Watch) => monitor(socket, format, &["state", "state-removed", "lagged"]).await,
-            Client::State(StateOf::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
+            Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
+            Client::State(StateCommand::Watch) => monitor(socket, format, &["state", "state-removed", "lagged"]).await,
+            Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::Members { name: None, .. } if format == Output::Text => {
                 let done = answer(command, socket.ask(&request).await?, format)?;
                 if is_partial(agent).await {
@@ -89,7 +89,7 @@ async fn is_partial(agent: Option<&str>) -> bool {
 }
 
 /// What is asked of the database.
-pub(crate) fn kv(command: &KvOf, agent: Option<String>, format: Output) -> Result<ExitCode> {
+pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
     talk(agent, async |agent| kv::run(command, agent, format).await)
 }
 
@@ -160,16 +160,16 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
             patch.extend(delete.iter().map(|key| (key.clone(), Value::Null)));
             send("PATCH", "/v1/tags", Value::Object(patch))
         }
-        Client::Event { of: Some(EventOf::Ls { tree: None }), .. } => get("/v1/events"),
-        Client::Event { of: Some(EventOf::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
-        Client::Event { of: Some(EventOf::Ls { tree: Some(Some(id)) }), .. } => {
+        Client::Event { of: Some(EventCommand::Ls { tree: None }), .. } => get("/v1/events"),
+        Client::Event { of: Some(EventCommand::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
+        Client::Event { of: Some(EventCommand::Ls { tree: Some(Some(id)) }), .. } => {
             get(&format!("/v1/events/tree?id={}", http::escape(id)))
         }
         Client::Event { of: None, say } => send("POST", "/v1/events", said(say)?),
     }))
 }
 
-fn said(say: &Say) -> Result<Value> {
+fn said(say: &EventOptions) -> Result<Value> {
     let payload = BASE64_STANDARD.encode(payload_of(say.payload.as_deref())?);
     let mut said = json!({ "name": say.name, "payload_base64": payload, "to": say.tags });
     if let Some(node) = &say.node {
@@ -182,7 +182,7 @@ fn said(say: &Say) -> Result<Value> {
     Ok(said)
 }
 
-fn state_of(command: &StateOf) -> Request {
+fn state_of(command: &StateCommand) -> Request {
     let path = |key: &str| match key.split_once('/') {
         Some((namespace, key)) => format!("/v1/state/namespaces/{}/{}", http::escape(namespace), http::escape(key)),
         None => format!("/v1/state/keys/{}", http::escape(key)),
@@ -190,14 +190,14 @@ fn state_of(command: &StateOf) -> Request {
     let by = |node: &Option<String>| node.as_ref().map_or_else(String::new, |n| format!("?node={}", http::escape(n)));
     let get = |path| Request { method: "GET", path, body: None };
     match command {
-        StateOf::Rm { keys } => Request { method: "DELETE", path: path(keys.first().map_or("", |key| key)), body: None },
-        StateOf::Set { key, value } => Request { method: "PUT", path: path(key), body: Some(json!({ "value": value })) },
-        StateOf::Get { key, node } => get(path(key) + &by(node)),
-        StateOf::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
-        StateOf::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),
-        StateOf::Reset { namespace, .. } => get(reset::path(namespace)),
-        StateOf::Watch => get("/v1/stream".into()),
-        StateOf::Trace => get("/v1/trace".into()),
+        StateCommand::Rm { keys } => Request { method: "DELETE", path: path(keys.first().map_or("", |key| key)), body: None },
+        StateCommand::Set { key, value } => Request { method: "PUT", path: path(key), body: Some(json!({ "value": value })) },
+        StateCommand::Get { key, node } => get(path(key) + &by(node)),
+        StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
+        StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),
+        StateCommand::Reset { namespace, .. } => get(reset::path(namespace)),
+        StateCommand::Watch => get("/v1/stream".into()),
+        StateCommand::Trace => get("/v1/trace".into()),
     }
 }
 
@@ -205,7 +205,7 @@ fn state_of(command: &StateOf) -> Request {
 async fn remove(agent: Option<&str>, keys: &[String], format: Output) -> Result<ExitCode, Failure> {
     let mut first = None;
     for key in keys {
-        let one = StateOf::Rm { keys: vec![key.clone()] };
+        let one = StateCommand::Rm { keys: vec![key.clone()] };
         let reply = find::agent(agent).await?.ask(&state_of(&one)).await?;
         if let Err(failure) = answer(&Client::State(one), reply, format) {
             first.get_or_insert(failure.code);
@@ -242,7 +242,7 @@ fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Fa
         Client::Event { of: None, .. } if value["addressed"] == 0 => ExitCode::from(Failure::NOT_FOUND),
         Client::Event { of: None, .. } if value["met"] == false => ExitCode::from(Failure::PARTIAL),
         Client::Reachability if value["silent"] != json!([]) => ExitCode::from(Failure::PARTIAL),
-        Client::Aggregate(AggregateOf::Get { .. } | AggregateOf::Ls { .. }) if value["of"] == 0 => {
+        Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) if value["of"] == 0 => {
             ExitCode::from(Failure::NOT_FOUND)
         }
         Client::Aggregate(_) if value["missing"].as_array().is_some_and(|all| !all.is_empty()) => {

@@ -8,7 +8,7 @@ use crate::cli::{DecodeOptions, Format};
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_daemon::BAD_CONFIG;
-use reader::{Reader, Told};
+use reader::{Decoded, Reader};
 use serde_json::json;
 use std::fmt;
 use std::fs::File;
@@ -21,7 +21,7 @@ const LONGEST: u64 = 256 << 20;
 
 /// One datagram, and where it was found.
 #[derive(Debug)]
-struct Found {
+struct Datagram {
     at: Place,
     /// Microseconds since 1970, and between whom, where a capture says so.
     seen: Option<(u64, SocketAddr, SocketAddr)>,
@@ -79,14 +79,14 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     Ok(if bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(BAD_CONFIG) })
 }
 
-fn print(found: &Found, told: &Told, format: Format) {
+fn print(found: &Datagram, told: &Decoded, format: Format) {
     match format {
         Format::Json => output::json(&object(found, told)),
         Format::Text => println!("{}", line(found, told)),
     }
 }
 
-fn object(found: &Found, told: &Told) -> serde_json::Value {
+fn object(found: &Datagram, told: &Decoded) -> serde_json::Value {
     let mut value = json!({
         "bytes": found.bytes.len(),
         "sender": told.sender,
@@ -113,7 +113,7 @@ fn object(found: &Found, told: &Told) -> serde_json::Value {
 }
 
 /// One packet for people. Others wrote it: nothing in it may move the cursor.
-fn line(found: &Found, told: &Told) -> String {
+fn line(found: &Datagram, told: &Decoded) -> String {
     let mut parts = vec![found.at.to_string()];
     if let Some((at, from, to)) = found.seen {
         parts.push(format!("{}.{:06} {from} > {to}", at / 1_000_000, at % 1_000_000));

@@ -3,9 +3,9 @@
 mod cluster;
 mod faults;
 mod neighbours;
+mod opinions;
 mod order;
 mod scenes;
-mod seen;
 mod server;
 mod stage;
 mod table;
@@ -14,7 +14,7 @@ use crate::cli::{DemoOptions, Format};
 use crate::output;
 use anyhow::Result;
 use bruit::Profile;
-use bruit_observer::Picture;
+use bruit_observer::Observer;
 use cluster::Cluster;
 use order::Asked;
 use scenes::Scene;
@@ -52,16 +52,16 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
 /// All nodes run and none knows another: the first scene.
 async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<Now>)> {
     let membership = options.membership.into();
-    let picture = Picture::of_many(getrandom::u64()?, membership, cluster::ROUND, STREAMS);
+    let observer = Observer::of_many(getrandom::u64()?, membership, cluster::ROUND, STREAMS);
     let (now, shown) = watch::channel(Now::default());
     // All on one machine.
     let spread = options.spread.spread(Profile::Local, None);
-    let mut stage = Stage::new(Cluster::empty(picture, spread, membership, options.ring), now);
+    let mut stage = Stage::new(Cluster::empty(observer, spread, membership, options.ring), now);
     stage.begin("start", "so many nodes in one process, each with sockets of its own", Duration::from_secs(1));
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
     let played = stage.end(0, Outcome::new(true, seen));
-    stage.cluster.picture.scene(json!(played));
+    stage.cluster.observer.scene(json!(played));
     Ok((stage, played, shown))
 }
 
@@ -70,7 +70,7 @@ async fn play(stage: &mut Stage, scene: &Scene) -> Result<Played> {
     stage.begin(scene.step, scene.claim, scene.bound());
     let outcome = (scene.play)(stage).await?;
     let played = stage.end(bytes, outcome);
-    stage.cluster.picture.scene(json!(played));
+    stage.cluster.observer.scene(json!(played));
     Ok(played)
 }
 
@@ -89,7 +89,7 @@ async fn script(mut stage: Stage, first: Played, format: Format) -> Result<ExitC
 /// Serves the page until it is interrupted; scenes are lines.
 async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
     let orders = mpsc::channel(ORDERS);
-    let served = server::Served { picture: stage.cluster.picture.clone(), orders: orders.0 };
+    let served = server::Served { observer: stage.cluster.observer.clone(), orders: orders.0 };
     let (_server, at) = server::serve(at, served).await?;
     match format {
         Format::Json => output::json(&json!({ "page": format!("http://{at}/") })),
@@ -108,10 +108,10 @@ async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, form
 /// The same on a terminal, until somebody quits.
 async fn show(stage: Stage, now: watch::Receiver<Now>, options: &DemoOptions, at: &str) -> Result<ExitCode> {
     let orders = mpsc::channel(ORDERS);
-    let picture = stage.cluster.picture.clone();
-    let served = server::Served { picture: picture.clone(), orders: orders.0.clone() };
+    let observer = stage.cluster.observer.clone();
+    let served = server::Served { observer: observer.clone(), orders: orders.0.clone() };
     let (_server, at) = server::serve(at, served).await?;
-    let table = table::Table::new(picture, now, orders.0, at);
+    let table = table::Table::new(observer, now, orders.0, at);
     tokio::select! {
         directed = direct(stage, orders.1, !options.play, async |_: &Played| {}) => directed?,
         shown = table.run() => shown?,

@@ -1,12 +1,12 @@
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::kept::Kept;
 use crate::message::{Ask, Message};
-use crate::near::Waves;
 use crate::number::{Numbers, Read, Refused};
 use crate::question::Question;
-use crate::task::{Desk, For, Task, digest};
+use crate::standing_query::StandingQuery;
+use crate::task::{Requester, Task, TaskContext, digest};
 use crate::totals::Totals;
+use crate::waves::Waves;
 use bruit_kit::{Invalid, Ring, Schema, Segment};
 use bruit_proto::{Change, Class, Context, Duration, Origin, PeerId, Protocol, Record, StreamId, StreamNews, Time, Wire};
 use std::collections::BTreeMap;
@@ -57,12 +57,12 @@ pub struct Timer;
 /// One node's numbers, and its part in adding up those of all.
 #[derive(Debug)]
 pub struct Aggregate {
-    pub(crate) desk: Desk,
+    pub(crate) task_cx: TaskContext,
     /// Whose name and tags decide in which groups it is.
     record: Arc<Record>,
     numbers: Numbers,
     pub(crate) tasks: Vec<Task>,
-    pub(crate) kept: Vec<Kept>,
+    pub(crate) kept: Vec<StandingQuery>,
     /// Where its peers are its neighbours alone.
     pub(crate) near: Option<Waves>,
     pub(crate) counters: Counters,
@@ -88,14 +88,14 @@ impl Aggregate {
     pub fn at(me: PeerId, record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
         config.check()?;
         let numbers = Numbers::new(config.schemas.clone());
-        let desk = Desk::new(me, config);
+        let task_cx = TaskContext::new(me, config);
         let (tasks, kept, counters) = (Vec::new(), Vec::new(), Counters::default());
-        Ok(Aggregate { desk, record, numbers, tasks, kept, near: None, counters, armed: None })
+        Ok(Aggregate { task_cx, record, numbers, tasks, kept, near: None, counters, armed: None })
     }
 
     /// Who it is.
     pub fn me(&self) -> PeerId {
-        self.desk.me
+        self.task_cx.me
     }
 
     /// This node's name or tags may have changed.
@@ -147,12 +147,12 @@ impl Aggregate {
 
     /// What it did so far.
     pub fn counters(&self) -> Counters {
-        Counters { sent: self.desk.sent, ..self.counters }
+        Counters { sent: self.task_cx.sent, ..self.counters }
     }
 
     /// What it is busy with: questions, and nodes that were asked.
     pub fn holds(&self) -> usize {
-        self.tasks.len() + self.desk.open + self.kept.len() + self.near.as_ref().map_or(0, Waves::len)
+        self.tasks.len() + self.task_cx.open + self.kept.len() + self.near.as_ref().map_or(0, Waves::len)
     }
 
     /// Asks all peers once. [`Event::Answered`] comes with this number when all have answered, or after `wait`, of which
@@ -161,20 +161,20 @@ impl Aggregate {
     /// # Errors
     /// [`Refused::Busy`]; nobody was asked.
     pub fn ask(&mut self, cx: &mut Context<'_, Self>, question: Question, wait: Duration) -> Result<u32, Refused> {
-        if self.tasks.iter().filter(|task| matches!(task.whose, For::User(_))).count() >= MAX_ASKED {
+        if self.tasks.iter().filter(|task| matches!(task.whose, Requester::User(_))).count() >= MAX_ASKED {
             return Err(Refused::Busy);
         }
-        self.desk.last = self.desk.last.wrapping_add(1);
-        let id = self.desk.last;
+        self.task_cx.last = self.task_cx.last.wrapping_add(1);
+        let id = self.task_cx.last;
         let times = (cx.now, cx.now + wait.min(MAX_WAIT));
-        self.set_out(cx, Task::new(For::User(id), Arc::new(question), self.desk.me, cx.now, times));
+        self.set_out(cx, Task::new(Requester::User(id), Arc::new(question), self.task_cx.me, cx.now, times));
         self.counters.asked += 1;
         self.go_on(cx);
         Ok(id)
     }
 
     fn on_ask(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
-        let whose = For::Peer(peer, ask.id);
+        let whose = Requester::Peer(peer, ask.id);
         if let Some(i) = self.tasks.iter().position(|task| task.whose == whose) {
             return self.answer(cx, i, true);
         }
@@ -185,7 +185,7 @@ impl Aggregate {
         let wait = ask.kept.as_ref().map_or(0, |round| round.due);
         let due = cx.now + Duration::from_millis(wait.into()).min(MAX_WAIT);
         let until = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
-        let root = ask.below.map_or(self.desk.me, |below| below.root);
+        let root = ask.below.map_or(self.task_cx.me, |below| below.root);
         let mut task = Task::new(whose, ask.question, root, cx.now, (due, until));
         if let Some(round) = ask.kept {
             self.on_round(cx, &task.question, &round);
@@ -193,13 +193,13 @@ impl Aggregate {
         }
         if let Some(below) = ask.below {
             let last = below.last.0.wrapping_sub(root.0);
-            let table = Ring { peers: cx.peers, me: self.desk.me, root, fan_out: self.desk.config.fan_out };
-            if let Some(segment) = Segment::between(table.offset(self.desk.me), last) {
-                let mut members: Vec<PeerId> = table.among(segment, self.desk.me).take(below.count as usize + 1).collect();
+            let table = Ring { peers: cx.peers, me: self.task_cx.me, root, fan_out: self.task_cx.config.fan_out };
+            if let Some(segment) = Segment::between(table.offset(self.task_cx.me), last) {
+                let mut members: Vec<PeerId> = table.among(segment, self.task_cx.me).take(below.count as usize + 1).collect();
                 if digest(members.iter().copied()) == (below.count, below.digest) {
                     members.sort_unstable();
                     task.members = members;
-                    task.begin(cx, &mut self.desk, segment);
+                    task.begin(cx, &mut self.task_cx, segment);
                 } else {
                     self.counters.differing += 1;
                 }
@@ -210,7 +210,7 @@ impl Aggregate {
 
     /// Adds this node's own number to a task that is due.
     fn sample(&mut self, now: Time, i: usize) {
-        let (task, me) = (&mut self.tasks[i], self.desk.me);
+        let (task, me) = (&mut self.tasks[i], self.task_cx.me);
         let inside = task.question.group().matches(self.record.name(), self.record.tags());
         let value = task.question.number().filter(|_| inside).and_then(|name| self.numbers.read(now, name));
         let mut own = Totals::of(me, inside, value, &task.question);
@@ -227,16 +227,16 @@ impl Aggregate {
     /// Reports to whoever asked, if all is in; if `again`, it asked once more.
     pub(crate) fn answer(&mut self, cx: Cx<'_, '_>, i: usize, again: bool) {
         let task = &mut self.tasks[i];
-        let For::Peer(peer, id) = task.whose else { return };
+        let Requester::Peer(peer, id) = task.whose else { return };
         let Some(totals) = task.said.clone().filter(|_| task.carrying.is_none()) else {
             if again {
-                self.desk.say(cx, peer, Message::Heard(id));
+                self.task_cx.say(cx, peer, Message::Heard(id));
             }
             return;
         };
         let report = Message::Report(id, totals);
         if report.size() <= DATAGRAM {
-            self.desk.say(cx, peer, report);
+            self.task_cx.say(cx, peer, report);
         } else {
             task.carrying = Some(cx.open(peer, Class::Ask, task.until.since(cx.now).max(Duration::from_secs(1))));
         }
@@ -244,7 +244,7 @@ impl Aggregate {
 
     fn on_report(&mut self, cx: Cx<'_, '_>, from: Origin, (peer, id): (PeerId, u32), totals: &Totals) {
         for task in &mut self.tasks {
-            match task.on_report(cx, &mut self.desk, (peer, id), totals) {
+            match task.on_report(cx, &mut self.task_cx, (peer, id), totals) {
                 Ok(true) => return,
                 Ok(false) => {}
                 Err(why) => {
@@ -254,7 +254,7 @@ impl Aggregate {
             }
         }
         // What was asked again may be answered twice.
-        if (1..=self.desk.last).contains(&id) {
+        if (1..=self.task_cx.last).contains(&id) {
             self.counters.late += 1;
         } else {
             self.counters.rejected += 1;
@@ -271,10 +271,10 @@ impl Aggregate {
             }
             if cx.now >= task.due && !task.sampled {
                 self.sample(cx.now, i);
-                self.tasks[i].spread(cx, &mut self.desk);
+                self.tasks[i].spread(cx, &mut self.task_cx);
             }
             let task = &mut self.tasks[i];
-            task.press(cx, &mut self.desk);
+            task.press(cx, &mut self.task_cx);
             if task.is_complete() {
                 self.finish(cx, i);
             }
@@ -296,18 +296,18 @@ impl Aggregate {
         let task = &mut self.tasks[i];
         let totals = std::mem::take(&mut task.totals);
         match task.whose {
-            For::Peer(..) => {
-                task.said = Some(Arc::new(totals.renamed(self.desk.me, PeerId::NONE)));
+            Requester::Peer(..) => {
+                task.said = Some(Arc::new(totals.renamed(self.task_cx.me, PeerId::NONE)));
                 self.answer(cx, i, false);
             }
-            For::User(id) => {
+            Requester::User(id) => {
                 let mut asked = std::mem::take(&mut task.members);
-                asked.push(self.desk.me);
+                asked.push(self.task_cx.me);
                 let answer = Answer { id, question: task.question.clone(), asked, totals, took: cx.now.since(task.begun) };
                 task.over = true;
                 cx.notify(Event::Answered(Box::new(answer)));
             }
-            For::All(home) => {
+            Requester::All(home) => {
                 let due = task.due;
                 task.over = true;
                 self.end_round(cx, home, due, totals);
@@ -334,7 +334,7 @@ impl Protocol for Aggregate {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         // Neighbours change while a question is under way.
-        let peer = from.peer.filter(|peer| *peer != self.desk.me && (self.near.is_some() || cx.peers.is_member(*peer)));
+        let peer = from.peer.filter(|peer| *peer != self.task_cx.me && (self.near.is_some() || cx.peers.is_member(*peer)));
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             if !matches!(message, Message::Report(..)) {
@@ -346,7 +346,7 @@ impl Protocol for Aggregate {
         match message {
             Message::Ask(ask) => self.on_ask(cx, peer, ask),
             Message::Report(id, totals) => self.on_report(cx, from, (peer, id), &totals),
-            Message::Heard(id) => self.tasks.iter_mut().for_each(|task| task.on_heard(cx.now, &mut self.desk, (peer, id))),
+            Message::Heard(id) => self.tasks.iter_mut().for_each(|task| task.on_heard(cx.now, &mut self.task_cx, (peer, id))),
             Message::Keep(question) => self.on_keep(cx, question),
             Message::Wave(wave, ask) => self.on_wave(cx, peer, wave, ask),
         }
@@ -362,9 +362,9 @@ impl Protocol for Aggregate {
         if matches!(change, Change::Down | Change::Left) {
             // Who is no neighbour any more may well be there, and owes its answer.
             if self.near.is_none() {
-                self.tasks.iter_mut().for_each(|task| task.on_gone(cx, &mut self.desk, peer));
+                self.tasks.iter_mut().for_each(|task| task.on_gone(cx, &mut self.task_cx, peer));
             }
-            self.desk.excuse(peer);
+            self.task_cx.excuse(peer);
         }
         self.go_on(cx);
     }
@@ -372,7 +372,7 @@ impl Protocol for Aggregate {
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
         let Some(task) = self.tasks.iter_mut().find(|task| task.carrying == Some(stream)) else { return };
         match (what, task.whose, &task.said) {
-            (StreamNews::Opened, For::Peer(_, id), Some(totals)) => {
+            (StreamNews::Opened, Requester::Peer(_, id), Some(totals)) => {
                 // If there is no room for it, the stream ends without, and it is asked for again.
                 let _ = cx.write(stream, Message::Report(id, totals.clone()));
                 cx.close(stream);

@@ -22,7 +22,7 @@ const LINGER: Duration = Duration::from_millis(500);
 
 /// For whom something is found out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum For {
+pub(crate) enum Requester {
     /// This node's user, under this number.
     User(u32),
     /// A peer, under its number.
@@ -34,7 +34,7 @@ pub(crate) enum For {
 /// A question that this node was asked, and the answers so far.
 #[derive(Debug)]
 pub(crate) struct Task {
-    pub(crate) whose: For,
+    pub(crate) whose: Requester,
     pub(crate) question: Arc<Question>,
     pub(crate) begun: Time,
     /// When the nodes' numbers are read.
@@ -57,12 +57,12 @@ pub(crate) struct Task {
     /// Nobody waits for it any more.
     pub(crate) over: bool,
     root: PeerId,
-    open: Vec<Open>,
+    open: Vec<Outstanding>,
 }
 
 /// Somebody who was asked and has not answered.
 #[derive(Debug)]
-struct Open {
+struct Outstanding {
     id: u32,
     peer: PeerId,
     /// The part of the ring that it asks on our behalf; nothing, if it is asked alone.
@@ -78,7 +78,7 @@ struct Open {
 
 /// What all tasks of a node share.
 #[derive(Debug)]
-pub(crate) struct Desk {
+pub(crate) struct TaskContext {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
     /// The last number given to a question.
@@ -93,9 +93,9 @@ pub(crate) struct Desk {
     pub(crate) sent: u64,
 }
 
-impl Desk {
-    pub(crate) fn new(me: PeerId, config: Arc<Config>) -> Desk {
-        Desk { me, config, last: 0, open: 0, round_trip: Duration::ZERO, silent: BTreeSet::new(), sent: 0 }
+impl TaskContext {
+    pub(crate) fn new(me: PeerId, config: Arc<Config>) -> TaskContext {
+        TaskContext { me, config, last: 0, open: 0, round_trip: Duration::ZERO, silent: BTreeSet::new(), sent: 0 }
     }
 
     /// How long to wait before a silent node is asked again: on slow links, until an answer has had time to come.
@@ -124,7 +124,7 @@ impl Desk {
     }
 
     /// When somebody who has been asked so often is asked again, in multiples of the shortest wait.
-    fn pace(&self, open: &Open) -> u32 {
+    fn pace(&self, open: &Outstanding) -> u32 {
         match open.tries {
             _ if open.heard => 3,
             // Once more in a while, if it was silent before.
@@ -151,7 +151,7 @@ pub(crate) fn digest(members: impl Iterator<Item = PeerId>) -> (u32, u32) {
 }
 
 impl Task {
-    pub(crate) fn new(whose: For, question: Arc<Question>, root: PeerId, now: Time, times: (Time, Time)) -> Task {
+    pub(crate) fn new(whose: Requester, question: Arc<Question>, root: PeerId, now: Time, times: (Time, Time)) -> Task {
         Task {
             whose,
             question,
@@ -171,93 +171,94 @@ impl Task {
         }
     }
 
-    fn ring<'a>(&self, desk: &Desk, members: &'a Sorted<'a>) -> Ring<'a> {
-        Ring { peers: members, me: desk.me, root: self.root, fan_out: desk.config.fan_out }
+    fn ring<'a>(&self, task_cx: &TaskContext, members: &'a Sorted<'a>) -> Ring<'a> {
+        Ring { peers: members, me: task_cx.me, root: self.root, fan_out: task_cx.config.fan_out }
     }
 
     /// Asks this node's children in its own segment.
-    pub(crate) fn begin(&mut self, cx: Cx<'_, '_>, desk: &mut Desk, segment: Segment) {
-        let me = desk.me;
-        self.hand_out(cx, desk, segment, me);
+    pub(crate) fn begin(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment) {
+        let me = task_cx.me;
+        self.hand_out(cx, task_cx, segment, me);
     }
 
     /// Asks all neighbours but the one that asked, if it goes from one to the other.
-    pub(crate) fn spread(&mut self, cx: Cx<'_, '_>, desk: &mut Desk) {
+    pub(crate) fn spread(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
         if self.wave.is_some() {
-            let from = if let For::Peer(peer, _) = self.whose { Some(peer) } else { None };
+            let from = if let Requester::Peer(peer, _) = self.whose { Some(peer) } else { None };
             let others = everybody(cx).into_iter().filter(|peer| Some(*peer) != from);
-            others.for_each(|peer| self.ask(cx, desk, peer, None));
+            others.for_each(|peer| self.ask(cx, task_cx, peer, None));
         }
     }
 
     /// Asks the children of a segment's holder.
-    pub(crate) fn hand_out(&mut self, cx: Cx<'_, '_>, desk: &mut Desk, segment: Segment, holder: PeerId) {
+    pub(crate) fn hand_out(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment, holder: PeerId) {
         let members = std::mem::take(&mut self.members);
-        let below = self.ring(desk, &Sorted(&members)).below(segment, holder);
+        let below = self.ring(task_cx, &Sorted(&members)).below(segment, holder);
         self.members = members;
         for (peer, held) in below {
-            let alone = self.size(desk, peer, Some(held)) == 1;
-            let silent = desk.silent.contains(&peer);
-            self.ask(cx, desk, peer, Some(held).filter(|_| !alone && !silent));
+            let alone = self.size(task_cx, peer, Some(held)) == 1;
+            let silent = task_cx.silent.contains(&peer);
+            self.ask(cx, task_cx, peer, Some(held).filter(|_| !alone && !silent));
             if silent && !alone {
-                self.hand_out(cx, desk, held, peer);
+                self.hand_out(cx, task_cx, held, peer);
             }
         }
     }
 
-    fn ask(&mut self, cx: Cx<'_, '_>, desk: &mut Desk, peer: PeerId, held: Option<Segment>) {
-        if desk.open >= MAX_OPEN {
-            return self.give_up(desk, peer, held);
+    fn ask(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId, held: Option<Segment>) {
+        if task_cx.open >= MAX_OPEN {
+            return self.give_up(task_cx, peer, held);
         }
-        desk.last = desk.last.wrapping_add(1);
-        desk.open += 1;
+        task_cx.last = task_cx.last.wrapping_add(1);
+        task_cx.open += 1;
         // Who asks others needs the time of a hop more.
-        let patience = desk.again() * if held.is_some() { 2 } else { 1 };
+        let patience = task_cx.again() * if held.is_some() { 2 } else { 1 };
         let asked = cx.now.max(self.due);
-        let open = Open { id: desk.last, peer, held, asked, again: None, tries: 0, heard: false, next: asked + patience };
-        self.send(cx, desk, &open);
+        let open =
+            Outstanding { id: task_cx.last, peer, held, asked, again: None, tries: 0, heard: false, next: asked + patience };
+        self.send(cx, task_cx, &open);
         self.open.push(open);
     }
 
-    fn send(&self, cx: Cx<'_, '_>, desk: &mut Desk, open: &Open) {
+    fn send(&self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, open: &Outstanding) {
         let members = Sorted(&self.members);
-        let ring = self.ring(desk, &members);
+        let ring = self.ring(task_cx, &members);
         let below = open.held.map(|held| {
             let (count, digest) = digest(ring.among(held, open.peer));
             let last = PeerId(self.root.0.wrapping_add(held.last()));
             Below { root: self.root, last, count, digest }
         });
         // All read their numbers at about the same moment: the question is on its way for half a round trip.
-        let wait = self.due.since(cx.now).saturating_sub(desk.round_trip / 2);
+        let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
         // An eighth of the time at least is for the way back, and for what this node does with it.
         let left = self.until.since(cx.now.max(self.due));
-        let within = left.saturating_sub((left / 8).max(desk.config.again * 2).max(desk.round_trip * 3 / 2));
+        let within = left.saturating_sub((left / 8).max(task_cx.config.again * 2).max(task_cx.round_trip * 3 / 2));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
         let ask = Ask { id: open.id, within: within.as_millis() as u32, question: self.question.clone(), below, kept: round };
         let message = match self.wave {
             Some((wave, end)) => Message::Wave(Wave { left: end.since(cx.now).as_millis() as u32, ..wave }, ask),
             None => Message::Ask(ask),
         };
-        desk.say(cx, open.peer, message);
+        task_cx.say(cx, open.peer, message);
     }
 
     /// Of how many nodes an answer from here is.
-    fn size(&self, desk: &Desk, peer: PeerId, held: Option<Segment>) -> u64 {
+    fn size(&self, task_cx: &TaskContext, peer: PeerId, held: Option<Segment>) -> u64 {
         let members = Sorted(&self.members);
-        1 + held.map_or(0, |held| self.ring(desk, &members).among(held, peer).count() as u64)
+        1 + held.map_or(0, |held| self.ring(task_cx, &members).among(held, peer).count() as u64)
     }
 
-    fn give_up(&mut self, desk: &mut Desk, peer: PeerId, held: Option<Segment>) {
-        if desk.silent.len() < MAX_OPEN {
-            desk.silent.insert(peer);
+    fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, held: Option<Segment>) {
+        if task_cx.silent.len() < MAX_OPEN {
+            task_cx.silent.insert(peer);
         }
         if mutant("silent node counted as one that answered") {
-            return self.totals.answered += self.size(desk, peer, held) as u32;
+            return self.totals.answered += self.size(task_cx, peer, held) as u32;
         }
         self.totals.miss(peer);
         if let Some(held) = held {
             let members = std::mem::take(&mut self.members);
-            self.ring(desk, &Sorted(&members)).among(held, peer).for_each(|peer| self.totals.miss(peer));
+            self.ring(task_cx, &Sorted(&members)).among(held, peer).for_each(|peer| self.totals.miss(peer));
             self.members = members;
         }
     }
@@ -266,13 +267,13 @@ impl Task {
     pub(crate) fn on_report(
         &mut self,
         cx: Cx<'_, '_>,
-        desk: &mut Desk,
+        task_cx: &mut TaskContext,
         report: (PeerId, u32),
         totals: &Totals,
     ) -> Result<bool, &'static str> {
         let Some(i) = self.open.iter().position(|open| (open.peer, open.id) == report) else { return Ok(false) };
-        let Open { peer, held, asked, .. } = self.open[i];
-        let size = self.size(desk, peer, held);
+        let Outstanding { peer, held, asked, .. } = self.open[i];
+        let size = self.size(task_cx, peer, held);
         // Who knows others than we do answers for itself.
         let alone = size > 1 && totals.nodes() == 1;
         let nodes = if alone { 1 } else { size };
@@ -287,77 +288,77 @@ impl Task {
         if mutant("report added twice") {
             self.totals.add(totals, &question);
         }
-        self.close(desk, i);
-        desk.excuse(peer);
+        self.close(task_cx, i);
+        task_cx.excuse(peer);
         if size == 1 && totals.nodes() <= 1 {
-            desk.answered(cx.now.since(asked));
+            task_cx.answered(cx.now.since(asked));
         }
         if let Some(held) = held.filter(|_| alone) {
-            self.hand_out(cx, desk, held, peer);
+            self.hand_out(cx, task_cx, held, peer);
         }
         Ok(true)
     }
 
-    pub(crate) fn on_heard(&mut self, now: Time, desk: &mut Desk, heard: (PeerId, u32)) {
+    pub(crate) fn on_heard(&mut self, now: Time, task_cx: &mut TaskContext, heard: (PeerId, u32)) {
         if let Some(open) = self.open.iter_mut().find(|open| (open.peer, open.id) == heard) {
-            desk.excuse(open.peer);
+            task_cx.excuse(open.peer);
             // It says so when it is asked for the second time.
-            open.again.take().into_iter().for_each(|again| desk.answered(now.since(again)));
-            (open.heard, open.tries, open.next) = (true, 0, now + desk.again() * 3);
+            open.again.take().into_iter().for_each(|again| task_cx.answered(now.since(again)));
+            (open.heard, open.tries, open.next) = (true, 0, now + task_cx.again() * 3);
         }
     }
 
-    fn close(&mut self, desk: &mut Desk, i: usize) -> Open {
-        desk.open -= 1;
+    fn close(&mut self, task_cx: &mut TaskContext, i: usize) -> Outstanding {
+        task_cx.open -= 1;
         self.open.swap_remove(i)
     }
 
     /// A peer is no member any more: whom it would have asked, this node asks.
-    pub(crate) fn on_gone(&mut self, cx: Cx<'_, '_>, desk: &mut Desk, peer: PeerId) {
+    pub(crate) fn on_gone(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId) {
         while let Some(i) = self.open.iter().position(|open| open.peer == peer) {
-            let Open { held, .. } = self.close(desk, i);
-            self.give_up(desk, peer, None);
+            let Outstanding { held, .. } = self.close(task_cx, i);
+            self.give_up(task_cx, peer, None);
             if let Some(held) = held {
-                self.hand_out(cx, desk, held, peer);
+                self.hand_out(cx, task_cx, held, peer);
             }
         }
     }
 
     /// Asks again who is silent, and gives up at the end.
-    pub(crate) fn press(&mut self, cx: Cx<'_, '_>, desk: &mut Desk) {
+    pub(crate) fn press(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
         if cx.now >= self.until {
-            for Open { peer, held, .. } in std::mem::take(&mut self.open) {
-                desk.open -= 1;
-                self.give_up(desk, peer, held);
+            for Outstanding { peer, held, .. } in std::mem::take(&mut self.open) {
+                task_cx.open -= 1;
+                self.give_up(task_cx, peer, held);
             }
             return;
         }
-        let late = |open: &Open| open.next <= cx.now;
+        let late = |open: &Outstanding| open.next <= cx.now;
         let silent: Vec<u32> = self.open.iter().filter(|open| late(open)).map(|open| open.id).collect();
         for id in silent {
             let Some(i) = self.open.iter().position(|open| open.id == id) else { continue };
             let open = &mut self.open[i];
             open.tries += 1;
             open.again = open.again.or(Some(cx.now).filter(|_| !open.heard));
-            open.next = cx.now + desk.again() * desk.pace(open);
+            open.next = cx.now + task_cx.again() * task_cx.pace(open);
             match open.held.filter(|_| open.tries >= SILENT) {
                 Some(held) => {
-                    let peer = self.close(desk, i).peer;
-                    self.ask(cx, desk, peer, None);
-                    self.hand_out(cx, desk, held, peer);
+                    let peer = self.close(task_cx, i).peer;
+                    self.ask(cx, task_cx, peer, None);
+                    self.hand_out(cx, task_cx, held, peer);
                 }
-                None if self.wave.is_some() && !open.heard && open.tries >= desk.tries(open.peer) => {
-                    let peer = self.close(desk, i).peer;
-                    self.give_up(desk, peer, None);
+                None if self.wave.is_some() && !open.heard && open.tries >= task_cx.tries(open.peer) => {
+                    let peer = self.close(task_cx, i).peer;
+                    self.give_up(task_cx, peer, None);
                 }
-                None => self.send(cx, desk, &self.open[i]),
+                None => self.send(cx, task_cx, &self.open[i]),
             }
         }
     }
 
     /// It is not wanted any more.
-    pub(crate) fn abandon(&mut self, desk: &mut Desk) {
-        desk.open -= std::mem::take(&mut self.open).len();
+    pub(crate) fn abandon(&mut self, task_cx: &mut TaskContext) {
+        task_cx.open -= std::mem::take(&mut self.open).len();
         self.over = true;
     }
 

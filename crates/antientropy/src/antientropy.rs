@@ -2,8 +2,8 @@ use crate::config::{Compare, Config};
 use crate::fetch::Fetching;
 use crate::message::{Flow, How, Message};
 use crate::pace::Pace;
+use crate::session::Session;
 use crate::sketching::{Gathered, all};
-use crate::talk::Talk;
 use crate::turn::{To, Turn};
 use bruit_kit::{Invalid, Ledger, Mark, Taken};
 use bruit_proto::{Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamId, StreamNews, Wire};
@@ -97,7 +97,7 @@ pub struct AntiEntropy<L: Ledger> {
     said: u64,
     pub(crate) pace: Pace,
     pub(crate) gathered: Vec<Gathered>,
-    pub(crate) talks: Vec<Talk<L>>,
+    pub(crate) sessions: Vec<Session<L>>,
     pub(crate) fetching: Option<Fetching>,
     pub(crate) counters: Counters,
 }
@@ -113,8 +113,8 @@ where
     /// If `config` is out of its bounds.
     pub fn new(config: Arc<Config>, ledger: L) -> Result<Self, Invalid> {
         config.check()?;
-        let (gathered, talks, fetching, counters) = (Vec::new(), Vec::new(), None, Counters::default());
-        Ok(AntiEntropy { config, ledger, said: 0, pace: Pace::default(), gathered, talks, fetching, counters })
+        let (gathered, sessions, fetching, counters) = (Vec::new(), Vec::new(), None, Counters::default());
+        Ok(AntiEntropy { config, ledger, said: 0, pace: Pace::default(), gathered, sessions, fetching, counters })
     }
 
     /// What it has.
@@ -134,7 +134,7 @@ where
 
     /// How many words and items wait to be said on streams: at most some 16,000 for each of [`Config::streams`], both ways.
     pub fn waiting(&self) -> usize {
-        self.talks.iter().map(Talk::waiting).sum()
+        self.sessions.iter().map(Session::waiting).sum()
     }
 
     /// Begins an exchange with a peer now, out of turn.
@@ -274,11 +274,11 @@ where
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
         match what {
             StreamNews::Opened => {
-                self.talks.iter_mut().filter(|talk| talk.stream == stream).for_each(Talk::opened);
+                self.sessions.iter_mut().filter(|session| session.stream == stream).for_each(Session::opened);
                 cx.wake(stream);
             }
             StreamNews::Closed(_) => {
-                self.talks.retain(|talk| talk.stream != stream);
+                self.sessions.retain(|session| session.stream != stream);
                 self.donor_is_gone(cx, stream);
             }
         }

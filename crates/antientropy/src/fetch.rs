@@ -44,9 +44,9 @@ where
         }
         (fetching.moves, fetching.stream) = (false, None);
         if let Some(at) = self.open(cx, donor) {
-            let talk = &mut self.talks[at];
-            talk.add(Rest { words: vec![fetching.asks()], items: Vec::new() });
-            fetching.stream = Some(talk.stream);
+            let session = &mut self.sessions[at];
+            session.add(Rest { words: vec![fetching.asks()], items: Vec::new() });
+            fetching.stream = Some(session.stream);
         } else {
             cx.set(Timer::Fetch, AGAIN);
         }

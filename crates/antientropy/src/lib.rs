@@ -35,9 +35,9 @@ mod message;
 mod pace;
 mod part;
 mod reconcile;
+mod session;
 mod sketching;
 mod streams;
-mod talk;
 mod turn;
 mod wire;
 

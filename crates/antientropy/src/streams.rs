@@ -3,7 +3,7 @@
 
 use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
-use crate::talk::Talk;
+use crate::session::Session;
 use crate::turn::{Rest, To};
 use bruit_kit::Ledger;
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
@@ -23,54 +23,54 @@ where
         if rest.words.is_empty() && rest.items.is_empty() {
             return;
         }
-        let talk = match to {
-            To::Stream(stream) => self.talks.iter_mut().find(|talk| talk.stream == stream),
+        let session = match to {
+            To::Stream(stream) => self.sessions.iter_mut().find(|session| session.stream == stream),
             To::Peer(peer) | To::Path(_, Some(peer)) => self.talk_to(cx, peer),
             To::Path(_, None) => None,
         };
-        let Some(talk) = talk else {
+        let Some(session) = session else {
             self.counters.crowded += 1;
             return;
         };
-        let (stream, lost) = (talk.stream, talk.add(rest));
+        let (stream, lost) = (session.stream, session.add(rest));
         self.counters.crowded += lost;
         cx.wake(stream);
     }
 
     /// A stream on which something can be said to this peer now: there is one, or it is opened, if there are not too many.
-    fn talk_to(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<&mut Talk<L>> {
-        let at = self.talks.iter().position(|talk| talk.peer == Some(peer) && talk.speaks());
+    fn talk_to(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<&mut Session<L>> {
+        let at = self.sessions.iter().position(|session| session.peer == Some(peer) && session.speaks());
         let at = at.or_else(|| self.open(cx, peer));
-        at.map(|at| &mut self.talks[at])
+        at.map(|at| &mut self.sessions[at])
     }
 
     /// Opens a stream; its place among all.
     pub(crate) fn open(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<usize> {
-        if self.talks.iter().filter(|talk| talk.ours).count() >= self.config.streams {
+        if self.sessions.iter().filter(|session| session.ours).count() >= self.config.streams {
             return None;
         }
         let stream = cx.open(peer, Class::Bulk, SILENCE);
         self.counters.opened += 1;
-        self.talks.push(Talk::new(stream, Some(peer), true, cx.now));
-        Some(self.talks.len() - 1)
+        self.sessions.push(Session::new(stream, Some(peer), true, cx.now));
+        Some(self.sessions.len() - 1)
     }
 
     /// Whether there is a talk on this stream: a new one of somebody else is admitted if there is room.
     fn attends(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
-        if self.talks.iter().any(|talk| talk.stream == stream) {
+        if self.sessions.iter().any(|session| session.stream == stream) {
             return true;
         }
-        self.talks.retain(|talk| {
-            let lasts = talk.ours || cx.now.since(talk.begun) < LONGEST;
+        self.sessions.retain(|session| {
+            let lasts = session.ours || cx.now.since(session.begun) < LONGEST;
             if !lasts {
-                cx.close(talk.stream);
+                cx.close(session.stream);
             }
             lasts
         });
-        let room = self.talks.iter().filter(|talk| !talk.ours).count() < self.config.streams;
+        let room = self.sessions.iter().filter(|session| !session.ours).count() < self.config.streams;
         if room {
             self.counters.answered += 1;
-            self.talks.push(Talk::new(stream, from.peer, false, cx.now));
+            self.sessions.push(Session::new(stream, from.peer, false, cx.now));
         } else {
             self.counters.refused += 1;
             cx.reply(from.path, Message::Over(false));
@@ -90,13 +90,13 @@ where
         if !self.attends(cx, from, stream) {
             return;
         }
-        let Some(talk) = self.talks.iter_mut().find(|talk| talk.stream == stream) else { return };
+        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
         match message {
             Message::Items(items) => {
                 self.fetched(stream, items.len() as u64);
                 items.into_iter().for_each(|item| self.on_give(cx, item));
             }
-            Message::Piece { at, size, bytes } => match talk.on_piece(self.config.item, at, size, &bytes) {
+            Message::Piece { at, size, bytes } => match session.on_piece(self.config.item, at, size, &bytes) {
                 Ok(None) => {}
                 Ok(Some(item)) => {
                     self.counters.long += 1;
@@ -109,11 +109,11 @@ where
             Message::Fetch(_) if self.fetching.is_some() => self.counters.refused += 1,
             Message::Fetch(span) => {
                 self.counters.served += 1;
-                talk.give_all(span);
+                session.give_all(span);
             }
             Message::Upto { upto, sum } => self.on_upto(cx, from, stream, upto, sum),
             Message::Over(spoke) => {
-                talk.over(spoke);
+                session.over(spoke);
                 cx.wake(stream);
             }
             message => self.on_packet(cx, from, message),
@@ -127,21 +127,21 @@ where
         stream: StreamId,
         room: &mut Room<'_, Message<L::Key, L::Item>>,
     ) {
-        let Some(talk) = self.talks.iter_mut().find(|talk| talk.stream == stream) else { return };
-        let filled = talk.fill(&self.ledger, &self.config, room);
+        let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
+        let filled = session.fill(&self.ledger, &self.config, room);
         self.counters.given += filled.given;
         self.counters.streamed += filled.bytes;
         self.counters.too_long += filled.too_long;
-        if talk.is_done() {
+        if session.is_done() {
             cx.set(Timer::Close, Duration::ZERO);
         }
     }
 
     /// Closes my side of the streams on which all is said.
     pub(crate) fn close_done(&mut self, cx: &mut Context<'_, Self>) {
-        self.talks.iter_mut().filter(|talk| talk.is_done()).for_each(|talk| {
-            talk.shut();
-            cx.close(talk.stream);
+        self.sessions.iter_mut().filter(|session| session.is_done()).for_each(|session| {
+            session.shut();
+            cx.close(session.stream);
         });
     }
 }

@@ -16,9 +16,9 @@ use std::time::Duration;
 pub(crate) type Listeners = Arc<Subscribers<News<aggregate::Event>>>;
 
 /// The protocol's end of it: gone when the node is.
-struct Telling(Listeners);
+struct AnswerSender(Listeners);
 
-impl Drop for Telling {
+impl Drop for AnswerSender {
     fn drop(&mut self) {
         self.0.close();
     }
@@ -27,7 +27,7 @@ impl Drop for Telling {
 /// The same node, taking part in it.
 pub(crate) fn add(full: Full, config: Arc<aggregate::Config>, listeners: Listeners) -> Full {
     let part = Aggregate::new(full.swim().me().record.clone(), config).expect("its settings are checked at the start");
-    let telling = Telling(listeners);
+    let telling = AnswerSender(listeners);
     full.with_aggregate(part, Box::new(move |event| telling.0.tell(&News::Event(event))))
 }
 

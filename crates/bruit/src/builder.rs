@@ -1,11 +1,11 @@
+use crate::driver::{Driver, Local, Stack};
 use crate::encrypt::Encrypt;
 use crate::error::StartError;
 use crate::event::{misfit, told};
-use crate::inbox::Post;
+use crate::inbox::Inboxes;
 use crate::node::Node;
-use crate::record::record_first_join;
+use crate::operator_log::record_first_join;
 use crate::seeds::keep_joining;
-use crate::start::{Driver, Local, Stack};
 use crate::{address, own};
 use bruit_node::KeyRing;
 use bruit_stacks::swim::Profile;
@@ -34,7 +34,7 @@ pub struct Builder {
     ring: Option<crate::ring::Config>,
     membership: Membership,
     seeds: Vec<String>,
-    own: Option<own::Make>,
+    own: Option<own::Factory>,
 }
 
 impl Builder {
@@ -141,7 +141,7 @@ impl Builder {
         name: impl Into<Arc<str>>,
         make: impl Fn(&Local) -> P + Send + Sync + 'static,
     ) -> Builder {
-        self.own = Some(own::Make::new(name.into(), make));
+        self.own = Some(own::Factory::new(name.into(), make));
         self
     }
 
@@ -241,7 +241,7 @@ impl Builder {
         #[cfg(feature = "kv")]
         self.kv.iter().try_for_each(|config| config.check()).map_err(|why| StartError::Kv(why.to_string()))?;
         #[cfg(feature = "kv")]
-        let writing = self.kv.as_ref().map(|_| Arc::<crate::kv::Waiting>::default());
+        let writing = self.kv.as_ref().map(|_| Arc::<crate::kv::Waiters>::default());
         #[cfg(feature = "kv")]
         let kv = self.kv.as_deref().cloned().map(|config| bruit_stacks::kv::Config {
             disk: driver.has_data_dir(),
@@ -253,7 +253,7 @@ impl Builder {
         ring.iter().try_for_each(|ring| ring.check(&driver.tags()))?;
         let first = seeds.iter().find_map(|s| s.parse().ok());
         let (mut new, mut listeners) = (false, None);
-        let (post, mailbox) = Post::new();
+        let (post, mailbox) = Inboxes::new();
         let make = |local: &mut Local| {
             new = local.restored.is_empty();
             let full = full(config, local).with_membership(membership, Arc::default()).with_mailbox(mailbox);

@@ -55,7 +55,7 @@ impl Outbox {
 
 /// What a connection tells the driver.
 #[derive(Debug)]
-pub(crate) enum Report {
+pub(crate) enum ConnectionEvent {
     Opened,
     Received(Vec<u8>),
     Sent(usize),
@@ -90,13 +90,13 @@ impl Drop for Connection {
 
 /// What connections share: where to report, what to count, whence to dial.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
-    pub(crate) reports: Sender<(StreamId, Report)>,
+pub(crate) struct ConnectionContext {
+    pub(crate) reports: Sender<(StreamId, ConnectionEvent)>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) local: SocketAddr,
 }
 
-impl Line {
+impl ConnectionContext {
     /// Takes over a connection that somebody dialled.
     pub(crate) fn accepted(&self, stream: StreamId, socket: TcpStream, peer: SocketAddr) -> Connection {
         let outbox = Arc::default();
@@ -114,49 +114,49 @@ impl Line {
             }
             match dial(line.local, peer).await {
                 Ok(socket) => {
-                    line.report(stream, Report::Opened).await;
+                    line.report(stream, ConnectionEvent::Opened).await;
                     carry(line, stream, socket, unwritten).await;
                 }
-                Err(_) => line.report(stream, Report::Failed(Why::Refused)).await,
+                Err(_) => line.report(stream, ConnectionEvent::Failed(Why::Refused)).await,
             }
         });
         Connection { peer, outbox, task: task.abort_handle() }
     }
 
-    async fn report(&self, stream: StreamId, what: Report) {
+    async fn report(&self, stream: StreamId, what: ConnectionEvent) {
         let _ = self.reports.send((stream, what)).await;
     }
 }
 
 /// Reads and writes until both sides have closed, or one breaks.
-async fn carry(line: Line, stream: StreamId, socket: TcpStream, outbox: Arc<Outbox>) {
+async fn carry(line: ConnectionContext, stream: StreamId, socket: TcpStream, outbox: Arc<Outbox>) {
     // A frame is written whole; waiting for more would only delay it.
     let _ = socket.set_nodelay(true);
     let (from, to) = socket.into_split();
     if tokio::try_join!(read(&line, stream, from), write(&line, stream, to, &outbox)).is_err() {
-        line.report(stream, Report::Failed(Why::Reset)).await;
+        line.report(stream, ConnectionEvent::Failed(Why::Reset)).await;
     }
 }
 
-async fn read(line: &Line, stream: StreamId, mut from: OwnedReadHalf) -> Result<()> {
+async fn read(line: &ConnectionContext, stream: StreamId, mut from: OwnedReadHalf) -> Result<()> {
     let mut chunk = vec![0; CHUNK];
     loop {
         let n = from.read(&mut chunk).await?;
         if n == 0 {
-            line.report(stream, Report::Ended).await;
+            line.report(stream, ConnectionEvent::Ended).await;
             return Ok(());
         }
         line.meter.stream_bytes_in.add(n);
-        line.report(stream, Report::Received(chunk[..n].to_vec())).await;
+        line.report(stream, ConnectionEvent::Received(chunk[..n].to_vec())).await;
     }
 }
 
 /// Returns the write half: dropping it would shut it, and the node decides when.
-async fn write(line: &Line, stream: StreamId, mut to: OwnedWriteHalf, outbox: &Outbox) -> Result<OwnedWriteHalf> {
+async fn write(line: &ConnectionContext, stream: StreamId, mut to: OwnedWriteHalf, outbox: &Outbox) -> Result<OwnedWriteHalf> {
     while let Some(bytes) = outbox.take().await {
         to.write_all(&bytes).await?;
         line.meter.stream_bytes_out.add(bytes.len());
-        line.report(stream, Report::Sent(bytes.len())).await;
+        line.report(stream, ConnectionEvent::Sent(bytes.len())).await;
     }
     match to.shutdown().await {
         // The other side may have closed already: it has what it wanted.

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 pub use storage::Storage;
-pub(crate) use storage::{Watch, Work};
+pub(crate) use storage::{StorageMonitor, Work};
 use tokio::sync::{mpsc, watch};
 use writer::Writer;
 
@@ -48,7 +48,7 @@ pub(crate) enum Disk {
 
 /// What a start finds.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct Recovered {
     pub(crate) restored: Restored,
     pub(crate) damage: Option<Damage>,
 }
@@ -65,7 +65,7 @@ struct Log<M>(Table<M>, Option<String>);
 impl Opened {
     /// The logs in this directory, locked, and what earlier processes left there. Rows whose keys begin with the byte `apart`
     /// have a log of their own, from the first of them on: writing it anew, or a large batch, delays no other row.
-    pub(crate) fn open(dir: PathBuf, apart: Option<u8>) -> io::Result<(Opened, Found)> {
+    pub(crate) fn open(dir: PathBuf, apart: Option<u8>) -> io::Result<(Opened, Recovered)> {
         let dir = Arc::new(Directory::lock(dir)?);
         let all = || {
             let (table, rows, damage) = open(&dir, TABLE)?;
@@ -80,7 +80,7 @@ impl Opened {
                 dir.leave();
             }
         })?;
-        Ok((opened, Found { restored: Restored::new(rows), damage }))
+        Ok((opened, Recovered { restored: Restored::new(rows), damage }))
     }
 }
 
@@ -145,8 +145,8 @@ impl Disk {
     }
 
     /// What becomes of it, for whoever asks.
-    pub(crate) fn watch(&self) -> Watch {
-        Watch(match self {
+    pub(crate) fn watch(&self) -> StorageMonitor {
+        StorageMonitor(match self {
             Disk::None => watch::channel(Work::default()).1,
             Disk::Threads { work, .. } => work.subscribe(),
         })

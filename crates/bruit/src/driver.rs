@@ -1,391 +1,297 @@
-//! The tokio driver: sockets and a clock around a [`bruit_node::Node`]. It names no protocol.
-//!
-//! One task per node, and one small task per connection. A turn of the task: wait for the first of packets, orders,
-//! reports of connections, a new connection, the deadline; take what is there, up to a bound; then run the timers
-//! that are due; then do what the node wants done. Nothing wakes it but these.
+//! How a node starts: what is bound, who it is, what is spawned.
 
-use crate::connection::{Connection, Line, REPORTS, Report};
-use crate::disk::{Disk, Outcome};
-use crate::faults::{Cut, Damage, Way};
+use crate::disk::{Disk, Opened, Recovered};
+use crate::encrypt::{Encrypt, Keys};
+use crate::error::StartError;
+use crate::faults::InjectedFaults;
+use crate::handle::Handle;
 use crate::sockets::Sockets;
-use crate::start::{Misfit, Stack, Tell, Told};
-use crate::subscribers::Subscribers;
+use crate::subscribers::{Lagged, News, Subscribers};
+use crate::task::Task;
 use crate::traffic::Meter;
-use bruit_node::{Node, Now, Output};
-use bruit_proto::{StreamId, Time, Wall, Why};
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::future::{Future, poll_fn};
-use std::io::{self, ErrorKind};
+use bruit_node::{KeyRing, Mismatch, Node, Settings};
+use bruit_proto::{Nobody, Protocol, Record, Restored, Tags, Wire};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime};
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::sync::mpsc;
 
-/// Packets, orders or reports taken in one turn. Then timers run and other tasks get the thread.
-const TURN: usize = 64;
-/// Packets, orders, reports, the disk, the group and connections.
-const SOURCES: u8 = 6;
-/// No UDP payload is longer.
-const LARGEST: usize = 65_536;
-/// After the system would not accept a connection, usually for want of descriptors: none is accepted for this long.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// Orders that wait for a node; who gives more waits.
+const ORDERS: usize = 64;
 
-thread_local! {
-    /// One per thread, not per node: a process may hold many.
-    static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+/// A protocol that the driver runs: any whose messages have a layout and that may move between threads.
+pub trait Stack: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static {}
+
+impl<P: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static> Stack for P {}
+
+/// What subscribers get: one's own events, and room among them for a gap.
+pub trait Told: Clone + Send + From<Lagged> + 'static {}
+
+impl<E: Clone + Send + From<Lagged> + 'static> Told for E {}
+
+/// Makes of a protocol's event what subscribers see, or nothing.
+pub(crate) type Tell<P, E> = fn(&P, <P as Protocol>::Event) -> Option<E>;
+
+/// Makes of a node that does not fit what subscribers see, or nothing.
+pub(crate) type Misfit<E> = fn(SocketAddr, Mismatch) -> Option<E>;
+
+/// Who a node is; what its protocol is made from.
+#[derive(Clone, Debug)]
+pub struct Local {
+    /// Its name, session, advertised addresses and tags.
+    pub record: Arc<Record>,
+    /// The seed of all its dice.
+    pub seed: u64,
+    /// What earlier processes left in its [data directory](Driver::data_dir).
+    pub restored: Restored,
 }
 
-/// Something to do with a node, in its task.
-pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
-
-/// What a node's task is asked for by its handles.
-pub(crate) enum Mail<P: Stack> {
-    Command(Command<P>),
-    Pause { standing: oneshot::Sender<()>, until: oneshot::Receiver<()> },
-    Cut(Cut),
-    Lose(u32),
+/// Runs any protocol, a user's own composition included, on UDP and TCP.
+///
+/// ```no_run
+/// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError> where P::Event: Clone {
+/// let handle = bruit::Driver::bind("0.0.0.0:7946").key_file("cluster.key").run(|local| mine(local)).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "it starts with `run`"]
+pub struct Driver {
+    bind: String,
+    name: Option<String>,
+    label: String,
+    tags: Vec<(String, String)>,
+    advertise: Vec<SocketAddr>,
+    towards: Option<SocketAddr>,
+    packet: usize,
+    multicast: Option<SocketAddr>,
+    keys: Keys,
+    encrypt: Option<Encrypt>,
+    seed: Option<u64>,
+    data_dir: Option<PathBuf>,
+    apart: Option<u8>,
 }
 
-/// Where packets come from.
-#[derive(Clone, Copy)]
-enum Lane {
-    Own,
-    Group,
-}
-
-/// Why a turn begins.
-enum Wake<P: Stack> {
-    Packets,
-    Order(Option<Mail<P>>),
-    Report(Option<(StreamId, Report)>),
-    Stored(Outcome),
-    Accepted(io::Result<(TcpStream, SocketAddr)>),
-    Deadline,
-}
-
-pub(crate) struct Task<P: Stack, E: Told> {
-    node: Node<P>,
-    sockets: Sockets,
-    line: Line,
-    streams: BTreeMap<StreamId, Connection>,
-    reports: mpsc::Receiver<(StreamId, Report)>,
-    orders: mpsc::Receiver<Mail<P>>,
-    tell: Tell<P, E>,
-    misfit: Misfit<E>,
-    subscribers: Arc<Subscribers<E>>,
-    damage: Damage,
-    disk: Disk,
-    /// Time zero of this node's own time.
-    pub(crate) epoch: Instant,
-    /// The source that is looked at first.
-    first: u8,
-    alarm: Pin<Box<Sleep>>,
-    armed: Option<Instant>,
-    accept_at: Option<Instant>,
-}
-
-impl<P: Stack, E: Told> Task<P, E> {
-    pub(crate) fn new(
-        sockets: Sockets,
-        node: Node<P>,
-        orders: mpsc::Receiver<Mail<P>>,
-        (damage, disk): (Damage, Disk),
-        (tell, misfit, subscribers): (Tell<P, E>, Misfit<E>, Arc<Subscribers<E>>),
-        meter: Arc<Meter>,
-    ) -> Task<P, E> {
-        let (reporting, reports) = mpsc::channel(REPORTS);
-        let line = Line { reports: reporting, meter, local: sockets.local() };
-        let epoch = Instant::now();
-        Task {
-            node,
-            sockets,
-            line,
-            streams: BTreeMap::new(),
-            reports,
-            orders,
-            tell,
-            misfit,
-            subscribers,
-            damage,
-            disk,
-            epoch,
-            first: 0,
-            alarm: Box::pin(sleep_until(epoch)),
-            armed: None,
-            accept_at: None,
+impl Driver {
+    /// For `host:port`. UDP and TCP are bound to the same port; port 0 takes one that is free for both. A link-local address
+    /// names its link, as `[fe80::1%eth0]:7946`.
+    pub fn bind(address: impl Into<String>) -> Driver {
+        Driver {
+            bind: address.into(),
+            name: None,
+            label: String::new(),
+            tags: Vec::new(),
+            advertise: Vec::new(),
+            towards: None,
+            packet: 1200,
+            multicast: None,
+            keys: Keys::None,
+            encrypt: None,
+            seed: None,
+            data_dir: None,
+            apart: None,
         }
     }
 
-    /// Until the last handle is gone.
-    pub(crate) async fn run(mut self) {
-        // Before its first event a socket seems full.
-        let _ = self.sockets.udp.writable().await;
-        let now = self.now();
-        self.node.start(now);
-        let mut more = false;
-        loop {
-            self.carry_out();
-            self.tell_misfits();
-            self.arm();
-            if more {
-                tokio::task::yield_now().await;
-            }
-            more = match poll_fn(|cx| self.poll_wake(cx)).await {
-                // What the group said makes mere copies of what it is followed by.
-                Wake::Packets => self.take_packets(Lane::Group) | self.take_packets(Lane::Own),
-                Wake::Order(None) => return,
-                Wake::Order(Some(Mail::Pause { standing, until })) => {
-                    let _ = standing.send(());
-                    let _ = until.await;
-                    self.take_packets(Lane::Own)
-                }
-                Wake::Order(Some(mail)) => self.obey(mail),
-                Wake::Report(report) => report.is_some_and(|(stream, report)| self.hear(stream, report)),
-                Wake::Stored((receipt, outcome)) => {
-                    let now = self.now();
-                    self.node.stored(now, receipt, outcome);
-                    false
-                }
-                Wake::Accepted(result) => self.accept(result),
-                Wake::Deadline => false,
-            };
-            let now = self.now();
-            if self.node.deadline().is_some_and(|(at, _)| at <= now.mono) {
-                self.node.tick(now);
-            }
+    /// The node's name, unique in its cluster, 1 to 128 bytes. Without it, the advertised address is the name.
+    pub fn name(mut self, name: impl Into<String>) -> Driver {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// The cluster's label: nodes of other labels are not heard. Empty unless set.
+    pub fn label(mut self, label: impl Into<String>) -> Driver {
+        self.label = label.into();
+        self
+    }
+
+    /// One more tag; all together have at most [`Tags::MAX`] bytes.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Driver {
+        self.tags.push((key.into(), value.into()));
+        self
+    }
+
+    /// One more address that others reach this node by, in order of preference, up to eight. Port 0 stands for the
+    /// bound port. Without any it is the bound address, or, bound to all interfaces, the one that has the route out.
+    pub fn advertise(mut self, address: SocketAddr) -> Driver {
+        self.advertise.push(address);
+        self
+    }
+
+    /// Whether others reach it where the machine is, not where somebody said.
+    pub(crate) fn goes_by_route(&self) -> bool {
+        self.advertise.is_empty()
+    }
+
+    /// Where the way out is sought when bound to all interfaces.
+    pub(crate) fn towards(mut self, somewhere: Option<SocketAddr>) -> Driver {
+        self.towards = somewhere;
+        self
+    }
+
+    /// The largest datagram, in bytes. 1,200 unless set, which survives tunnels.
+    pub fn packet(mut self, bytes: usize) -> Driver {
+        self.packet = bytes;
+        self
+    }
+
+    /// The group of IP multicast on the link that the node is bound to, by which a protocol may [say](bruit_proto::Context::send_group)
+    /// something once to all there, as 239.77.0.1:7947. The same for all nodes of a cluster on a link.
+    pub fn multicast(mut self, group: SocketAddr) -> Driver {
+        self.multicast = Some(group);
+        self
+    }
+
+    /// The file of the cluster's keys; it is read when the node starts. With a key everything is sealed, unless
+    /// [`encrypt`](Driver::encrypt) says otherwise; without one nothing is, which is refused outside of loopback.
+    pub fn key_file(mut self, path: impl Into<PathBuf>) -> Driver {
+        self.keys = Keys::File(path.into());
+        self
+    }
+
+    /// The cluster's keys themselves, instead of a [file](Driver::key_file).
+    pub fn keys(mut self, ring: KeyRing) -> Driver {
+        self.keys = Keys::Ring(ring);
+        self
+    }
+
+    /// What is sealed.
+    pub fn encrypt(mut self, encrypt: Encrypt) -> Driver {
+        self.encrypt = Some(encrypt);
+        self
+    }
+
+    /// Where what the protocol persists is kept, and found by the next process: a directory for this node alone, made if it
+    /// is not there. Without it, what is persisted is kept as long as the process.
+    pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Driver {
+        self.data_dir = Some(path.into());
+        self
+    }
+
+    /// What the protocol persists under keys that begin with this byte has a log of its own in the data directory: large or many
+    /// writes there delay no others. For a large part of a composition, whose keys begin with its lane. A batch has such keys
+    /// alone, or none.
+    pub fn apart(mut self, lane: u8) -> Driver {
+        self.apart = Some(lane);
+        self
+    }
+
+    /// The seed of all dice, for tests; the operating system's entropy unless set.
+    pub fn seed(mut self, seed: u64) -> Driver {
+        self.seed = Some(seed);
+        self
+    }
+
+    /// Binds, makes the protocol and runs it in a task of the current tokio runtime.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left behind.
+    ///
+    /// Cancellation: nothing is left behind.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime with I/O and time enabled.
+    pub async fn run<P: Stack>(self, make: impl FnOnce(&Local) -> P) -> Result<Handle<P>, StartError>
+    where
+        P::Event: Clone,
+    {
+        self.run_with(make, |_, event| Some(News::Event(event))).await
+    }
+
+    /// As [`run`](Driver::run), where `tell` makes of the protocol's events what subscribers see, or nothing. It runs
+    /// between turns and may look at the protocol.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left behind.
+    ///
+    /// Cancellation: nothing is left behind.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime with I/O and time enabled.
+    pub async fn run_with<P: Stack, E: Told>(
+        self,
+        make: impl FnOnce(&Local) -> P,
+        tell: fn(&P, P::Event) -> Option<E>,
+    ) -> Result<Handle<P, E>, StartError> {
+        self.run_telling(|local| make(local), tell, |_, _| None).await
+    }
+
+    /// As [`run_with`](Driver::run_with), where subscribers also see who does not fit, and the protocol may take what it is made
+    /// from instead of copying it.
+    pub(crate) async fn run_telling<P: Stack, E: Told>(
+        mut self,
+        make: impl FnOnce(&mut Local) -> P,
+        tell: Tell<P, E>,
+        misfit: Misfit<E>,
+    ) -> Result<Handle<P, E>, StartError> {
+        // The lock first: the mistake to name is that a copy of this node runs.
+        let (opened, found) = self.open().await?;
+        let mut sockets = Sockets::bind(&self.bind).await?;
+        let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
+        let mut local = self.local(&sockets, found.restored)?;
+        let (at, record) = (sockets.local(), Arc::clone(&local.record));
+        let seal = std::mem::take(&mut self.keys).seal(self.encrypt, at, record.session())?;
+        let settings = Settings::new(record.id(), local.seed).label(self.label.clone()).packet(self.packet);
+        let settings = Settings { seal, group, ..settings };
+        let faults = InjectedFaults::none(local.seed, record.id());
+        let mut node = Node::new(settings, make(&mut local), Box::new(Nobody));
+        let (v4, v6) = sockets.families();
+        node.bound(v4, v6);
+        let (orders, control) = mpsc::channel(ORDERS);
+        let subscribers = Arc::new(Subscribers::default());
+        let meter = Arc::new(Meter::default());
+        let (ended, end) = mpsc::channel(1);
+        let disk = match opened {
+            Some(opened) => opened.run(end).map_err(|source| self.directory(source))?,
+            None => Disk::None,
+        };
+        let storage = disk.watch();
+        let told = (tell, misfit, Arc::clone(&subscribers));
+        let task = Task::new(sockets, node, control, (faults, disk), told, Arc::clone(&meter));
+        let (who, disk) = ((task.epoch, at, record, self.label), (ended, found.damage, storage));
+        Ok(Handle::new(orders, subscribers, meter, who, disk, tokio::spawn(task.run()).abort_handle()))
+    }
+
+    /// What is in the data directory, if there is one. A disk may be slow, so not in this thread.
+    async fn open(&self) -> Result<(Option<Opened>, Recovered), StartError> {
+        let Some(dir) = self.data_dir.clone() else { return Ok((None, Recovered::default())) };
+        let apart = self.apart;
+        let opened = tokio::task::spawn_blocking(move || Opened::open(dir, apart)).await;
+        let opened = opened.map_err(std::io::Error::other).and_then(|opened| opened);
+        opened.map(|(opened, found)| (Some(opened), found)).map_err(|source| self.directory(source))
+    }
+
+    #[cfg(feature = "kv")]
+    pub(crate) fn has_data_dir(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
+    pub(crate) fn tags(&self) -> Tags {
+        self.tags.iter().cloned().collect()
+    }
+
+    fn directory(&self, source: std::io::Error) -> StartError {
+        let path = self.data_dir.clone().unwrap_or_default();
+        match source.kind() {
+            ErrorKind::ResourceBusy => StartError::DataInUse { path, source },
+            // With a text it is ours: the system has only a number.
+            ErrorKind::Unsupported if source.get_ref().is_some() => StartError::DataLater { path, why: source.to_string() },
+            _ => StartError::Data { path, source },
         }
     }
 
-    /// Sources come before the alarm: what came in time counts, however late we look. And each in its turn, so that no
-    /// flood of one keeps the others waiting.
-    fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
-        for _ in 0..SOURCES {
-            let wake = match self.first {
-                0 => self.poll_packets(cx, Lane::Own),
-                1 => self.orders.poll_recv(cx).map(Wake::Order),
-                2 => self.reports.poll_recv(cx).map(Wake::Report),
-                3 => self.disk.poll_outcome(cx).map(Wake::Stored),
-                4 => self.poll_packets(cx, Lane::Group),
-                _ => self.poll_accept(cx).map(Wake::Accepted),
-            };
-            self.first = (self.first + 1) % SOURCES;
-            if wake.is_ready() {
-                return wake;
-            }
+    fn local(&self, sockets: &Sockets, restored: Restored) -> Result<Local, StartError> {
+        let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
+        addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(sockets.local().port()));
+        if addresses.is_empty() {
+            addresses.push(sockets.reachable(self.towards)?);
         }
-        match self.armed {
-            Some(_) if self.alarm.as_mut().poll(cx).is_ready() => {
-                self.armed = None;
-                Poll::Ready(Wake::Deadline)
-            }
-            _ => Poll::Pending,
-        }
-    }
-
-    fn socket(&self, lane: Lane) -> Option<&UdpSocket> {
-        match lane {
-            Lane::Own => Some(&self.sockets.udp),
-            Lane::Group => self.sockets.group.as_ref(),
-        }
-    }
-
-    fn poll_packets(&self, cx: &mut Context<'_>, lane: Lane) -> Poll<Wake<P>> {
-        self.socket(lane).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(|_| Wake::Packets))
-    }
-
-    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
-        self.accept_at = self.accept_at.filter(|at| Instant::now() < *at);
-        if self.accept_at.is_none() && self.damage.lets_in() { self.sockets.tcp.poll_accept(cx) } else { Poll::Pending }
-    }
-
-    /// Whether there may be more.
-    fn take_packets(&mut self, lane: Lane) -> bool {
-        let now = self.now();
-        BUFFER.with_borrow_mut(|buffer| {
-            buffer.resize(LARGEST, 0);
-            for _ in 0..TURN {
-                let Some(socket) = self.socket(lane) else { return false };
-                match socket.try_recv_from(buffer) {
-                    Ok((n, from)) => self.take_packet(now, lane, Sockets::inward(from), &buffer[..n]),
-                    Err(e) if e.kind() == ErrorKind::WouldBlock => return false,
-                    // An ICMP answer to something sent earlier; says nothing about this socket.
-                    Err(_) => self.line.meter.receive_errors.add(1),
-                }
-            }
-            true
-        })
-    }
-
-    fn take_packet(&mut self, now: Now, lane: Lane, from: SocketAddr, bytes: &[u8]) {
-        if self.damage.loses(from, Way::In) {
-            return self.line.meter.packets_faulted.add(1);
-        }
-        self.line.meter.packets_in.add(1);
-        self.line.meter.packet_bytes_in.add(bytes.len());
-        match lane {
-            Lane::Own => self.node.receive(now, from, bytes),
-            Lane::Group => self.node.receive_group(now, from, bytes),
-        }
-    }
-
-    fn obey(&mut self, mail: Mail<P>) -> bool {
-        match mail {
-            Mail::Command(f) => {
-                let now = self.now();
-                f(&mut self.node, now);
-            }
-            Mail::Lose(ppm) => self.damage.loss_ppm = ppm,
-            Mail::Cut(cut) => {
-                self.damage.cut = cut;
-                self.break_cut();
-            }
-            Mail::Pause { .. } => unreachable!("the loop stands still for it"),
-        }
-        false
-    }
-
-    /// Ends the connections that cross a cut.
-    fn break_cut(&mut self) {
-        let now = self.now();
-        let broken: Vec<StreamId> = self.streams.iter().filter(|x| self.damage.cuts(x.1.peer)).map(|x| *x.0).collect();
-        for stream in broken {
-            self.node.stream_failed(now, stream, Why::Reset);
-        }
-    }
-
-    fn hear(&mut self, stream: StreamId, report: Report) -> bool {
-        // A stream that the node dropped may still have something in the queue.
-        if !self.streams.contains_key(&stream) {
-            return false;
-        }
-        let now = self.now();
-        match report {
-            Report::Opened => self.node.stream_opened(now, stream),
-            Report::Received(bytes) => self.node.stream_receive(now, stream, &bytes),
-            Report::Sent(n) => self.node.stream_sent(now, stream, n),
-            Report::Ended => self.node.stream_ended(now, stream),
-            Report::Failed(why) => self.node.stream_failed(now, stream, why),
-        }
-        false
-    }
-
-    fn accept(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) -> bool {
-        let now = self.now();
-        match accepted {
-            Ok((socket, from)) => match self.node.stream_accepted(now, Sockets::inward(from)) {
-                Some(stream) => {
-                    let connection = self.line.accepted(stream, socket, Sockets::inward(from));
-                    self.streams.insert(stream, connection);
-                }
-                None => self.line.meter.streams_refused.add(1),
-            },
-            Err(_) => {
-                self.line.meter.accept_errors.add(1);
-                self.accept_at = Some(Instant::now() + ACCEPT_AGAIN);
-            }
-        }
-        false
-    }
-
-    /// Does what the node wants done.
-    fn carry_out(&mut self) {
-        while let Some(output) = self.node.poll() {
-            match output {
-                Output::Packet { to, bytes } => self.send(to, &bytes),
-                Output::Dial { stream, to } => {
-                    let connection = self.line.dial(stream, to, self.damage.cuts(to));
-                    self.streams.insert(stream, connection);
-                }
-                Output::Write { stream, bytes } => {
-                    if let Some(connection) = self.streams.get(&stream) {
-                        connection.write(&bytes);
-                    }
-                }
-                Output::Shut { stream } => {
-                    if let Some(connection) = self.streams.get(&stream) {
-                        connection.shut();
-                    }
-                }
-                Output::Drop { stream } => drop(self.streams.remove(&stream)),
-                Output::Persist { receipt, batch } => {
-                    if let Some(outcome) = self.disk.keep(receipt, batch) {
-                        let now = self.now();
-                        self.node.stored(now, receipt, outcome);
-                    }
-                }
-                Output::Event(event) => {
-                    if let Some(event) = (self.tell)(self.node.protocol(), event) {
-                        self.subscribers.tell(&event);
-                    }
-                }
-            }
-        }
-    }
-
-    /// Tells of those with whom this node cannot talk.
-    fn tell_misfits(&mut self) {
-        while let Some((address, why)) = self.node.next_mismatch() {
-            if let Some(event) = (self.misfit)(address, why) {
-                self.subscribers.tell(&event);
-            }
-        }
-    }
-
-    /// A datagram that the system does not take is lost, as many are.
-    fn send(&mut self, to: SocketAddr, bytes: &[u8]) {
-        let meter = &self.line.meter;
-        if self.damage.loses(to, Way::Out) {
-            return meter.packets_faulted.add(1);
-        }
-        match self.sockets.udp.try_send_to(bytes, self.sockets.outward(to)) {
-            Ok(n) => {
-                meter.packets_out.add(1);
-                meter.packet_bytes_out.add(n);
-            }
-            Err(e) if is_too_large(&e) => {
-                meter.packets_too_large.add(1);
-                self.node.packet_too_large(to, bytes.len());
-            }
-            Err(_) => meter.packets_refused.add(1),
-        }
-    }
-
-    /// Sets the alarm to the node's next deadline, or to the next try to accept.
-    fn arm(&mut self) {
-        let due = self.node.deadline().map(|(at, _)| self.epoch + Duration::from_micros(at.0));
-        let at = due.into_iter().chain(self.accept_at).min();
-        if let Some(at) = at
-            && self.armed != Some(at)
-        {
-            self.alarm.as_mut().reset(at);
-        }
-        self.armed = at;
-    }
-
-    fn now(&self) -> Now {
-        let mono = Time(self.epoch.elapsed().as_micros() as u64);
-        let wall = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
-        Now { mono, wall: Wall(wall) }
+        let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
+        let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
+        Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored })
     }
 }
 
-impl<P: Stack, E: Told> Drop for Task<P, E> {
-    fn drop(&mut self) {
-        self.subscribers.close();
-    }
-}
-
-/// Which std has no name for.
-#[cfg(unix)]
-const EMSGSIZE: i32 = libc::EMSGSIZE;
-#[cfg(not(unix))]
-const EMSGSIZE: i32 = 10_040;
-
-fn is_too_large(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(EMSGSIZE)
+fn entropy() -> Result<u64, StartError> {
+    getrandom::u64().map_err(|e| StartError::Entropy(e.to_string()))
 }

@@ -1,6 +1,6 @@
-use crate::driver::Mail;
+use crate::driver::Stack;
 use crate::error::Stopped;
-use crate::start::Stack;
+use crate::task::ControlMessage;
 use bruit_proto::{PeerId, Rng};
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 ///
 /// Orders are carried out in turn with the node's commands; a paused node carries out none.
 #[derive(Debug)]
-pub struct Faults<'a, P: Stack>(pub(crate) &'a mpsc::Sender<Mail<P>>);
+pub struct Faults<'a, P: Stack>(pub(crate) &'a mpsc::Sender<ControlMessage<P>>);
 
 /// Who is cut off from a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Cut {
 
 /// Which way a datagram goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     In,
     Out,
 }
@@ -56,7 +56,7 @@ impl<P: Stack> Faults<'_, P> {
     pub async fn pause(&self) -> Result<Paused, Stopped> {
         let (gate, closed) = oneshot::channel();
         let (standing, stands) = oneshot::channel();
-        self.0.send(Mail::Pause { standing, until: closed }).await.map_err(|_| Stopped)?;
+        self.0.send(ControlMessage::Pause { standing, until: closed }).await.map_err(|_| Stopped)?;
         stands.await.map_err(|_| Stopped)?;
         Ok(Paused { _gate: gate })
     }
@@ -68,7 +68,7 @@ impl<P: Stack> Faults<'_, P> {
     ///
     /// Cancellation: the cut is made, or not.
     pub async fn cut(&self, cut: Cut) -> Result<(), Stopped> {
-        self.0.send(Mail::Cut(cut)).await.map_err(|_| Stopped)
+        self.0.send(ControlMessage::Cut(cut)).await.map_err(|_| Stopped)
     }
 
     /// Loses this share of all datagrams, in a million, each way.
@@ -78,39 +78,41 @@ impl<P: Stack> Faults<'_, P> {
     ///
     /// Cancellation: it is set, or not.
     pub async fn lose(&self, ppm: u32) -> Result<(), Stopped> {
-        self.0.send(Mail::Lose(ppm)).await.map_err(|_| Stopped)
+        self.0.send(ControlMessage::Lose(ppm)).await.map_err(|_| Stopped)
     }
 }
 
 /// The driver's side: what is cut and how much is lost.
 #[derive(Debug)]
-pub(crate) struct Damage {
+pub(crate) struct InjectedFaults {
     pub(crate) cut: Cut,
     pub(crate) loss_ppm: u32,
     dice: Rng,
 }
 
-impl Damage {
-    pub(crate) fn none(seed: u64, id: PeerId) -> Damage {
-        Damage { cut: Cut::Nobody, loss_ppm: 0, dice: Rng::named(seed, id, "damage") }
+impl InjectedFaults {
+    pub(crate) fn none(seed: u64, id: PeerId) -> InjectedFaults {
+        InjectedFaults { cut: Cut::Nobody, loss_ppm: 0, dice: Rng::named(seed, id, "damage") }
     }
 
     /// Whether this peer is cut off from connections.
     pub(crate) fn cuts(&self, peer: SocketAddr) -> bool {
-        self.cuts_way(peer, Way::In) || self.cuts_way(peer, Way::Out)
+        self.cuts_way(peer, Direction::In) || self.cuts_way(peer, Direction::Out)
     }
 
-    fn cuts_way(&self, peer: SocketAddr, way: Way) -> bool {
+    fn cuts_way(&self, peer: SocketAddr, way: Direction) -> bool {
         match (&self.cut, way) {
             (Cut::Nobody, _) => false,
             (Cut::Everyone, _) => true,
             (Cut::These(peers), _) => peers.contains(&peer),
-            (Cut::OneWay { from: peers, .. }, Way::In) | (Cut::OneWay { to: peers, .. }, Way::Out) => peers.contains(&peer),
+            (Cut::OneWay { from: peers, .. }, Direction::In) | (Cut::OneWay { to: peers, .. }, Direction::Out) => {
+                peers.contains(&peer)
+            }
         }
     }
 
     /// Whether a datagram from or to this peer is lost.
-    pub(crate) fn loses(&mut self, peer: SocketAddr, way: Way) -> bool {
+    pub(crate) fn loses(&mut self, peer: SocketAddr, way: Direction) -> bool {
         self.cuts_way(peer, way) || self.loss_ppm > 0 && self.dice.chance(self.loss_ppm)
     }
 
@@ -127,13 +129,13 @@ mod tests {
     #[test]
     fn a_cut_one_way_lets_the_other_way_through_but_no_connection() {
         let [a, b, c] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-        let mut damage = Damage::none(1, PeerId(1));
-        damage.cut = Cut::OneWay { from: vec![a], to: vec![b] };
-        let lost = |damage: &mut Damage, at| (damage.loses(at, Way::In), damage.loses(at, Way::Out));
+        let mut faults = InjectedFaults::none(1, PeerId(1));
+        faults.cut = Cut::OneWay { from: vec![a], to: vec![b] };
+        let lost = |faults: &mut InjectedFaults, at| (faults.loses(at, Direction::In), faults.loses(at, Direction::Out));
         assert_eq!(
-            (lost(&mut damage, a), lost(&mut damage, b), lost(&mut damage, c)),
+            (lost(&mut faults, a), lost(&mut faults, b), lost(&mut faults, c)),
             ((true, false), (false, true), (false, false))
         );
-        assert_eq!([a, b, c].map(|at| damage.cuts(at)), [true, true, false]);
+        assert_eq!([a, b, c].map(|at| faults.cuts(at)), [true, true, false]);
     }
 }

@@ -1,14 +1,15 @@
-use crate::disk::{Storage, Watch};
-use crate::driver::Mail;
+use crate::disk::{Storage, StorageMonitor};
+use crate::driver::{Stack, Told};
 use crate::encrypt::Encrypt;
 use crate::error::{CallError, Stopped};
 use crate::faults::Faults;
-use crate::start::{Stack, Told};
 use crate::subscribers::{Events, News, Subscribers};
+use crate::task::ControlMessage;
 use crate::traffic::{Meter, Traffic};
 use bruit_node::{Counters, Group, KeyId, KeyRing, Node, Now, Tally, Tapped};
 use bruit_proto::{Context, PeerId, Protocol, Record, Time};
 use bruit_store::Damage;
+use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ struct Inner<P: Stack, E: Told> {
     /// Closed when the data directory is free.
     disk: mpsc::Sender<()>,
     damage: Option<Damage>,
-    storage: Watch,
+    storage: StorageMonitor,
     task: AbortHandle,
 }
 
@@ -52,11 +53,11 @@ impl<P: Stack, E: Told> std::fmt::Debug for Handle<P, E> {
 
 impl<P: Stack, E: Told> Handle<P, E> {
     pub(crate) fn new(
-        orders: mpsc::Sender<Mail<P>>,
+        orders: mpsc::Sender<ControlMessage<P>>,
         subscribers: Arc<Subscribers<E>>,
         meter: Arc<Meter>,
         (epoch, local, record, label): (Instant, SocketAddr, Arc<Record>, String),
-        (disk, damage, storage): (mpsc::Sender<()>, Option<Damage>, Watch),
+        (disk, damage, storage): (mpsc::Sender<()>, Option<Damage>, StorageMonitor),
         task: AbortHandle,
     ) -> Self {
         let orders = Orders(orders);
@@ -267,7 +268,7 @@ impl<P: Stack, E: Told> Handle<P, E> {
 }
 
 /// The way to a node's task. It does not keep the node alive.
-pub(crate) struct Orders<P: Stack>(pub(crate) mpsc::Sender<Mail<P>>);
+pub(crate) struct Orders<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>);
 
 impl<P: Stack> Clone for Orders<P> {
     fn clone(&self) -> Self {
@@ -280,12 +281,20 @@ impl<P: Stack> Orders<P> {
         &self,
         f: impl FnOnce(&mut Node<P>, Now) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
+        let answer = self.ask(Box::new(move |node, now| Box::new(f(node, now)))).await?;
+        Ok(*answer.downcast().expect("what `f` returned"))
+    }
+
+    /// The same for any type, so that the channels are compiled once and not for each of some hundred calls.
+    async fn ask(&self, f: Question<P>) -> Result<Box<dyn Any + Send>, Stopped> {
         let (answer, answered) = oneshot::channel();
         let order = Box::new(move |node: &mut Node<P>, now| drop(answer.send(f(node, now))));
-        self.0.send(Mail::Command(order)).await.map_err(|_| Stopped)?;
+        self.0.send(ControlMessage::Command(order)).await.map_err(|_| Stopped)?;
         answered.await.map_err(|_| Stopped)
     }
 }
+
+type Question<P> = Box<dyn FnOnce(&mut Node<P>, Now) -> Box<dyn Any + Send> + Send>;
 
 impl<P: Stack, E: Told> Drop for Inner<P, E> {
     fn drop(&mut self) {

@@ -43,7 +43,7 @@ impl Inbox {
 
 /// A node's inboxes, and the callers that wait for acknowledgements.
 #[derive(Debug)]
-pub(crate) struct Post {
+pub(crate) struct Inboxes {
     /// Nothing once the node has stopped.
     queues: Mutex<Option<Queues>>,
     pending: Arc<Semaphore>,
@@ -55,10 +55,11 @@ struct Queues {
     senders: BTreeMap<StreamId, (oneshot::Sender<Result<(), Undelivered>>, OwnedSemaphorePermit)>,
 }
 
-impl Post {
+impl Inboxes {
     /// With the stack's end of it.
-    pub(crate) fn new() -> (Arc<Post>, Box<dyn Mailbox>) {
-        let post = Arc::new(Post { queues: Mutex::new(Some(Queues::default())), pending: Arc::new(Semaphore::new(MAX_PENDING)) });
+    pub(crate) fn new() -> (Arc<Inboxes>, Box<dyn Mailbox>) {
+        let post =
+            Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), pending: Arc::new(Semaphore::new(MAX_PENDING)) });
         (post.clone(), Box::new(Delivery(post)))
     }
 
@@ -82,7 +83,7 @@ impl Post {
 }
 
 /// Gone when the node is.
-struct Delivery(Arc<Post>);
+struct Delivery(Arc<Inboxes>);
 
 impl Mailbox for Delivery {
     fn take(&mut self, from: PeerId, letter: Letter) -> bool {

@@ -33,16 +33,16 @@ fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row
 
 /// Who waits for what the database says.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct Waiters {
     writes: Mutex<BTreeMap<u32, oneshot::Sender<(Safe, bool)>>>,
     /// Marked when something changed.
     changed: watch::Sender<()>,
 }
 
 /// The protocol's end of it: gone when the node is.
-struct Telling(Arc<Waiting>);
+struct ChangeSender(Arc<Waiters>);
 
-impl Telling {
+impl ChangeSender {
     fn tell(&self, event: &kv::Event) {
         match event {
             kv::Event::Written { id, safe, done } => {
@@ -55,7 +55,7 @@ impl Telling {
     }
 }
 
-impl Drop for Telling {
+impl Drop for ChangeSender {
     fn drop(&mut self) {
         self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.0.changed.send_modify(|()| ());
@@ -63,10 +63,10 @@ impl Drop for Telling {
 }
 
 /// The same node, with a copy of the database.
-pub(crate) fn add(full: Full, config: Config, restored: &mut bruit_proto::Restored, waiting: Arc<Waiting>) -> Full {
+pub(crate) fn add(full: Full, config: Config, restored: &mut bruit_proto::Restored, waiting: Arc<Waiters>) -> Full {
     let me = full.swim().me().id();
     let part = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
-    let telling = Telling(waiting);
+    let telling = ChangeSender(waiting);
     full.with_kv(part, Box::new(move |event| telling.tell(&event)))
 }
 
@@ -189,7 +189,7 @@ pub struct Status {
 #[derive(Clone, Copy, Debug)]
 pub struct Database<'a> {
     pub(crate) handle: &'a Handle<Full, Event>,
-    pub(crate) waiting: Option<&'a Arc<Waiting>>,
+    pub(crate) waiting: Option<&'a Arc<Waiters>>,
 }
 
 impl Database<'_> {

@@ -88,24 +88,24 @@ mod event;
 mod faults;
 mod handle;
 mod inbox;
+mod ip_multicast;
 #[cfg(feature = "kv")]
 pub mod kv;
 mod live;
 mod mismatch;
-mod multicast;
 mod node;
+mod operator_log;
 mod own;
-mod record;
 #[cfg(feature = "ring")]
 pub mod ring;
 mod seeds;
 mod sockets;
 #[cfg(feature = "srv")]
 mod srv;
-mod start;
 #[cfg(feature = "state")]
 mod state;
 mod subscribers;
+mod task;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod traffic;
@@ -137,6 +137,7 @@ pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
 pub use bruit_store::Damage;
 pub use builder::Builder;
 pub use disk::Storage;
+pub use driver::{Driver, Local, Stack, Told};
 pub use encrypt::{Encrypt, read_keys};
 pub use error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use event::Event;
@@ -147,7 +148,6 @@ pub use live::Live;
 pub use node::Node;
 pub use own::Own;
 pub use seeds::{Contact, resolve};
-pub use start::{Driver, Local, Stack, Told};
 #[cfg(feature = "state")]
 pub use state::{Shared, State};
 pub use subscribers::{EVENTS_KEPT, Events, Lagged, News};

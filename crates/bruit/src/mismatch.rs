@@ -1,9 +1,9 @@
 //! With whom a node cannot talk, and why.
 
+use crate::driver::{Stack, Told};
 use crate::error::{JoinError, Stopped};
 use crate::handle::Handle;
 use crate::seeds::Contact;
-use crate::start::{Stack, Told};
 use bruit_node::Mismatch;
 use bruit_proto::{PeerId, Why};
 use std::io;

@@ -1,16 +1,16 @@
 use crate::builder::Builder;
+use crate::driver::Stack;
 use crate::encrypt::Encrypt;
 use crate::error::{CallError, JoinError, Stopped};
 use crate::event::{Event, say};
 use crate::faults::Faults;
 use crate::handle::Handle;
-use crate::inbox::Post;
+use crate::inbox::Inboxes;
 use crate::live::Live;
 use crate::mismatch::Refusals;
+use crate::operator_log::keep_recording;
 use crate::own::{Listeners, Own};
-use crate::record::keep_recording;
 use crate::seeds::{Contact, Names, join, resolve_all};
-use crate::start::Stack;
 use crate::subscribers::Events;
 use crate::traffic::Traffic;
 use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
@@ -43,19 +43,19 @@ pub struct Node {
     /// Who asks, for the history.
     by: Arc<str>,
     names: Arc<Names>,
-    post: Arc<Post>,
+    post: Arc<Inboxes>,
     /// Of its own protocol, if it has one.
     listeners: Option<Listeners>,
     #[cfg(feature = "aggregate")]
     adding: Option<crate::aggregate::Listeners>,
     #[cfg(feature = "kv")]
-    writing: Option<Arc<crate::kv::Waiting>>,
+    writing: Option<Arc<crate::kv::Waiters>>,
     #[cfg(feature = "ring")]
     part: Option<crate::ring::Part>,
 }
 
 impl Node {
-    pub(crate) fn new(handle: Handle<Full, Event>, by: Arc<str>, post: Arc<Post>, listeners: Option<Listeners>) -> Node {
+    pub(crate) fn new(handle: Handle<Full, Event>, by: Arc<str>, post: Arc<Inboxes>, listeners: Option<Listeners>) -> Node {
         Node {
             handle,
             by,
@@ -77,7 +77,7 @@ impl Node {
     }
 
     #[cfg(feature = "kv")]
-    pub(crate) fn writing(self, writing: Option<Arc<crate::kv::Waiting>>) -> Node {
+    pub(crate) fn writing(self, writing: Option<Arc<crate::kv::Waiters>>) -> Node {
         Node { writing, ..self }
     }
 
@@ -226,6 +226,7 @@ impl Node {
     /// [`CallError`] if it is too long, if the others leave no room for so long, or if the node has stopped; nothing was said.
     ///
     /// Cancellation: it was said, or not.
+    #[doc(alias = "broadcast", alias = "disseminate")]
     pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
         self.event_to(Filter::all(), name, payload).await
     }
@@ -463,7 +464,7 @@ impl Node {
         &self.by
     }
 
-    pub(crate) fn post(&self) -> &Arc<Post> {
+    pub(crate) fn post(&self) -> &Arc<Inboxes> {
         &self.post
     }
 

@@ -1,7 +1,7 @@
+use crate::driver::{Local, Stack};
 use crate::error::Stopped;
 use crate::event::Event;
 use crate::handle::Handle;
-use crate::start::{Local, Stack};
 use crate::subscribers::{Events, News, Subscribers};
 use bruit_proto::Context;
 use bruit_proto::guest::Guest;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// How a node's own protocol is made, and who listens to it.
 #[derive(Clone)]
-pub(crate) struct Make(Arc<MakeOwn>);
+pub(crate) struct Factory(Arc<MakeOwn>);
 
 type MakeOwn = dyn Fn(&Local) -> (Guest, Listeners) + Send + Sync;
 
@@ -26,25 +26,25 @@ struct Listening<P: Stack<Event: Clone>> {
 }
 
 /// The protocol's end of it: gone when the node is.
-struct Telling<P: Stack<Event: Clone>>(Arc<Listening<P>>);
+struct EventSender<P: Stack<Event: Clone>>(Arc<Listening<P>>);
 
-impl<P: Stack<Event: Clone>> Drop for Telling<P> {
+impl<P: Stack<Event: Clone>> Drop for EventSender<P> {
     fn drop(&mut self) {
         self.0.subscribers.close();
     }
 }
 
-impl fmt::Debug for Make {
+impl fmt::Debug for Factory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a protocol")
     }
 }
 
-impl Make {
-    pub(crate) fn new<P: Stack<Event: Clone>>(name: Arc<str>, make: impl Fn(&Local) -> P + Send + Sync + 'static) -> Make {
-        Make(Arc::new(move |local| {
+impl Factory {
+    pub(crate) fn new<P: Stack<Event: Clone>>(name: Arc<str>, make: impl Fn(&Local) -> P + Send + Sync + 'static) -> Factory {
+        Factory(Arc::new(move |local| {
             let listening = Arc::new(Listening::<P> { subscribers: Subscribers::default(), of: PhantomData });
-            let telling = Telling(Arc::clone(&listening));
+            let telling = EventSender(Arc::clone(&listening));
             let tell = move |event| telling.0.subscribers.tell(&News::Event(event));
             (Guest::new(Arc::clone(&name), make(local), tell), listening)
         }))

@@ -1,5 +1,5 @@
 use crate::error::StartError;
-use crate::multicast;
+use crate::ip_multicast;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::{Error, ErrorKind, Result};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -54,7 +54,7 @@ impl Sockets {
 
     /// Hears this group from now on, on the link of the bound address; where to send to it.
     pub(crate) fn join(&mut self, group: SocketAddr) -> std::result::Result<SocketAddr, StartError> {
-        let (listener, at) = multicast::join(group, &self.udp, self.local)?;
+        let (listener, at) = ip_multicast::join(group, &self.udp, self.local)?;
         self.group = Some(listener);
         Ok(at)
     }

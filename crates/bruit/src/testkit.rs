@@ -16,8 +16,8 @@
 //! production.
 
 use crate::builder::full;
+use crate::driver::{Local, Stack};
 use crate::event::{Event, told};
-use crate::start::{Local, Stack};
 use bruit_node::{Node, Settings};
 use bruit_proto::guest::Guest;
 use bruit_proto::{Context, Nobody, PeerId, Peers, Protocol, Record, Tags, Wire};
@@ -39,6 +39,7 @@ type Make<P> = Box<dyn FnMut(&Local) -> P>;
 type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
 /// Nodes in a world, each called `node-000` and so on. They start and join the first when it is first run.
+#[doc(alias = "simulator")]
 pub struct Cluster<P: Protocol = Full> {
     n: u32,
     seed: u64,

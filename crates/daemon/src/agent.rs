@@ -1,12 +1,12 @@
 //! What all parts of an agent share.
 
-use super::behind::Behind;
-use super::kept::Kept;
 use super::log::Log;
+use super::seed_lookup::SeedLookup;
+use super::standing_queries::StandingQueries;
 use crate::settings::{AgentOptions, Loaded, Settings};
 use bruit::ring::forward::Forward;
 use bruit::{CallError, Event, Events, Node};
-use bruit_observer::Picture;
+use bruit_observer::Observer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -36,15 +36,15 @@ pub struct Agent {
     loaded: Mutex<Arc<Loaded>>,
     pub(super) log: Log,
     /// What the node sees, for whoever watches.
-    pub(super) picture: Picture,
+    pub(super) observer: Observer,
     /// What the node says, from its start on, until somebody writes it down.
     source: Mutex<Option<Events<Event>>>,
     pub(super) phase: watch::Sender<Phase>,
-    pub(super) behind: Arc<Behind>,
+    pub(super) seed_lookup: Arc<SeedLookup>,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
     /// What is added up each second.
-    pub(super) kept: Kept,
+    pub(super) kept: StandingQueries,
     /// What forwards requests to the owners of their keys.
     pub(super) forward: Option<Forward>,
     /// Who asked it to leave, if not a signal.
@@ -71,17 +71,17 @@ impl Agent {
         Agent {
             forward: forward.zip(settings.key_header.clone()).map(|(forward, header)| forward.key_header(header)),
             // At most half of the connections are streams of events, so that there is room for questions.
-            picture: Picture::of(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
+            observer: Observer::of(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
             source: Mutex::new(Some(node.events())),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
             log,
             phase: watch::Sender::new(Phase::Running),
-            behind: Arc::default(),
+            seed_lookup: Arc::default(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            kept: Kept::default(),
+            kept: StandingQueries::default(),
             leave_asked_by: OnceLock::new(),
             tags: tokio::sync::Mutex::new(()),
             reloading: Arc::default(),
@@ -98,10 +98,10 @@ impl Agent {
                     self.turn_to(Phase::NameTaken);
                 }
             };
-            self.picture.follow(&self.node, source, taken).await;
+            self.observer.follow(&self.node, source, taken).await;
         }
         self.turn_to(Phase::Lost);
-        self.picture.journal.close();
+        self.observer.journal.close();
     }
 
     /// The settings that hold now.

@@ -1,16 +1,16 @@
 //! What the control socket answers.
 
 mod aggregate;
-mod change;
 mod events;
 mod kv;
-mod look;
 mod peers;
 mod phi;
-mod reach;
+mod ping;
+mod read;
 mod ring;
 mod state;
 mod why;
+mod write;
 
 use crate::agent::Agent;
 use axum::Router;
@@ -27,24 +27,24 @@ pub const OPENAPI: &str = include_str!("api/openapi.json");
 /// What is asked how, and who answers. `openapi.json` describes each; a test compares.
 pub fn routes() -> Routes<Arc<Agent>> {
     vec![
-        ("GET", "/v1/info", get(look::info)),
-        ("GET", "/v1/config", get(look::config)),
-        ("GET", "/v1/health", get(look::health)),
-        ("GET", "/v1/members", get(look::members)),
-        ("GET", "/v1/members/{name}", get(look::member)),
+        ("GET", "/v1/info", get(read::info)),
+        ("GET", "/v1/config", get(read::config)),
+        ("GET", "/v1/health", get(read::health)),
+        ("GET", "/v1/members", get(read::members)),
+        ("GET", "/v1/members/{name}", get(read::member)),
         ("GET", "/v1/peers", get(peers::all)),
         ("GET", "/v1/members/{name}/why", get(why::why)),
-        ("POST", "/v1/members/{name}/ping", post(reach::ping)),
-        ("POST", "/v1/reachability", post(reach::reachability)),
-        ("POST", "/v1/join", post(change::join)),
-        ("POST", "/v1/leave", post(change::leave)),
-        ("POST", "/v1/force-leave", post(change::force_leave)),
+        ("POST", "/v1/members/{name}/ping", post(ping::ping)),
+        ("POST", "/v1/reachability", post(ping::reachability)),
+        ("POST", "/v1/join", post(write::join)),
+        ("POST", "/v1/leave", post(write::leave)),
+        ("POST", "/v1/force-leave", post(write::force_leave)),
         ("GET", "/v1/events", get(events::all)),
         ("GET", "/v1/events/tree", get(events::tree)),
-        ("PUT", "/v1/tags", put(change::set_tags)),
-        ("PATCH", "/v1/tags", patch(change::merge_tags)),
-        ("POST", "/v1/reload", post(change::reload)),
-        ("GET", "/v1/history", get(look::history)),
+        ("PUT", "/v1/tags", put(write::set_tags)),
+        ("PATCH", "/v1/tags", patch(write::merge_tags)),
+        ("POST", "/v1/reload", post(write::reload)),
+        ("GET", "/v1/history", get(read::history)),
         ("GET", "/v1/state", get(state::all)),
         ("GET", "/v1/state/keys/{key}", get(state::get)),
         ("GET", "/v1/state/namespaces/{namespace}", get(state::namespace)),
@@ -67,19 +67,19 @@ pub fn routes() -> Routes<Arc<Agent>> {
         ("POST", "/v1/ring/drain", post(ring::drain)),
         ("GET", "/v1/ring/keys/{*key}", get(ring::owners)),
         ("GET", "/v1/phi", get(phi::phi)),
-        ("GET", "/v1/keys", get(look::keys)),
-        ("GET", "/v1/log", get(look::log)),
-        ("PUT", "/v1/log", put(change::set_log)),
+        ("GET", "/v1/keys", get(read::keys)),
+        ("GET", "/v1/log", get(read::log)),
+        ("PUT", "/v1/log", put(write::set_log)),
         ("GET", "/v1/openapi.json", get(openapi)),
-        ("GET", "/metrics", get(look::metrics)),
-        ("GET", "/livez", get(look::livez)),
-        ("GET", "/readyz", get(look::readyz)),
+        ("GET", "/metrics", get(read::metrics)),
+        ("GET", "/livez", get(read::livez)),
+        ("GET", "/readyz", get(read::readyz)),
     ]
 }
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), peers::needs_all);
-    let observed = agent.picture.router();
+    let observed = agent.observer.router();
     guarded(bruit_http::router(routes(), agent).merge(observed)).layer(all)
 }
 

@@ -2,12 +2,10 @@
 
 mod agent;
 mod api;
-mod behind;
-mod condition;
 mod control;
 pub mod figure;
 mod forward;
-mod kept;
+mod health;
 pub mod kv;
 mod log;
 mod metrics;
@@ -15,9 +13,11 @@ mod outbox;
 pub mod process;
 mod reload;
 mod ring;
+mod seed_lookup;
 pub mod settings;
 mod signals;
 pub mod socket_path;
+mod standing_queries;
 mod supervisor;
 
 pub use api::{OPENAPI, routes};
@@ -28,7 +28,7 @@ use agent::Phase;
 use anyhow::{Context, Result, anyhow};
 use bruit::ring::Standing;
 use bruit::{CoreConfig, Membership, Node, StartError};
-use bruit_http::{FINISH, Listener, Seats, Server, connections};
+use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use settings::AgentOptions;
@@ -97,11 +97,11 @@ async fn serve(options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<E
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
     let agent = Arc::new(Agent::new(node, options, loaded, log, at, connections));
     let listeners = [Some(Listener::Unix(control, socket.clone())), http.map(Listener::Tcp)].into_iter().flatten();
-    let (seats, router) = (Seats::new(connections), api::router(Arc::clone(&agent)));
-    let mut serving: Vec<_> = listeners.map(|at| Server::start(at, Arc::clone(&seats), router.clone(), FINISH)).collect();
+    let (limit, router) = (ConnectionLimit::new(connections), api::router(Arc::clone(&agent)));
+    let mut serving: Vec<_> = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), FINISH)).collect();
     if let (Some(at), Some(forward), Some(upstream)) = (forward, agent.forward.clone(), agent.settings().upstream) {
         let router = forward::router(forward, upstream);
-        serving.push(Server::start(Listener::Tcp(at), Seats::new(connections), router, agent.settings().leave_within));
+        serving.push(Server::start(Listener::Tcp(at), ConnectionLimit::new(connections), router, agent.settings().leave_within));
     }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "what the data directory held is damaged");

@@ -13,9 +13,9 @@ use std::fmt::{Display, Write};
 
 /// What is being written.
 #[derive(Default)]
-struct Page(String);
+struct Exposition(String);
 
-impl Page {
+impl Exposition {
     /// One family: each sample is its labels, written out, and its value.
     fn family<V: Display>(&mut self, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
         let _ = write!(self.0, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
@@ -49,13 +49,13 @@ fn escaped(text: &str) -> String {
 }
 
 pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
-    let mut page = Page::default();
+    let mut page = Exposition::default();
     let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
     page.family("build_info", "gauge", "Which version runs.", [(version, 1)]);
     let members = census(&agent.node.members().await?);
     let by_state = members.iter().map(|(state, n)| (format!("state=\"{state}\""), *n));
     page.family("members", "gauge", "Members known, this one included.", by_state);
-    page.counters("member_transitions_total", "Members that became this.", "to", agent.picture.journal.transitions());
+    page.counters("member_transitions_total", "Members that became this.", "to", agent.observer.journal.transitions());
     membership(&mut page, agent).await?;
     events(&mut page, agent).await?;
     state::write(&mut page, agent).await?;
@@ -63,21 +63,21 @@ pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     kv::write(&mut page, agent).await?;
     ring::write(&mut page, agent)?;
     traffic(&mut page, agent).await?;
-    page.gauge("control_streams", "Open streams of events.", agent.picture.open_streams());
+    page.gauge("control_streams", "Open streams of events.", agent.observer.open_streams());
     outside(&mut page, agent);
     process(&mut page, agent);
     Ok(page.0)
 }
 
 /// What takes what the agent writes.
-fn outside(page: &mut Page, agent: &Agent) {
+fn outside(page: &mut Exposition, agent: &Agent) {
     let storage = agent.node.handle().storage();
     page.gauge("storage_failing", "Whether the data directory cannot be written.", u8::from(storage.failing.is_some()));
     page.counter("storage_lost_total", "Batches that the data directory did not take.", storage.lost);
     page.counter("log_dropped_total", "Lines of the log that nobody read.", agent.log.dropped());
 }
 
-async fn membership(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+async fn membership(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent.node.handle().look(|core| (core.swim().counters(), core.swim().health(), core.swim().is_isolated()));
     let (c, score, isolated) = look.await?;
     page.gauge("local_health_score", "Local health: 0 is healthy, 7 the worst.", score);
@@ -103,7 +103,7 @@ async fn membership(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn events(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+async fn events(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent
         .node
         .handle()
@@ -131,7 +131,7 @@ async fn events(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
     Ok(())
 }
 
-async fn traffic(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+async fn traffic(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let t = agent.node.traffic();
     let both = |transport: &str, dir: &str| format!("transport=\"{transport}\",dir=\"{dir}\"");
     let bytes = [
@@ -172,7 +172,7 @@ async fn traffic(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
 }
 
 /// Nothing without a group.
-async fn multicast(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     if let Some(group) = agent.node.group().await? {
         page.counter("multicast_sent_total", "Datagrams said to the group.", group.sent);
         page.counter("multicast_received_total", "Datagrams of others that came by the group and verified.", group.received);
@@ -182,7 +182,7 @@ async fn multicast(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
     Ok(())
 }
 
-fn process(page: &mut Page, agent: &Agent) {
+fn process(page: &mut Exposition, agent: &Agent) {
     let start = unix_ms(agent.started_at) as f64 / 1000.0;
     page.of_process("start_time_seconds", "gauge", "When the agent started, in Unix time.", start);
     // Elsewhere than on Linux there is nothing to tell.

@@ -2,7 +2,7 @@
 
 use super::supervisor;
 use crate::agent::{Agent, Phase};
-use crate::settings::{self, At, Fault, Faults, Loaded, Running, SETTINGS};
+use crate::settings::{self, Fault, Faults, Loaded, Location, Running, SETTINGS};
 use bruit::CallError;
 use sd_notify::NotifyState;
 use std::collections::BTreeMap;
@@ -79,7 +79,7 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     let mut faults = Faults::default();
     faults.add(Fault {
         message: format!("the settings could not be read within {} s; those that hold stay", PATIENCE.as_secs()),
-        at: At::File(files.join(", ")),
+        at: Location::File(files.join(", ")),
         help: Some("see whether the disk or the mount that they lie on hangs, then reload again".into()),
     });
     Err(faults)

@@ -12,7 +12,7 @@ mod guard;
 mod kv;
 pub mod listing;
 #[cfg(test)]
-mod page;
+mod manual;
 mod read;
 mod ring;
 mod schema;
@@ -22,9 +22,9 @@ mod text;
 mod value;
 
 pub(crate) use address::{PORT, seed};
-pub use events::Way;
+pub use events::Dissemination;
 pub use fault::Faults;
-pub(crate) use fault::{At, Fault};
+pub(crate) use fault::{Fault, Location};
 pub use flags::AgentOptions;
 pub(crate) use guard::Running;
 pub(crate) use read::log_filter;
@@ -149,7 +149,7 @@ pub(crate) struct Value {
     pub(crate) texts: Vec<String>,
     pub(crate) origin: Origin,
     /// What to point at if it is wrong.
-    pub(crate) at: At,
+    pub(crate) at: Location,
 }
 
 /// Settings, and each value with the layer that decided it.
@@ -218,12 +218,12 @@ pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded,
             }
             Ok(()) if key.shape == Shape::Schemas => drop(schemas.insert((key.name, value.texts[0].clone()), value.origin)),
             Ok(()) => drop(said.insert(key.name, (key, value))),
-            Err(wrong) => faults.add(wrong.at(value.at)),
+            Err(invalid) => faults.add(invalid.at(value.at)),
         }
     }
     match said.get("key_file").map(|(_, value)| (read::read_keys(value::only(&value.texts)), &value.at)) {
         Some((Ok(keys), _)) => settings.keys = Some(keys),
-        Some((Err(wrong), at)) => faults.add(wrong.at(at.clone())),
+        Some((Err(invalid), at)) => faults.add(invalid.at(at.clone())),
         None => {}
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| said.remove(key.name)).collect();
@@ -242,7 +242,8 @@ pub(crate) fn file_of(options: &AgentOptions) -> Option<PathBuf> {
 type Layer = Vec<(&'static Setting, Value)>;
 
 fn defaults() -> Layer {
-    let value = |name: &str, text: &str| Value { texts: vec![text.into()], origin: Origin::Default, at: At::Word(name.into()) };
+    let value =
+        |name: &str, text: &str| Value { texts: vec![text.into()], origin: Origin::Default, at: Location::Word(name.into()) };
     SETTINGS.iter().filter_map(|setting| Some((setting, value(setting.name, setting.default?)))).collect()
 }
 
@@ -259,7 +260,7 @@ fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Fault
     let ours = all.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()));
     for (name, text) in ours {
         let word = name[PREFIX.len()..].to_lowercase();
-        let at = At::Word(format!("{name}={}", text.to_string_lossy()));
+        let at = Location::Word(format!("{name}={}", text.to_string_lossy()));
         let Some(key) = SETTINGS.iter().find(|k| k.variable().is_some_and(|variable| value::same(&variable, &word))) else {
             // Kubernetes gives a service called bruit variables of this prefix, so only a near miss is told.
             let variables: Vec<String> = SETTINGS.iter().filter_map(Setting::variable).collect();

@@ -1,6 +1,6 @@
 //! What the service manager is told: `sd_notify`, where it asked for it, nothing elsewhere. It may be slow to read.
 
-use super::condition::Condition;
+use super::health::Health;
 use super::outbox::Outbox;
 use crate::agent::{Agent, Phase};
 use bruit_observer::census;
@@ -67,7 +67,7 @@ pub(super) async fn keep(agent: Arc<Agent>) {
         }
         let census = census(&members).into_iter().filter(|x| x.1 > 0).map(|(status, n)| format!("{n} {status}"));
         let mut status = census.collect::<Vec<_>>().join(", ");
-        let Ok(condition) = Condition::of(&agent).await else { return };
+        let Ok(condition) = Health::of(&agent).await else { return };
         if !condition.ready {
             let failed = condition.checks.iter().filter(|check| !check.1).map(|check| check.0);
             status = format!("{status}; not ready, not {}", failed.collect::<Vec<_>>().join(", not "));

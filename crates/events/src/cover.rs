@@ -28,7 +28,7 @@ pub(crate) struct Cover {
     pub(crate) hop: u8,
     /// Who handed the event over; nobody at the origin.
     via: Option<PeerId>,
-    pub(crate) known: Known,
+    pub(crate) known: Holders,
     /// Whom reports go to now, and how many were in vain in a row.
     to: Option<PeerId>,
     tries: u32,
@@ -36,7 +36,7 @@ pub(crate) struct Cover {
     /// What the receiver has confirmed.
     confirmed: BTreeSet<PeerId>,
     /// What is on its way to it, by number: an answer may take longer than the pause between reports. At most [`TRIES`].
-    flying: VecDeque<(u32, Known)>,
+    flying: VecDeque<(u32, Holders)>,
     pub(crate) seq: u32,
     confirmed_count: u32,
     /// The receiver's table is another: ranks mean nothing to it.
@@ -51,18 +51,18 @@ pub(crate) struct Cover {
 
 /// Who has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum Holders {
     /// These, at most [`MAX_NAMED`].
     Named(BTreeSet<PeerId>),
     /// So many: this node, and what each child has said of its subtree.
     Counted { here: bool, children: BTreeMap<PeerId, u32> },
 }
 
-impl Known {
+impl Holders {
     pub(crate) fn count(&self) -> u32 {
         match self {
-            Known::Named(named) => named.len() as u32,
-            Known::Counted { here, children } => {
+            Holders::Named(named) => named.len() as u32,
+            Holders::Counted { here, children } => {
                 children.values().fold(u32::from(*here), |sum, count| sum.saturating_add(*count))
             }
         }
@@ -70,7 +70,7 @@ impl Known {
 }
 
 impl Cover {
-    pub(crate) fn new(id: EventId, now: Time, hop: u8, via: Option<PeerId>, known: Known, wait: Duration) -> Cover {
+    pub(crate) fn new(id: EventId, now: Time, hop: u8, via: Option<PeerId>, known: Holders, wait: Duration) -> Cover {
         Cover {
             id,
             begun: now,
@@ -93,7 +93,7 @@ impl Cover {
 
     /// These have it; whether that is news, and whether there was room to note it.
     pub(crate) fn add(&mut self, ids: impl IntoIterator<Item = PeerId>) -> (bool, bool) {
-        let Known::Named(named) = &mut self.known else { return (false, true) };
+        let Holders::Named(named) = &mut self.known else { return (false, true) };
         let old = named.len();
         let mut fits = true;
         for id in ids {
@@ -108,7 +108,7 @@ impl Cover {
     /// So many in this child's subtree; whether that is more than before. The greatest count of a child holds: reports come
     /// in any order and again.
     pub(crate) fn add_count(&mut self, child: PeerId, count: u32) -> (bool, bool) {
-        let Known::Counted { children, .. } = &mut self.known else { return (false, true) };
+        let Holders::Counted { children, .. } = &mut self.known else { return (false, true) };
         if children.len() >= MAX_CHILDREN && !children.contains_key(&child) {
             return (false, false);
         }
@@ -123,13 +123,13 @@ impl Cover {
         self.via.is_some()
             && !self.over
             && match &self.known {
-                Known::Named(named) => named.len() > self.confirmed.len(),
+                Holders::Named(named) => named.len() > self.confirmed.len(),
                 known => known.count() > self.confirmed_count,
             }
     }
 
     /// What the receiver lacks, and who it is: the next receiver, if this one was silent too often.
-    pub(crate) fn next(&mut self, random: impl FnOnce() -> Option<PeerId>) -> Option<(PeerId, Known)> {
+    pub(crate) fn next(&mut self, random: impl FnOnce() -> Option<PeerId>) -> Option<(PeerId, Holders)> {
         if !self.is_behind() {
             return None;
         }
@@ -150,14 +150,14 @@ impl Cover {
     /// Nobody waits any more: nothing is kept but that.
     pub(crate) fn end(&mut self) {
         self.over = true;
-        self.known = Known::Named(BTreeSet::new());
+        self.known = Holders::Named(BTreeSet::new());
         self.confirmed.clear();
         self.flying.clear();
     }
 
-    fn pending(&self) -> Known {
+    fn pending(&self) -> Holders {
         match &self.known {
-            Known::Named(named) => Known::Named(named.difference(&self.confirmed).copied().collect()),
+            Holders::Named(named) => Holders::Named(named.difference(&self.confirmed).copied().collect()),
             counted => counted.clone(),
         }
     }
@@ -166,7 +166,7 @@ impl Cover {
     /// be counted twice.
     pub(crate) fn turn_away(&mut self, random: impl FnOnce() -> Option<PeerId>) {
         self.tries = 0;
-        if matches!(self.known, Known::Counted { .. }) {
+        if matches!(self.known, Holders::Counted { .. }) {
             return;
         }
         self.detours += 1;
@@ -184,7 +184,7 @@ impl Cover {
     }
 
     /// This is on its way.
-    pub(crate) fn sent(&mut self, what: Known) {
+    pub(crate) fn sent(&mut self, what: Holders) {
         self.flying.truncate(TRIES as usize - 1);
         self.flying.push_front((self.seq, what));
     }
@@ -199,7 +199,7 @@ impl Cover {
         let i = self.flying.iter().position(|(sent, _)| *sent == seq);
         // What was sent before says no more than this.
         match i.and_then(|i| self.flying.drain(i..).next()) {
-            Some((_, Known::Named(ids))) => self.confirmed.extend(ids),
+            Some((_, Holders::Named(ids))) => self.confirmed.extend(ids),
             Some((_, counted)) => self.confirmed_count = self.confirmed_count.max(counted.count()),
             None => {}
         }
@@ -220,7 +220,7 @@ mod tests {
 
     fn cover() -> Cover {
         let id = EventId { origin: ORIGIN, serial: 1 };
-        let known = Known::Named([PeerId(5)].into());
+        let known = Holders::Named([PeerId(5)].into());
         Cover::new(id, Time::ZERO, 3, Some(PeerId(2)), known, Duration::ZERO)
     }
 
@@ -243,7 +243,7 @@ mod tests {
         assert!(!cover.confirm(Some(PeerId(3)), cover.seq) && !cover.confirm(Some(to), cover.seq + 1));
         assert!(cover.confirm(Some(to), cover.seq) && !cover.is_behind());
         assert_eq!(cover.add([PeerId(6), PeerId(5)]), (true, true));
-        assert_eq!(cover.next(|| None), Some((to, Known::Named([PeerId(6)].into()))));
+        assert_eq!(cover.next(|| None), Some((to, Holders::Named([PeerId(6)].into()))));
     }
 
     #[test]
@@ -259,7 +259,7 @@ mod tests {
     #[test]
     fn a_child_counts_once() {
         let mut cover = cover();
-        cover.known = Known::Counted { here: true, children: BTreeMap::new() };
+        cover.known = Holders::Counted { here: true, children: BTreeMap::new() };
         for count in [3, 7, 3] {
             cover.add_count(PeerId(8), count);
         }

@@ -1,6 +1,6 @@
 //! Who has an event whose origin waits: reports up the infection tree, confirmed one by one.
 
-use crate::cover::{Cover, Known, MAX_IDS, MAX_NAMED};
+use crate::cover::{Cover, Holders, MAX_IDS, MAX_NAMED};
 use crate::events::{Event, Events, Timer};
 use crate::id::EventId;
 use crate::message::{Answer, Have, Message, Report};
@@ -37,7 +37,7 @@ impl<S: Spread> Events<S> {
     pub fn covered(&self, id: EventId) -> Option<Covered> {
         let cover = self.covers.iter().find(|cover| cover.id == id && id.origin == self.me && !cover.over)?;
         Some(match &cover.known {
-            Known::Named(named) => Covered::Named(named.clone()),
+            Holders::Named(named) => Covered::Named(named.clone()),
             counted => Covered::Counted(counted.count()),
         })
     }
@@ -59,8 +59,8 @@ impl<S: Spread> Events<S> {
             // An own event that comes back was said by an earlier process: nobody waits.
             _ if event.stamp.id.origin == self.me && arrival.via.is_some() => return,
             Wait::No => return,
-            Wait::Named => Known::Named(me.into_iter().collect()),
-            Wait::Counted => Known::Counted { here, children: BTreeMap::new() },
+            Wait::Named => Holders::Named(me.into_iter().collect()),
+            Wait::Counted => Holders::Counted { here, children: BTreeMap::new() },
         };
         self.expire(cx.now);
         if self.covers.len() >= MAX_COVERS {
@@ -179,8 +179,8 @@ impl<S: Spread> Events<S> {
     }
 
     /// In the shortest way that the receiver can read. Ids when they take no more than the bitmap: nobody needs our view then.
-    fn have(&self, cx: &Context<'_, Self>, cover: &mut Cover, what: Known) -> Have {
-        let Known::Named(ids) = &what else {
+    fn have(&self, cx: &Context<'_, Self>, cover: &mut Cover, what: Holders) -> Have {
+        let Holders::Named(ids) = &what else {
             let count = what.count();
             cover.sent(what);
             return Have::Count(count);
@@ -191,13 +191,13 @@ impl<S: Spread> Events<S> {
             let bits = to_bits(&view, ids);
             let said = of_bits(&view, &bits).expect("our own");
             if !said.is_empty() {
-                cover.sent(Known::Named(said));
+                cover.sent(Holders::Named(said));
                 return Have::Bits { view: view_digest(&view), bits };
             }
         }
         let some: BTreeSet<PeerId> = ids.iter().copied().take(MAX_IDS).collect();
         let list = some.iter().copied().collect();
-        cover.sent(Known::Named(some));
+        cover.sent(Holders::Named(some));
         Have::Ids(list)
     }
 

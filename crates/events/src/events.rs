@@ -3,11 +3,11 @@ use crate::config::Config;
 use crate::counters::Counters;
 use crate::cover::Cover;
 use crate::id::{EventId, Stamp};
-use crate::keep::Keep;
 use crate::message::{Message, Trace};
+use crate::persistence::Persistence;
 use crate::session::{self, RepairSessions};
 use crate::spread::{Spread, Way};
-use crate::store::{Arrival, Held, How, Store};
+use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
@@ -89,7 +89,7 @@ pub struct Events<S: Spread = Way> {
     /// Whether some digest was equal since the last session of ours: what differs now is new.
     pub(crate) agreed: bool,
     pub(crate) sessions: RepairSessions,
-    pub(crate) kept: Option<Box<Keep>>,
+    pub(crate) kept: Option<Box<Persistence>>,
 }
 
 impl<S: Spread + Default> Events<S> {
@@ -186,10 +186,10 @@ impl<S: Spread> Events<S> {
     }
 
     /// A copy of an event, from a peer or from this node's user.
-    pub(crate) fn learn(&mut self, cx: &mut Context<'_, Self>, event: Arc<UserEvent>, arrival: Arrival, how: How) -> Seen {
+    pub(crate) fn learn(&mut self, cx: &mut Context<'_, Self>, event: Arc<UserEvent>, arrival: Arrival, how: Transport) -> Seen {
         let young = self.config.replay || arrival.age <= cx.now.since(self.since);
         let timely = young || self.was_away(&event.stamp);
-        let seen = self.store.insert(Held { event: event.clone(), arrival, heard: cx.now, timely });
+        let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, heard: cx.now, timely });
         match seen {
             Seen::Old => self.counters.old += 1,
             Seen::Again => {
@@ -202,7 +202,7 @@ impl<S: Spread> Events<S> {
             }
             Seen::New => {
                 self.counters.news += 1;
-                self.counters.overheard += u64::from(how == How::Group);
+                self.counters.overheard += u64::from(how == Transport::Group);
                 self.news = Some(cx.now);
                 self.differing = 0;
                 if !timely {
@@ -213,7 +213,7 @@ impl<S: Spread> Events<S> {
                 }
                 self.cover(cx, &event, arrival, timely && self.is_meant(&event));
                 self.infective.insert(event.stamp);
-                if young && how != How::Repair && !mutant("event never relayed") {
+                if young && how != Transport::Repair && !mutant("event never relayed") {
                     self.relay(cx, event.stamp, how);
                 }
                 self.settle(cx);
@@ -240,14 +240,14 @@ impl<S: Spread> Events<S> {
 
     /// News travels on in the turn that brings it; a while later the ring neighbours are asked whether it came. What was said
     /// to a group has come to the others as well: one neighbour is asked, which shows whom it missed.
-    fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, how: How) {
+    fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, how: Transport) {
         // Evicted at once: a window of others' is larger.
         let Some(held) = self.store.get(&stamp) else { return };
         if held.goes_to_group(how) {
             cx.send_group(held.message(cx.now));
         }
         let mut out = Vec::new();
-        if how == How::Group {
+        if how == Transport::Group {
             self.spread.overheard(stamp);
         } else {
             self.spread.news(stamp, held.arrival.via, self.me, cx.peers, cx.rng, &mut out);
@@ -257,7 +257,7 @@ impl<S: Spread> Events<S> {
             cx.send(*peer, held.message(cx.now));
         }
         self.count_told(stamp.id, &out);
-        self.check = if how == How::Group && !self.check.is_open() { Check::onward() } else { Check::begin() };
+        self.check = if how == Transport::Group && !self.check.is_open() { Check::onward() } else { Check::begin() };
         cx.set(Timer::Check, self.config.quiet);
     }
 
@@ -286,7 +286,7 @@ impl<S: Spread> Events<S> {
                     return cx.reject(from, "event from too far ahead");
                 }
                 let age = Duration::from_millis(age.into());
-                let how = if from.path.is_group() { How::Group } else { How::Told };
+                let how = if from.path.is_group() { Transport::Group } else { Transport::Told };
                 self.learn(cx, event, Arrival { age, via: from.peer, hop }, how);
                 self.has_joined(cx);
             }

@@ -31,6 +31,7 @@
 //! * **Nothing is lost for good** that some node still keeps: push reaches almost all at once, checks and digests find
 //!   the rest. [`Relay`] has the numbers; `docs/papers/events.md` says where each idea is from.
 
+mod broadcast;
 mod carry;
 mod check;
 mod config;
@@ -42,12 +43,11 @@ mod events;
 mod gaps;
 mod id;
 mod infection;
-mod keep;
 mod message;
 mod notation;
 mod parcel;
+mod persistence;
 mod ranks;
-mod say;
 mod session;
 mod spread;
 mod store;

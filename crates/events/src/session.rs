@@ -4,7 +4,7 @@ use crate::events::{Events, Timer};
 use crate::id::Stamp;
 use crate::message::{Hello, Message, Reply};
 use crate::spread::Spread;
-use crate::store::{Arrival, How};
+use crate::store::{Arrival, Transport};
 use bruit_kit::{Limits, Seen, Sessions};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Time, Why};
 
@@ -64,7 +64,8 @@ impl<S: Spread> Events<S> {
                     return cx.reject(from, "event from too far ahead");
                 }
                 let stamp = event.stamp;
-                let seen = self.learn(cx, event, Arrival { age: Duration::from_millis(age.into()), via: peer, hop }, How::Repair);
+                let seen =
+                    self.learn(cx, event, Arrival { age: Duration::from_millis(age.into()), via: peer, hop }, Transport::Repair);
                 if let Some(session) = self.sessions.get(stream) {
                     session.moved |= seen == Seen::New;
                     session.state.came(&stamp);

@@ -74,14 +74,14 @@ pub struct Carried {
 /// incomplete for over a second at 20 % loss, until a ping happened to show it.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    backlog: Backlog<Stamp, Piece>,
+    backlog: Backlog<Stamp, Piggyback>,
     /// What was news, for another protocol to carry as well; nothing without one. At most what comes in one turn.
     pub(crate) onward: Option<Vec<Stamp>>,
 }
 
 /// What waits to be sent, and who has it.
 #[derive(Clone, Debug)]
-struct Piece {
+struct Piggyback {
     stamp: Stamp,
     told: Vec<PeerId>,
 }
@@ -110,7 +110,7 @@ impl Spread for Relay {
         targets(peers, rng, me, Relay::RANDOM, from, out);
         let told: Vec<PeerId> = out.iter().copied().chain(from).collect();
         let copies = told.len() as u32;
-        self.backlog.put(stamp, Piece { stamp, told });
+        self.backlog.put(stamp, Piggyback { stamp, told });
         self.backlog.count(&stamp, copies, transmit_limit(Relay::MULT, peers.cluster_size()));
         self.onward.iter_mut().for_each(|onward| onward.push(stamp));
     }

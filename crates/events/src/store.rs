@@ -20,7 +20,7 @@ const PART: u32 = 8;
 
 /// One event as this node holds it.
 #[derive(Clone, Debug)]
-pub(crate) struct Held {
+pub(crate) struct StoredEvent {
     pub(crate) event: Arc<UserEvent>,
     /// How it came here.
     pub(crate) arrival: Arrival,
@@ -43,7 +43,7 @@ pub(crate) struct Arrival {
 
 /// Which way a copy came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
+pub(crate) enum Transport {
     /// From this node's user, or by a datagram to this node.
     Told,
     /// By a datagram to a group.
@@ -54,7 +54,7 @@ pub(crate) enum How {
     Repair,
 }
 
-impl Held {
+impl StoredEvent {
     pub(crate) fn age(&self, now: Time) -> Duration {
         self.arrival.age + now.since(self.heard)
     }
@@ -62,9 +62,9 @@ impl Held {
     /// Whether it is said to all on the link: by the origin and by those whom it told itself, who may be on another link. No
     /// others, so that it is said a few times at most, however many do not hear the group. One that is waited for goes by the
     /// tree alone: reports go up it, and all at once to the origin they would be too many.
-    pub(crate) fn goes_to_group(&self, how: How) -> bool {
+    pub(crate) fn goes_to_group(&self, how: Transport) -> bool {
         let Arrival { via, hop, .. } = self.arrival;
-        let first = how == How::Told && hop <= 1 && via.is_none_or(|via| via == self.event.stamp.id.origin);
+        let first = how == Transport::Told && hop <= 1 && via.is_none_or(|via| via == self.event.stamp.id.origin);
         first && self.event.wait == Wait::No
     }
 
@@ -77,7 +77,7 @@ impl Held {
 /// The most recent events by stamp, and the digest over them.
 #[derive(Debug)]
 pub struct Store {
-    window: Window<Stamp, Held>,
+    window: Window<Stamp, StoredEvent>,
     sum: u64,
     evicted: u64,
     missed: u64,
@@ -93,7 +93,7 @@ impl Store {
         Store { window, sum: 0, evicted: 0, missed: 0, fallen, max_len, max_bytes }
     }
 
-    pub(crate) fn insert(&mut self, held: Held) -> Seen {
+    pub(crate) fn insert(&mut self, held: StoredEvent) -> Seen {
         let (stamp, cost) = (held.event.stamp, held.event.size());
         let seen = self.window.insert(stamp, held, cost);
         if seen == Seen::New {
@@ -179,11 +179,11 @@ impl Store {
         self.window.is_empty()
     }
 
-    pub(crate) fn get(&self, stamp: &Stamp) -> Option<&Held> {
+    pub(crate) fn get(&self, stamp: &Stamp) -> Option<&StoredEvent> {
         self.window.get(stamp)
     }
 
-    pub(crate) fn held(&self) -> impl DoubleEndedIterator<Item = &Held> {
+    pub(crate) fn held(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
         self.window.iter().map(|(_, held)| held)
     }
 

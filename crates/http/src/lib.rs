@@ -2,19 +2,19 @@
 //! errors as [`Problem`]s, and pages whose [`Files`] are part of the binary.
 
 mod caller;
+mod connection_limit;
 mod descriptors;
 mod extract;
 mod files;
 mod problem;
 mod router;
-mod seats;
 mod server;
 
 pub use caller::Caller;
+pub use connection_limit::ConnectionLimit;
 pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
 pub use problem::{Answer, BAD_SETTINGS, NOT_SAFE, NOT_WHOLE, Problem};
 pub use router::{MAX_BODY, Routes, guarded, router};
-pub use seats::Seats;
 pub use server::{FINISH, Listener, Server};

@@ -1,9 +1,9 @@
-//! HTTP/1.1 on the control socket and, if asked, on TCP. Whoever is slow, silent or huge costs only a seat.
+//! HTTP/1.1 on the control socket and, if asked, on TCP. Whoever is slow, silent or huge costs only a permit.
 
 use super::caller::Caller;
+use super::connection_limit::{ConnectionLimit, Permit, Work};
 use super::descriptors::connections;
 use super::router::guarded;
-use super::seats::{Seat, Seats, Work};
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
@@ -83,9 +83,9 @@ pub struct Server {
 
 impl Server {
     /// Serves at `listener`. At its end, answers that are on their way may take `finish`.
-    pub fn start(listener: Listener, seats: Arc<Seats>, router: Router, finish: Duration) -> Server {
+    pub fn start(listener: Listener, limit: Arc<ConnectionLimit>, router: Router, finish: Duration) -> Server {
         let (running, gone) = oneshot::channel();
-        Server { running, task: tokio::spawn(serve(listener, seats, router, gone, finish)) }
+        Server { running, task: tokio::spawn(serve(listener, limit, router, gone, finish)) }
     }
 
     /// Serves [guarded] routes at `host:port`; the address that it got.
@@ -95,7 +95,7 @@ impl Server {
     pub async fn at(address: &str, router: Router) -> io::Result<(Server, SocketAddr)> {
         let listener = TcpListener::bind(address).await?;
         let bound = listener.local_addr()?;
-        Ok((Server::start(Listener::Tcp(listener), Seats::new(connections()), guarded(router), FINISH), bound))
+        Ok((Server::start(Listener::Tcp(listener), ConnectionLimit::new(connections()), guarded(router), FINISH), bound))
     }
 
     /// Takes no more connections, and waits for the answers that are on their way.
@@ -105,7 +105,13 @@ impl Server {
     }
 }
 
-async fn serve(listener: Listener, seats: Arc<Seats>, router: Router, mut gone: oneshot::Receiver<()>, finish: Duration) {
+async fn serve(
+    listener: Listener,
+    limit: Arc<ConnectionLimit>,
+    router: Router,
+    mut gone: oneshot::Receiver<()>,
+    finish: Duration,
+) {
     // Each connection holds a receiver.
     let ending = watch::Sender::new(());
     let (mut last, mut backlog) = (false, 0..BACKLOG);
@@ -135,27 +141,27 @@ async fn serve(listener: Listener, seats: Arc<Seats>, router: Router, mut gone: 
                 continue;
             }
         };
-        let seat = tokio::select! {
+        let permit = tokio::select! {
             biased;
-            seat = seats.take() => seat,
+            permit = limit.take() => permit,
             () = sleep(FINISH), if last => break,
             _ = &mut gone, if !last => break,
         };
-        tokio::spawn(attend(stream, caller, seat, router.clone(), ending.subscribe()));
+        tokio::spawn(attend(stream, caller, permit, router.clone(), ending.subscribe()));
     }
     drop(listener);
     ending.send_replace(());
     let _ = timeout(finish, ending.closed()).await;
 }
 
-/// One connection, until it ends, breaks, or its seat is needed.
-async fn attend(stream: Box<dyn Io>, caller: Caller, seat: Arc<Seat>, router: Router, mut ending: watch::Receiver<()>) {
+/// One connection, until it ends, breaks, or its permit is needed.
+async fn attend(stream: Box<dyn Io>, caller: Caller, permit: Arc<Permit>, router: Router, mut ending: watch::Receiver<()>) {
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(WRITE));
     let router = TowerToHyperService::new(router);
     let asked = Notify::new();
     let service = service_fn(|mut request: Request<Incoming>| {
-        let work = seat.work();
+        let work = permit.work();
         asked.notify_one();
         request.extensions_mut().insert(caller);
         let answer = router.call(request);
@@ -172,7 +178,7 @@ async fn attend(stream: Box<dyn Io>, caller: Caller, seat: Arc<Seat>, router: Ro
     // A client that breaks off is its own business.
     tokio::select! {
         _ = &mut connection => return,
-        () = seat.dismissed() => return,
+        () = permit.dismissed() => return,
         () = end => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;

@@ -34,15 +34,15 @@
 //! How the files divide it: `links` are the neighbours and how one becomes one; `walks` are joins and shuffles; `watch` finds
 //! failures and islands.
 
+mod active_view;
 mod card;
 mod census;
 mod config;
 mod counters;
-mod links;
+mod failure_detection;
 mod message;
-mod reserve;
+mod passive_view;
 mod walks;
-mod watch;
 
 pub use bruit_kit::Invalid;
 pub use card::Card;
@@ -50,13 +50,13 @@ pub use config::Config;
 pub use counters::Counters;
 pub use message::{Mark, Message, Priority};
 
+use active_view::{Accepted, Invited, Neighbour};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time, Why};
 use census::Census;
-use links::{Accepted, Asked, Neighbour};
-use reserve::Reserve;
+use failure_detection::Probed;
+use passive_view::PassiveView;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use watch::Looked;
 
 /// The names of its timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,8 +125,8 @@ pub struct HyParView {
     card: Card,
     /// The active view, in order of ids.
     links: Vec<Neighbour>,
-    reserve: Reserve,
-    asked: Vec<Asked>,
+    reserve: PassiveView,
+    asked: Vec<Invited>,
     accepted: Vec<Accepted>,
     /// Refusals since a neighbour was won or lost, and when to ask again.
     refusals: u32,
@@ -135,7 +135,7 @@ pub struct HyParView {
     /// The contact that let this node in, until it has a neighbour.
     through: Option<PeerId>,
     lost: Vec<Card>,
-    looked: Option<Looked>,
+    looked: Option<Probed>,
     looks: u32,
     /// Shuffles at which a link is still to be crossed.
     crossings: u8,
@@ -159,7 +159,7 @@ impl HyParView {
             config,
             card: Card::of(&record),
             links: Vec::new(),
-            reserve: Reserve::default(),
+            reserve: PassiveView::default(),
             asked: Vec::new(),
             accepted: Vec::new(),
             refusals: 0,
@@ -211,7 +211,7 @@ impl HyParView {
         let cards = self.neighbours().chain(self.accepted.iter().map(|accepted| &accepted.card)).chain(&self.lost);
         let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
-            + self.asked.capacity() * size_of::<Asked>()
+            + self.asked.capacity() * size_of::<Invited>()
             + self.accepted.capacity() * size_of::<Accepted>()
             + self.lost.capacity() * size_of::<Card>()
             + (self.seeds.capacity() + self.guests.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();

@@ -39,6 +39,7 @@ impl<B> Item<B> {
 ///
 /// News about the same key replaces what was waiting. Each operation costs O(log n); a fill costs what it takes out.
 #[derive(Clone, Debug)]
+#[doc(alias = "piggyback", alias = "retransmit")]
 pub struct Backlog<K, B> {
     items: BTreeMap<K, Item<B>>,
     order: BTreeMap<(u32, u64), K>,

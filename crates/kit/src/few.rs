@@ -2,10 +2,10 @@ use std::ops::{Deref, DerefMut};
 
 /// A list that holds one item or none nearly always: that one needs no memory of its own.
 #[derive(Clone, Debug)]
-pub struct Few<T>(Held<T>);
+pub struct Few<T>(Storage<T>);
 
 #[derive(Clone, Debug)]
-enum Held<T> {
+enum Storage<T> {
     None,
     One(T),
     Many(Vec<T>),
@@ -13,19 +13,19 @@ enum Held<T> {
 
 impl<T> Default for Few<T> {
     fn default() -> Self {
-        Few(Held::None)
+        Few(Storage::None)
     }
 }
 
 impl<T> Few<T> {
     /// Adds an item behind the others.
     pub fn push(&mut self, item: T) {
-        self.0 = match std::mem::replace(&mut self.0, Held::None) {
-            Held::None => Held::One(item),
-            Held::One(first) => Held::Many(vec![first, item]),
-            Held::Many(mut items) => {
+        self.0 = match std::mem::replace(&mut self.0, Storage::None) {
+            Storage::None => Storage::One(item),
+            Storage::One(first) => Storage::Many(vec![first, item]),
+            Storage::Many(mut items) => {
                 items.push(item);
-                Held::Many(items)
+                Storage::Many(items)
             }
         };
     }
@@ -35,11 +35,11 @@ impl<T> Few<T> {
     /// # Panics
     /// If there is none.
     pub fn remove(&mut self, i: usize) -> T {
-        match std::mem::replace(&mut self.0, Held::None) {
-            Held::One(item) if i == 0 => item,
-            Held::Many(mut items) => {
+        match std::mem::replace(&mut self.0, Storage::None) {
+            Storage::One(item) if i == 0 => item,
+            Storage::Many(mut items) => {
                 let item = items.remove(i);
-                self.0 = Held::Many(items);
+                self.0 = Storage::Many(items);
                 item
             }
             _ => panic!("there is no item {i}"),
@@ -49,13 +49,13 @@ impl<T> Few<T> {
     /// Keeps the items for which `keep` holds, each of which it may change.
     pub fn retain_mut(&mut self, mut keep: impl FnMut(&mut T) -> bool) {
         match &mut self.0 {
-            Held::None => {}
-            Held::One(item) => {
+            Storage::None => {}
+            Storage::One(item) => {
                 if !keep(item) {
-                    self.0 = Held::None;
+                    self.0 = Storage::None;
                 }
             }
-            Held::Many(items) => items.retain_mut(keep),
+            Storage::Many(items) => items.retain_mut(keep),
         }
     }
 }
@@ -65,9 +65,9 @@ impl<T> Deref for Few<T> {
 
     fn deref(&self) -> &[T] {
         match &self.0 {
-            Held::None => &[],
-            Held::One(item) => std::slice::from_ref(item),
-            Held::Many(items) => items,
+            Storage::None => &[],
+            Storage::One(item) => std::slice::from_ref(item),
+            Storage::Many(items) => items,
         }
     }
 }
@@ -75,9 +75,9 @@ impl<T> Deref for Few<T> {
 impl<T> DerefMut for Few<T> {
     fn deref_mut(&mut self) -> &mut [T] {
         match &mut self.0 {
-            Held::None => &mut [],
-            Held::One(item) => std::slice::from_mut(item),
-            Held::Many(items) => items,
+            Storage::None => &mut [],
+            Storage::One(item) => std::slice::from_mut(item),
+            Storage::Many(items) => items,
         }
     }
 }
@@ -88,9 +88,9 @@ impl<T> IntoIterator for Few<T> {
 
     fn into_iter(self) -> Self::IntoIter {
         let (one, many) = match self.0 {
-            Held::None => (None, Vec::new()),
-            Held::One(item) => (Some(item), Vec::new()),
-            Held::Many(items) => (None, items),
+            Storage::None => (None, Vec::new()),
+            Storage::One(item) => (Some(item), Vec::new()),
+            Storage::Many(items) => (None, items),
         };
         one.into_iter().chain(many)
     }

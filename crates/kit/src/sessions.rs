@@ -153,7 +153,7 @@ enum Stage {
 }
 
 #[derive(Debug)]
-enum Say<W, I> {
+enum Outgoing<W, I> {
     Word(W),
     Item(I),
 }
@@ -171,7 +171,7 @@ pub struct Session<S, W, I> {
     stream: StreamId,
     begun: Time,
     heard: u8,
-    queue: VecDeque<Say<W, I>>,
+    queue: VecDeque<Outgoing<W, I>>,
     stage: Stage,
 }
 
@@ -215,13 +215,13 @@ impl<S: Default, W, I> Session<S, W, I> {
 
     /// Says this, after what waits already.
     pub fn say(&mut self, word: W) {
-        self.queue.push_back(Say::Word(word));
+        self.queue.push_back(Outgoing::Word(word));
         self.stage = self.stage.max(Stage::Open);
     }
 
     /// Gives these, after what waits already. Each is looked up when its turn comes.
     pub fn give(&mut self, items: impl IntoIterator<Item = I>) {
-        self.queue.extend(items.into_iter().map(Say::Item));
+        self.queue.extend(items.into_iter().map(Outgoing::Item));
     }
 
     /// What waits is the last.
@@ -234,14 +234,14 @@ impl<S: Default, W, I> Session<S, W, I> {
         let mut given = Vec::new();
         while let Some(next) = self.queue.front() {
             let message = match next {
-                Say::Word(next) => Some(word(next)),
-                Say::Item(next) => item(next),
+                Outgoing::Word(next) => Some(word(next)),
+                Outgoing::Item(next) => item(next),
             };
             let found = message.is_some();
             if message.is_some_and(|message| room.offer(message).is_err()) {
                 break;
             }
-            if let Some(Say::Item(item)) = self.queue.pop_front().filter(|_| found) {
+            if let Some(Outgoing::Item(item)) = self.queue.pop_front().filter(|_| found) {
                 given.push(item);
             }
         }

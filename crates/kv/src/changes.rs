@@ -88,7 +88,7 @@ pub struct Changes {
 }
 
 #[derive(Debug)]
-enum Seen {
+enum JournalEntry {
     Put(Name, Stamp),
     Gone(Box<str>, Stamp),
 }
@@ -97,7 +97,7 @@ enum Seen {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     process: u32,
-    seen: VecDeque<Seen>,
+    seen: VecDeque<JournalEntry>,
     /// The number of the first of them.
     first: u64,
     keys: usize,
@@ -110,20 +110,20 @@ impl Journal {
     }
 
     pub(crate) fn put(&mut self, name: Name, stamp: Stamp) {
-        self.push(Seen::Put(name, stamp));
+        self.push(JournalEntry::Put(name, stamp));
     }
 
     pub(crate) fn gone(&mut self, key: &str, stamp: Stamp) {
         self.keys += key.len();
-        self.push(Seen::Gone(key.into(), stamp));
+        self.push(JournalEntry::Gone(key.into(), stamp));
     }
 
-    fn push(&mut self, seen: Seen) {
+    fn push(&mut self, seen: JournalEntry) {
         // First there is room: one more than there may be would double the memory.
         while self.seen.len() >= MOST || self.keys > KEYS {
             match self.seen.pop_front() {
-                Some(Seen::Gone(key, _)) => self.keys -= key.len(),
-                Some(Seen::Put(..)) => {}
+                Some(JournalEntry::Gone(key, _)) => self.keys -= key.len(),
+                Some(JournalEntry::Put(..)) => {}
                 None => break,
             }
             self.first += 1;
@@ -150,8 +150,8 @@ impl Journal {
             next.number += 1;
             let change = match seen {
                 // Another value has come since, and has its own line.
-                Seen::Put(name, stamp) => row(*name).filter(|row| row.stamp() == *stamp).map(Change::Put),
-                Seen::Gone(key, stamp) => Some(Change::Gone(key.clone(), *stamp)),
+                JournalEntry::Put(name, stamp) => row(*name).filter(|row| row.stamp() == *stamp).map(Change::Put),
+                JournalEntry::Gone(key, stamp) => Some(Change::Gone(key.clone(), *stamp)),
             };
             let change = change.filter(|change| change.key().starts_with(prefix));
             bytes += change.as_ref().map_or(0, Change::size);

@@ -7,10 +7,10 @@ use crate::message::Message;
 use crate::name::Name;
 use crate::origin::Origin;
 use crate::outbox::Outbox;
+use crate::pending_write::{PendingWrite, Safe};
 use crate::refused::Refused;
 use crate::row::Row;
 use crate::saver::{self, Saver};
-use crate::writes::{Safe, Write};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::{Invalid, Ring, Segment, Set, Version};
 use bruit_proto::{
@@ -116,7 +116,7 @@ pub struct Kv {
     pub(crate) saver: Saver,
     pub(crate) outbox: Outbox,
     pub(crate) told_at: Time,
-    pub(crate) writes: Vec<Write>,
+    pub(crate) writes: Vec<PendingWrite>,
     pub(crate) last_write: u32,
     pub(crate) owed: VecDeque<(PeerId, u32, u64)>,
     /// Something too large for a packet is new here.
@@ -372,7 +372,7 @@ impl Kv {
     fn arm(&mut self, cx: Cx<'_, '_>) {
         let gathered = (!self.outbox.is_empty()).then_some(self.told_at + GATHER);
         let hurries = self.hurries.then_some(self.hurried_at + PATIENCE);
-        let writes = self.writes.iter().map(Write::next);
+        let writes = self.writes.iter().map(PendingWrite::next);
         let next = writes.chain(gathered).chain(hurries).chain(self.due).chain([self.ticked + TICK]).min();
         if next != self.armed {
             self.armed = next;

@@ -2,10 +2,10 @@
 
 use crate::item::is_key;
 use crate::kv::{Cx, Kv};
+use crate::pending_write::{self, PendingWrite};
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
 use crate::stamp::Stamp;
-use crate::writes::{self, Write};
 use bruit_kit::Segment;
 use bruit_proto::{Context, Duration};
 use std::collections::BTreeSet;
@@ -70,7 +70,7 @@ impl Kv {
 
     fn accept(&mut self, cx: Cx<'_, '_>, orders: &[Order], ack: Option<Ack>) -> Result<Accepted, Refused> {
         self.check(orders)?;
-        if self.writes.len() >= writes::MOST {
+        if self.writes.len() >= pending_write::MOST {
             return Err(Refused::Busy);
         }
         self.base_mut().hear(None);
@@ -90,7 +90,7 @@ impl Kv {
         self.counters.written += orders.len() as u64;
         self.last_write = self.last_write.wrapping_add(1);
         let (id, ack) = (self.last_write, ack.unwrap_or(Ack { nodes: 1, within: Duration::from_secs(60) }));
-        self.writes.push(Write::new(id, place, ack.nodes, versions, (cx.now, cx.now + ack.within)));
+        self.writes.push(PendingWrite::new(id, place, ack.nodes, versions, (cx.now, cx.now + ack.within)));
         Ok(Accepted { id, stamp })
     }
 

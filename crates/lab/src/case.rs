@@ -14,6 +14,7 @@ pub(crate) const KEEPS_PACE_US: u64 = 1_000_000 / PACKETS_PER_S;
 
 /// Parameters, a script, a seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(alias = "scenario")]
 pub struct Case {
     /// Seed of all dice of the run.
     pub seed: u64,

@@ -40,7 +40,7 @@ mod latency;
 mod mail;
 mod outcome;
 mod population;
-mod record;
+mod recorder;
 mod rumor;
 mod setup;
 mod share;
@@ -51,7 +51,7 @@ mod truth;
 mod whole;
 
 use bruit_proto::{PeerId, Protocol};
-use bruit_sim::Fuse;
+use bruit_sim::CrashMidSend;
 use bruit_sim::cycles::{Cycles, Overlay, Tally};
 use outcome::Sums;
 use population::Population;
@@ -182,7 +182,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     }
     cycles.protocols().for_each(|protocol| sums.add(subject, protocol));
     let Tally { heard, wasted, .. } = cycles.tally();
-    sums.close(&mut outcome, experiment, [heard, wasted], cycles.fuse().map_or(0, Fuse::unsaid));
+    sums.close(&mut outcome, experiment, [heard, wasted], cycles.fuse().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 
@@ -265,12 +265,12 @@ impl Experiment {
     }
 
     /// The fuse of an origin that crashes in the middle of its loop, if it does.
-    fn fuse<S: Subject>(&self, subject: &S, overlay: &S::Overlay) -> Option<Fuse<<S::Protocol as Protocol>::Message>> {
+    fn fuse<S: Subject>(&self, subject: &S, overlay: &S::Overlay) -> Option<CrashMidSend<<S::Protocol as Protocol>::Message>> {
         let Some(Crash::Root { ppm }) = self.crash else { return None };
         let origin = self.origin();
         let sends = subject.sends(PeerId(u64::from(origin) + 1), &overlay.view(origin))?;
         let left = u64::from(sends) * u64::from(ppm) / 1_000_000;
-        Some(Fuse::new(origin, left as u32, S::is_send))
+        Some(CrashMidSend::new(origin, left as u32, S::is_send))
     }
 }
 

@@ -94,12 +94,12 @@ pub struct Counters {
     pub datagrams: Lane,
     /// The stream lane.
     pub streams: Lane,
-    trouble: Option<Box<Trouble>>,
+    trouble: Option<Box<ErrorCounters>>,
 }
 
 /// Absent in a node that has none, so behind a box.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Trouble {
+struct ErrorCounters {
     dropped: Dropped,
     rejected: Reasons,
 }

@@ -21,9 +21,9 @@
 //! * `mismatches`: with whom this node cannot talk, and why;
 //! * `tap`: what packets say, for whoever watches.
 
-mod book;
+mod address_book;
 mod counters;
-mod desk;
+mod effect_sink;
 mod mismatches;
 mod node;
 mod output;
@@ -34,7 +34,7 @@ mod stream;
 mod streams;
 mod tap;
 
-pub use book::{Directory, MAX_CONTACTS, MAX_NARROW, MAX_STRANGERS};
+pub use address_book::{Directory, MAX_CONTACTS, MAX_NARROW, MAX_STRANGERS};
 /// Why two nodes cannot talk.
 pub use bruit_wire::Mismatch;
 /// What a node is sealed with.

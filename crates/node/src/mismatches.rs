@@ -14,15 +14,15 @@ const AGAIN: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct Mismatches {
     /// Who dialled us. Of its address the port is the connection's alone.
-    callers: Vec<Seen>,
+    callers: Vec<Sighting>,
     /// Whom we dialled by address.
-    called: Vec<Seen>,
+    called: Vec<Sighting>,
     /// The last stream that somebody of this node's own name opened to it: perhaps itself.
     pub(crate) echo: Option<StreamId>,
 }
 
 #[derive(Debug)]
-struct Seen {
+struct Sighting {
     address: SocketAddr,
     what: Mismatch,
     /// When it was, or is to be.
@@ -35,7 +35,7 @@ struct Seen {
 impl Mismatches {
     /// Somebody dialled us and cannot be talked to.
     pub(crate) fn caller(&mut self, now: Time, from: SocketAddr, what: Mismatch) {
-        let same = |seen: &Seen| seen.address.ip() == from.ip() && seen.what == what;
+        let same = |seen: &Sighting| seen.address.ip() == from.ip() && seen.what == what;
         note(&mut self.callers, same, now, from, what);
     }
 
@@ -61,9 +61,9 @@ impl Mismatches {
 }
 
 /// Keeps it, to be told unless it was within a minute. While a list is full of those that were, no other comes into it.
-fn note(list: &mut Vec<Seen>, same: impl Fn(&Seen) -> bool, now: Time, address: SocketAddr, what: Mismatch) {
+fn note(list: &mut Vec<Sighting>, same: impl Fn(&Sighting) -> bool, now: Time, address: SocketAddr, what: Mismatch) {
     // That an address is one's own is an answer to who asks, and no trouble.
-    let new = Seen { address, what, told: now, untold: what != Mismatch::Itself, holds: true };
+    let new = Sighting { address, what, told: now, untold: what != Mismatch::Itself, holds: true };
     match list.iter_mut().find(|seen| same(seen)) {
         Some(seen) if now.since(seen.told) < AGAIN => seen.holds = true,
         Some(seen) => *seen = new,

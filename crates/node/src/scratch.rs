@@ -1,4 +1,4 @@
-use crate::book::Destination;
+use crate::address_book::Destination;
 use crate::output::Output;
 use bruit_proto::StreamId;
 use bruit_wire::Packer;

@@ -1,4 +1,4 @@
-use crate::desk::Desk;
+use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
 use crate::stream::{Flushed, Stream};
@@ -15,37 +15,37 @@ where
 {
     pub(crate) fn settle(&mut self) {
         // Told of an end, the protocol may touch other streams; each is told once, so this ends.
-        while let Some(id) = self.desk.next_touched() {
+        while let Some(id) = self.effects.next_touched() {
             self.attend(id);
         }
         self.post();
     }
 
     fn attend(&mut self, id: StreamId) {
-        let Some(stream) = self.desk.streams.get(id) else { return };
+        let Some(stream) = self.effects.streams.get(id) else { return };
         if stream.wants_fill() {
             self.fill_stream(id);
         }
-        self.desk.flush(id);
-        if let Some((stream, why)) = self.desk.take_over(id) {
+        self.effects.flush(id);
+        if let Some((stream, why)) = self.effects.take_over(id) {
             if stream.connected {
-                self.desk.output(Output::Drop { stream: id });
+                self.effects.output(Output::Drop { stream: id });
             }
             self.note(&stream);
             if stream.known {
                 self.turn(|p, cx| p.on_stream(cx, id, StreamNews::Closed(why)));
             } else {
-                self.desk.counters.drop().unspoken += 1;
+                self.effects.counters.drop().unspoken += 1;
             }
         }
     }
 
     /// With whom this node cannot talk, or can again.
     fn note(&mut self, stream: &Stream) {
-        let (Some(address), now) = (stream.address, self.desk.now) else { return };
+        let (Some(address), now) = (stream.address, self.effects.now) else { return };
         // Asked meanwhile whether it seals, it said yes: the next stream is sealed, too.
         let settled = |what| {
-            what == Mismatch::HungUp && stream.channel.is_open() && self.desk.envelope.seals(now, stream.peer, stream.address)
+            what == Mismatch::HungUp && stream.channel.is_open() && self.effects.envelope.seals(now, stream.peer, stream.address)
         };
         let what = stream.mismatch.filter(|what| !settled(*what));
         if what.is_none() && (stream.inbound || self.mismatches.is_none()) {
@@ -59,38 +59,38 @@ where
     }
 
     fn fill_stream(&mut self, id: StreamId) {
-        let Some(stream) = self.desk.streams.remove(id) else { return };
+        let Some(stream) = self.effects.streams.remove(id) else { return };
         let mut credit = Credit { stream, refused: false };
         self.fill(Outlet::Stream(id), &mut credit);
         credit.stream.hungry = credit.refused;
-        self.desk.streams.add(credit.stream);
+        self.effects.streams.add(credit.stream);
     }
 
     /// Closes the packets of this entry, their spare room offered.
     fn post(&mut self) {
-        let Some(scratch) = &mut self.desk.scratch else { return };
+        let Some(scratch) = &mut self.effects.scratch else { return };
         let mut drafts = std::mem::take(&mut scratch.drafts);
         for mut draft in drafts.drain(..) {
             if !draft.packer.is_empty() {
                 self.fill(Outlet::Packet(draft.to.peer), &mut draft.packer);
-                self.desk.dispatch(draft.to, draft.packer);
+                self.effects.dispatch(draft.to, draft.packer);
             }
         }
         if drafts.capacity() <= KEEP {
-            self.desk.scratch.get_or_insert_default().drafts = drafts;
+            self.effects.scratch.get_or_insert_default().drafts = drafts;
         }
     }
 
     fn fill(&mut self, to: Outlet, offer: &mut dyn Offer<P::Message>) {
-        self.desk.begin();
-        let Node { protocol, desk, rng, outer, wall, .. } = self;
-        let now = desk.now;
-        let mut sink = FillSink(desk);
+        self.effects.begin();
+        let Node { protocol, effects, rng, outer, wall, .. } = self;
+        let now = effects.now;
+        let mut sink = FillSink(effects);
         protocol.fill(&mut Context::new(now, *wall, rng, &**outer, &mut sink), to, &mut Room::new(offer));
     }
 }
 
-impl<P: Protocol> Desk<P> {
+impl<P: Protocol> EffectSink<P> {
     fn next_touched(&mut self) -> Option<StreamId> {
         self.scratch.as_mut()?.next_touched()
     }

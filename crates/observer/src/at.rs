@@ -1,6 +1,6 @@
 //! Which watched node a request is for.
 
-use super::Picture;
+use super::Observer;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use bruit::Node;
@@ -15,11 +15,11 @@ struct Named {
     at: Option<String>,
 }
 
-impl FromRequestParts<Picture> for At {
+impl FromRequestParts<Observer> for At {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, picture: &Picture) -> Result<At, Problem> {
-        let Query(named) = Query::<Named>::from_request_parts(parts, picture).await?;
-        picture.node(named.at.as_deref()).map(At)
+    async fn from_request_parts(parts: &mut Parts, observer: &Observer) -> Result<At, Problem> {
+        let Query(named) = Query::<Named>::from_request_parts(parts, observer).await?;
+        observer.node(named.at.as_deref()).map(At)
     }
 }

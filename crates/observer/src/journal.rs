@@ -1,7 +1,7 @@
 //! What happened, numbered: the last events, kept once for all readers. A reader is only a number; one that is too slow
 //! costs nothing and finds the gap.
 
-use super::news;
+use super::json;
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,9 +41,9 @@ pub(crate) enum Found {
 
 /// Which joins failed why, and when that was said last.
 #[derive(Default)]
-struct Said(VecDeque<(String, Instant)>);
+struct JoinFailures(VecDeque<(String, Instant)>);
 
-impl Said {
+impl JoinFailures {
     /// Whether this is to be said: whose join through what failed why. Behind a name the address makes no difference.
     fn is_news(&mut self, data: &Value, now: Instant) -> bool {
         let through = if data["seed"].is_null() { &data["address"] } else { &data["seed"] };
@@ -64,7 +64,7 @@ pub struct Journal {
     /// Which process counts: numbers of another mean nothing.
     pub(crate) session: u64,
     kept: Mutex<VecDeque<Arc<Entry>>>,
-    said: Mutex<Said>,
+    said: Mutex<JoinFailures>,
     /// Members that became alive, suspect, dead and left.
     transitions: [AtomicU64; 4],
     newest: watch::Sender<u64>,
@@ -130,7 +130,7 @@ impl Journal {
         if kind == "join-failed" && !said().is_news(data, Instant::now()) {
             return;
         }
-        news::log(kind, data);
+        json::log(kind, data);
         if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == kind) {
             self.transitions[i].fetch_add(1, Ordering::Relaxed);
         }
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_join_that_fails_again_is_said_once_a_minute_or_when_the_reason_changes() {
-        let (mut said, start) = (Said::default(), Instant::now());
+        let (mut said, start) = (JoinFailures::default(), Instant::now());
         let mut at = |second, address: &str, seed: Option<&str>, why: &str| {
             let data = serde_json::json!({ "at": "a", "address": address, "seed": seed, "why": why });
             said.is_news(&data, start + Duration::from_secs(second))

@@ -2,33 +2,33 @@
 //! one node that it runs, the demo all of its own; both serve the same routes by this one implementation.
 
 mod at;
+mod infections;
 mod journal;
-mod kept;
-mod look;
+mod json;
 mod names;
-mod news;
 mod packets;
 mod page;
 mod routes;
-mod rumors;
+mod standing_queries;
 mod stream;
+mod view;
 mod watched;
 
+pub use infections::Coverage;
 pub use journal::Journal;
-pub use look::{Belief, View};
+pub use json::{census, key, member, merge, rounded, state_value, status, unix_ms, zone};
 pub use names::Names;
-pub use news::{census, key, member, merge, rounded, state_value, status, unix_ms, zone};
 pub use page::file as page_file;
 pub use routes::routes;
-pub use rumors::Spread;
-pub use stream::{Place, place};
+pub use stream::{StreamPermit, permit};
+pub use view::{Belief, View};
 pub use watched::{Runs, Watched};
 
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
 use bruit_http::Problem;
+use infections::Infections;
 use packets::Packets;
-use rumors::Rumors;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -39,10 +39,10 @@ use tokio::sync::Semaphore;
 
 /// All that is watched, and what was seen of it. Clones are the same picture.
 #[derive(Clone)]
-pub struct Picture(Arc<Seen>);
+pub struct Observer(Arc<Observed>);
 
-/// What a [`Picture`] holds.
-pub struct Seen {
+/// What a [`Observer`] holds.
+pub struct Observed {
     /// What happened.
     pub journal: Journal,
     /// How long a round of endpoint state lasts.
@@ -53,7 +53,7 @@ pub struct Seen {
     membership: Membership,
     /// By name, in the order of [`watched::by_number`].
     watched: Mutex<BTreeMap<watched::Name, Watched>>,
-    rumors: Mutex<Rumors>,
+    rumors: Mutex<Infections>,
     packets: Packets,
     /// How many datagrams the demo loses, in percent.
     loss: AtomicU32,
@@ -63,28 +63,28 @@ pub struct Seen {
     streams: (usize, Semaphore),
 }
 
-impl Deref for Picture {
-    type Target = Seen;
-    fn deref(&self) -> &Seen {
+impl Deref for Observer {
+    type Target = Observed;
+    fn deref(&self) -> &Observed {
         &self.0
     }
 }
 
-impl Picture {
+impl Observer {
     /// Of an agent's own node, with room for so many streams.
-    pub fn of(node: &Node, membership: Membership, round: Duration, streams: usize) -> Picture {
-        let picture = Picture::new(Some(node.name().into()), node.handle().record().session(), membership, round, streams);
-        picture.watch(Watched::running(node));
-        picture
+    pub fn of(node: &Node, membership: Membership, round: Duration, streams: usize) -> Observer {
+        let observer = Observer::new(Some(node.name().into()), node.handle().record().session(), membership, round, streams);
+        observer.watch(Watched::running(node));
+        observer
     }
 
-    /// Of nodes that are yet to be [watched](Picture::watch), by none of them in particular.
-    pub fn of_many(session: u64, membership: Membership, round: Duration, streams: usize) -> Picture {
-        Picture::new(None, session, membership, round, streams)
+    /// Of nodes that are yet to be [watched](Observer::watch), by none of them in particular.
+    pub fn of_many(session: u64, membership: Membership, round: Duration, streams: usize) -> Observer {
+        Observer::new(None, session, membership, round, streams)
     }
 
-    fn new(me: Option<String>, session: u64, membership: Membership, round: Duration, streams: usize) -> Picture {
-        Picture(Arc::new(Seen {
+    fn new(me: Option<String>, session: u64, membership: Membership, round: Duration, streams: usize) -> Observer {
+        Observer(Arc::new(Observed {
             journal: Journal::new(session),
             round,
             me,
@@ -107,7 +107,7 @@ impl Picture {
     pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on: impl FnMut(&Event)) {
         while let Some(event) = source.next().await {
             on(&event);
-            if let Some((kind, data)) = news::describe(node, &event).await {
+            if let Some((kind, data)) = json::describe(node, &event).await {
                 match event {
                     Event::Delivered(_) => lock(&self.rumors).delivered(node.name(), &data),
                     Event::Quiet(_) => lock(&self.rumors).quiet(node.name(), &data),
@@ -119,7 +119,7 @@ impl Picture {
     }
 }
 
-impl Seen {
+impl Observed {
     /// Whether many are watched, by none of them in particular.
     pub fn is_demo(&self) -> bool {
         self.me.is_none()
@@ -171,7 +171,7 @@ impl Seen {
     }
 
     /// How far this event has come.
-    pub fn spread(&self, event: &str) -> Spread {
+    pub fn spread(&self, event: &str) -> Coverage {
         lock(&self.rumors).spread(event)
     }
 

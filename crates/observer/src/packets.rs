@@ -2,11 +2,11 @@
 //! them. Nothing of this is numbered or kept: a packet that was missed is one of many.
 
 mod round;
-mod taken;
+mod tap;
 
-pub(super) use taken::opened;
+pub(super) use tap::opened;
 
-use super::{Picture, lock};
+use super::{Observer, lock};
 use round::Round;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -54,18 +54,18 @@ impl Default for Packets {
 
 /// A stream's claim to packets; given up when dropped.
 pub(super) struct Claim {
-    picture: Picture,
+    observer: Observer,
     number: u64,
     pub(super) passing: broadcast::Receiver<Passing>,
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        lock(&self.picture.packets.wanted).rates.remove(&self.number);
+        lock(&self.observer.packets.wanted).rates.remove(&self.number);
     }
 }
 
-impl Picture {
+impl Observer {
     /// So many packets a second of each node, for a stream.
     pub(super) fn claim(&self, rate: u32) -> Claim {
         let passing = self.packets.passing.subscribe();
@@ -75,7 +75,7 @@ impl Picture {
         wanted.rates.insert(number, rate.clamp(1, MAX_RATE));
         self.go_round(&mut wanted);
         drop(wanted);
-        Claim { picture: self.clone(), number, passing }
+        Claim { observer: self.clone(), number, passing }
     }
 
     /// Packets of this node, for a while.

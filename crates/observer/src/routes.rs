@@ -4,17 +4,17 @@ mod events;
 mod ring;
 pub(crate) mod state;
 
-use super::{Picture, look, page, stream};
+use super::{Observer, page, stream, view};
 use axum::routing::{delete, get, post, put};
 use bruit_http::Routes;
 
 /// The routes that agent and demo have in common.
-pub fn routes() -> Routes<Picture> {
+pub fn routes() -> Routes<Observer> {
     vec![
         ("GET", "/", get(page::index)),
         ("GET", "/page/{file}", get(page::file)),
-        ("GET", "/v1/picture", get(look::picture)),
-        ("GET", "/v1/nodes/{name}", get(look::node)),
+        ("GET", "/v1/picture", get(view::picture)),
+        ("GET", "/v1/nodes/{name}", get(view::node)),
         ("GET", "/v1/stream", get(stream::stream)),
         ("GET", "/v1/trace", get(state::trace)),
         ("GET", "/v1/ring", get(ring::all)),

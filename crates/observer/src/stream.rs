@@ -1,7 +1,7 @@
 //! `/v1/stream`: what happens, as server-sent events. An id is `session.number`; `Last-Event-ID` goes on after it. A stream
 //! begins with the id of where it begins. With `?packets=RATE` packets on their way, too, which have no id.
 
-use super::Picture;
+use super::Observer;
 use super::journal::{Entry, Found};
 use super::packets::Claim;
 use axum::extract::State;
@@ -18,7 +18,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 /// Where a reader stands.
 struct Reader {
-    picture: Picture,
+    observer: Observer,
     after: u64,
     /// To be told first.
     first: Option<First>,
@@ -34,58 +34,58 @@ enum First {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct StreamQuery {
     /// So many packets a second of each watched node.
     #[serde(default)]
     packets: u32,
 }
 
 pub(super) async fn stream(
-    State(picture): State<Picture>,
-    Query(wanted): Query<Wanted>,
+    State(observer): State<Observer>,
+    Query(wanted): Query<StreamQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let place = place(&picture)?;
-    let packets = (wanted.packets > 0).then(|| picture.claim(wanted.packets));
-    let reader = Reader::new(picture, packets, headers.get("last-event-id").and_then(|id| id.to_str().ok()));
-    let events = stream::unfold((reader, place), |(mut reader, place)| async move {
+    let permit = permit(&observer)?;
+    let packets = (wanted.packets > 0).then(|| observer.claim(wanted.packets));
+    let reader = Reader::new(observer, packets, headers.get("last-event-id").and_then(|id| id.to_str().ok()));
+    let events = stream::unfold((reader, permit), |(mut reader, permit)| async move {
         let event = reader.next().await?;
-        Some((Ok(event), (reader, place)))
+        Some((Ok(event), (reader, permit)))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
 /// A place among the open streams, given back when dropped.
-pub struct Place(Picture);
+pub struct StreamPermit(Observer);
 
 /// A place among them, if one is free.
-pub fn place(picture: &Picture) -> Result<Place, Problem> {
-    let full = || format!("{} streams are open already", picture.streams.0);
-    let free = picture.streams.1.try_acquire().map(SemaphorePermit::forget);
+pub fn permit(observer: &Observer) -> Result<StreamPermit, Problem> {
+    let full = || format!("{} streams are open already", observer.streams.0);
+    let free = observer.streams.1.try_acquire().map(SemaphorePermit::forget);
     free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-streams", full()))?;
-    Ok(Place(picture.clone()))
+    Ok(StreamPermit(observer.clone()))
 }
 
-impl Drop for Place {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         self.0.streams.1.add_permits(1);
     }
 }
 
 impl Reader {
-    fn new(picture: Picture, packets: Option<Claim>, last: Option<&str>) -> Reader {
-        let newest = picture.journal.newest();
+    fn new(observer: Observer, packets: Option<Claim>, last: Option<&str>) -> Reader {
+        let newest = observer.journal.newest();
         let (after, first) = match last.and_then(parse) {
             None => (newest, First::Id),
             // A number that was never given is as one of another life.
-            Some((session, number)) if session == picture.journal.session && number <= newest => (number, First::Id),
+            Some((session, number)) if session == observer.journal.session && number <= newest => (number, First::Id),
             Some(_) => (0, First::Restarted),
         };
-        Reader { picture, after, first: Some(first), packets }
+        Reader { observer, after, first: Some(first), packets }
     }
 
     async fn next(&mut self) -> Option<Event> {
-        let id = |reader: &Reader| reader.picture.journal.id(reader.after);
+        let id = |reader: &Reader| reader.observer.journal.id(reader.after);
         match self.first.take() {
             Some(First::Id) => return Some(Event::default().id(id(self))),
             Some(First::Restarted) => return Some(lagged(json!({ "kind": "lagged", "restarted": true })).id(id(self))),
@@ -93,7 +93,7 @@ impl Reader {
         }
         let found = tokio::select! {
             biased;
-            found = self.picture.journal.next(self.after) => found,
+            found = self.observer.journal.next(self.after) => found,
             event = passing(&mut self.packets) => return Some(event),
         };
         match found {

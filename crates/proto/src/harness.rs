@@ -4,8 +4,8 @@
 //! and their ids are those numbers, so [`Upto`] is their table of peers.
 
 mod beat;
-mod desk;
 mod disk;
+mod effect_sink;
 mod pipes;
 mod story;
 
@@ -17,8 +17,8 @@ use crate::rng::Rng;
 use crate::room::{FillSink, Offer, Room};
 use crate::stream::{Origin, Outlet, Path, StreamNews, Why};
 use crate::time::{Time, Wall};
-use desk::Desk;
 use disk::Disk;
+use effect_sink::EffectSink;
 use pipes::{End, Pipes};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Default for Links {
 
 struct Site<P: Protocol> {
     protocol: P,
-    desk: Desk<P>,
+    effects: EffectSink<P>,
     rng: Rng,
     up: bool,
 }
@@ -91,7 +91,7 @@ impl<P: Protocol> Harness<P> {
         let n = ids.len() as u32;
         let site = |i: u32| {
             let me = ids[i as usize - 1];
-            Site { protocol: make(me), desk: Desk::new(me), rng: Rng::named(seed, me, "root"), up: true }
+            Site { protocol: make(me), effects: EffectSink::new(me), rng: Rng::named(seed, me, "root"), up: true }
         };
         let mut harness = Harness {
             sites: (1..=n).map(site).collect(),
@@ -127,17 +127,17 @@ impl<P: Protocol> Harness<P> {
 
     /// What site `i` said to its composer since the last call.
     pub fn events(&mut self, i: u32) -> Vec<P::Event> {
-        std::mem::take(&mut self.sites[i as usize - 1].desk.events)
+        std::mem::take(&mut self.sites[i as usize - 1].effects.events)
     }
 
     /// Peers' mistakes that site `i` reported.
     pub fn rejected(&self, i: u32) -> &[&'static str] {
-        &self.sites[i as usize - 1].desk.rejected
+        &self.sites[i as usize - 1].effects.rejected
     }
 
     /// Timers set at site `i`.
     pub fn timers(&self, i: u32) -> usize {
-        self.sites[i as usize - 1].desk.timers.len()
+        self.sites[i as usize - 1].effects.timers.len()
     }
 
     /// A hash over everything that happened so far, in order.
@@ -193,9 +193,9 @@ impl<P: Protocol> Harness<P> {
         self.kill(i);
         let me = self.id(i);
         let site = &mut self.sites[i as usize - 1];
-        let streams = site.desk.last_stream();
-        *site = Site { protocol, desk: Desk::new(me), rng: site.rng.clone(), up: true };
-        site.desk.skip_streams(streams);
+        let streams = site.effects.last_stream();
+        *site = Site { protocol, effects: EffectSink::new(me), rng: site.rng.clone(), up: true };
+        site.effects.skip_streams(streams);
         self.turn(i, |p, cx| p.on_start(cx));
     }
 
@@ -226,14 +226,14 @@ impl<P: Protocol> Harness<P> {
     pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let n = self.sites.len() as u32;
         let now = self.now;
-        let Site { protocol, desk, rng, .. } = &mut self.sites[i as usize - 1];
+        let Site { protocol, effects, rng, .. } = &mut self.sites[i as usize - 1];
         let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
-        desk.begin(now);
-        let result = f(protocol, &mut Context::new(now, Wall(now.0 / 1000), rng, &peers, desk));
+        effects.begin(now);
+        let result = f(protocol, &mut Context::new(now, Wall(now.0 / 1000), rng, &peers, effects));
         let mut packets = Vec::new();
-        for (to, said) in std::mem::take(&mut desk.out) {
+        for (to, said) in std::mem::take(&mut effects.out) {
             let mut packet = Packet(said, self.links.packet);
-            let mut sink = FillSink(desk);
+            let mut sink = FillSink(effects);
             let mut cx = Context::new(now, Wall(now.0 / 1000), rng, &peers, &mut sink);
             protocol.fill(&mut cx, Outlet::Packet(to), &mut Room::new(&mut packet));
             packets.push((to, packet.0));
@@ -267,7 +267,7 @@ impl<P: Protocol> Harness<P> {
                 .iter()
                 .enumerate()
                 .filter(|(_, s)| s.up)
-                .filter_map(|(i, s)| Some((s.desk.timers.next()?.0, i as u32 + 1)))
+                .filter_map(|(i, s)| Some((s.effects.timers.next()?.0, i as u32 + 1)))
                 .min();
             let event = self.due.keys().next().copied();
             let at = match (timer, event) {
@@ -285,7 +285,7 @@ impl<P: Protocol> Harness<P> {
                 }
                 _ => {
                     let i = timer.expect("one of the two is due").1;
-                    let t = self.sites[i as usize - 1].desk.timers.take_due(self.now).expect("it is due");
+                    let t = self.sites[i as usize - 1].effects.timers.take_due(self.now).expect("it is due");
                     self.note(i, &Line::Timer(&t));
                     self.turn(i, |p, cx| p.on_timer(cx, t));
                 }
@@ -340,7 +340,7 @@ impl<P: Protocol> Harness<P> {
     }
 
     fn id(&self, i: u32) -> PeerId {
-        self.sites[i as usize - 1].desk.me
+        self.sites[i as usize - 1].effects.me
     }
 
     fn index(&self, peer: PeerId) -> Option<u32> {
@@ -372,7 +372,7 @@ impl<P: Protocol> Harness<P> {
     /// Turns what a turn did to streams and storage into things to come.
     fn settle_streams(&mut self, i: u32) {
         let me = self.id(i);
-        let done = self.sites[i as usize - 1].desk.take_done();
+        let done = self.sites[i as usize - 1].effects.take_done();
         let delay = self.stream_delay();
         for (stream, to, class, deadline) in done.opened {
             let end = End { site: me, stream };
@@ -402,10 +402,10 @@ impl<P: Protocol> Harness<P> {
         let Some(i) = self.live(end.site).filter(|_| self.pipes.is_open(end)) else { return };
         let now = self.now;
         let n = self.sites.len() as u32;
-        let Site { protocol, desk, rng, .. } = &mut self.sites[i as usize - 1];
+        let Site { protocol, effects, rng, .. } = &mut self.sites[i as usize - 1];
         let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         let mut chunk = Packet(Vec::new(), 256);
-        let mut sink = FillSink(desk);
+        let mut sink = FillSink(effects);
         let mut cx = Context::new(now, Wall(now.0 / 1000), rng, &peers, &mut sink);
         protocol.fill(&mut cx, Outlet::Stream(end.stream), &mut Room::new(&mut chunk));
         let full = chunk.left() == 0;
@@ -429,7 +429,7 @@ impl<P: Protocol> Harness<P> {
         let Some(i) = self.live(to) else {
             return self.later(delay, Due::Told { to: from, what: StreamNews::Closed(Why::Refused) });
         };
-        let stream = self.sites[i as usize - 1].desk.next_stream();
+        let stream = self.sites[i as usize - 1].effects.next_stream();
         let end = End { site: to, stream };
         self.pipes.join(from, end, self.now);
         self.later(delay, Due::Told { to: from, what: StreamNews::Opened });

@@ -16,6 +16,7 @@ pub trait Offer<M> {
 }
 
 /// Spare room in a datagram, or a stream's credit.
+#[doc(alias = "piggyback")]
 pub struct Room<'a, M>(&'a mut dyn Offer<M>);
 
 impl<'a, M> Room<'a, M> {

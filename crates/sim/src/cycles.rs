@@ -3,16 +3,16 @@
 //!
 //! The protocols are the product's own. What a node says in a wave was decided on what it knew before that wave.
 
-mod desk;
+mod effect_sink;
 mod spatial;
 mod streams;
 
-use crate::fuse::Fuse;
+use crate::crash_mid_send::CrashMidSend;
 use crate::overlay::Tap;
 use bruit_proto::{
     Context, FillSink, Origin, Outlet, Path, PeerId, Protocol, Rng, Room, StreamNews, Time, Timers, Wall, Why, Wire,
 };
-use desk::{Desk, Said};
+use effect_sink::{EffectSink, InFlight};
 use std::slice::from_ref;
 use std::time::Duration;
 use streams::{Due, Endless, Step, Streams};
@@ -39,8 +39,8 @@ struct Host<P: Protocol> {
 pub struct Cycles<P: Protocol, O = Complete> {
     hosts: Vec<Host<P>>,
     overlay: O,
-    said: Vec<Said<P::Message>>,
-    wave: Vec<Said<P::Message>>,
+    said: Vec<InFlight<P::Message>>,
+    wave: Vec<InFlight<P::Message>>,
     streams: Streams<P::Message>,
     /// In which order nodes act, if not by number.
     order: Vec<u32>,
@@ -63,7 +63,7 @@ pub struct Cycles<P: Protocol, O = Complete> {
     weighty: u64,
     tally: Tally,
     tap: Option<Tap<P::Message>>,
-    fuse: Option<Fuse<P::Message>>,
+    fuse: Option<CrashMidSend<P::Message>>,
 }
 
 /// What was said so far.
@@ -177,12 +177,12 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub fn arm(&mut self, fuse: Fuse<P::Message>) {
+    pub fn arm(&mut self, fuse: CrashMidSend<P::Message>) {
         self.fuse = Some(fuse);
     }
 
     /// The fuse, if there is one.
-    pub fn fuse(&self) -> Option<&Fuse<P::Message>> {
+    pub fn fuse(&self) -> Option<&CrashMidSend<P::Message>> {
         self.fuse.as_ref()
     }
 
@@ -301,7 +301,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         if self.hosts.len() > NEAR {
             saying.sort_by_key(|said| said.to as usize / NEAR);
         }
-        for Said { from, to, message } in saying.drain(..) {
+        for InFlight { from, to, message } in saying.drain(..) {
             self.count(to, &message);
             if self.arrives(from, to) {
                 self.tally.heard += 1;
@@ -359,16 +359,16 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
     fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let (now, before) = (self.now(), self.said.len());
         let Host { protocol, rng, timers, up } = &mut self.hosts[i as usize];
-        let mut desk = Desk { me: i, now, acts: 0, timers, said: &mut self.said, streams: &mut self.streams };
+        let mut effects = EffectSink { me: i, now, acts: 0, timers, said: &mut self.said, streams: &mut self.streams };
         let view = self.overlay.view(i);
         let wall = Wall(now.0 / 1000);
-        let result = f(protocol, &mut Context::new(now, wall, rng, &view, &mut desk));
-        while let Some(stream) = desk.streams.next_woken() {
+        let result = f(protocol, &mut Context::new(now, wall, rng, &view, &mut effects));
+        while let Some(stream) = effects.streams.next_woken() {
             let mut room = Endless(Vec::new());
-            let mut sink = FillSink(&mut desk);
+            let mut sink = FillSink(&mut effects);
             let mut cx = Context::new(now, wall, rng, &view, &mut sink);
             protocol.fill(&mut cx, Outlet::Stream(stream), &mut Room::new(&mut room));
-            room.0.into_iter().for_each(|message| desk.streams.say(i, stream, message));
+            room.0.into_iter().for_each(|message| effects.streams.say(i, stream, message));
         }
         if let Some(fuse) = self.fuse.as_mut().filter(|fuse| fuse.node == i) {
             let said = fuse.burn(self.said[before..].iter().map(|said| from_ref(&said.message)));

@@ -7,8 +7,8 @@
 //! | [`Cycles`](cycles::Cycles) | one protocol in synchronous rounds | the tables of the literature |
 
 mod clock;
+mod crash_mid_send;
 pub mod cycles;
-mod fuse;
 mod links;
 mod overlay;
 pub mod runner;
@@ -16,7 +16,7 @@ mod solo;
 mod wheel;
 mod world;
 
-pub use fuse::Fuse;
+pub use crash_mid_send::CrashMidSend;
 pub use links::{Bandwidth, Burst, Delay, Links, Medium, Uplink};
 pub use solo::{Order, Solo, Stalls, Weight, Witness};
 pub use wheel::{Entry, Wheel};

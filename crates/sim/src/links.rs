@@ -183,7 +183,7 @@ impl Cuts {
 
 /// What a host is doing, as its neighbours' kernels see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Host {
+pub(crate) enum HostStatus {
     /// A process listens.
     Up,
     /// The host is there, its process is not: dials are refused.
@@ -197,7 +197,7 @@ pub(crate) enum Host {
 pub(crate) struct Network {
     pub(crate) links: Medium,
     pub(crate) cuts: Cuts,
-    pub(crate) hosts: Vec<Host>,
+    pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
     /// Nothing arrives at a host before this, in microseconds: it waits, and comes all at once.
     pub(crate) clogs: Vec<u64>,
@@ -230,13 +230,13 @@ impl Network {
     pub(crate) fn hearers(&self, i: u32) -> impl Iterator<Item = u32> {
         let on_link = move |to: &u32| self.segments > 0 && to % self.segments == i % self.segments;
         let near = move |to: &u32| self.links.delay != Delay::Regions || regions::region(*to) == regions::region(i);
-        let up = |to: &u32| self.hosts[*to as usize] == Host::Up;
+        let up = |to: &u32| self.hosts[*to as usize] == HostStatus::Up;
         (0..self.hosts.len() as u32).filter(move |to| *to != i && on_link(to) && near(to) && up(to))
     }
 
     /// Whether segments pass both ways between two hosts.
     pub(crate) fn connects(&self, a: u32, b: u32) -> bool {
-        self.hosts[b as usize] != Host::Gone && !self.cuts.has(a, b) && !self.cuts.has(b, a)
+        self.hosts[b as usize] != HostStatus::Gone && !self.cuts.has(a, b) && !self.cuts.has(b, a)
     }
 }
 

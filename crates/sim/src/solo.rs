@@ -6,14 +6,14 @@
 //! nodes, even on several threads, cannot matter: [`state_hash`](Solo::state_hash) says so.
 
 mod alarms;
-mod desk;
+mod effect_sink;
 mod index;
 mod scale;
 mod shard;
 mod stall;
 mod witness;
 
-use crate::fuse::Fuse;
+use crate::crash_mid_send::CrashMidSend;
 use crate::links::{Links, Medium};
 use crate::overlay::{Alone, Overlay, Tap};
 use crate::runner::side_by_side;
@@ -209,13 +209,13 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub fn arm(&mut self, fuse: Fuse<P::Message>) {
+    pub fn arm(&mut self, fuse: CrashMidSend<P::Message>) {
         let shard = self.shard_of(fuse.node);
         self.shards[shard].fuse = Some(fuse);
     }
 
     /// The fuse, if there is one.
-    pub fn fuse(&self) -> Option<&Fuse<P::Message>> {
+    pub fn fuse(&self) -> Option<&CrashMidSend<P::Message>> {
         self.shards.iter().find_map(|shard| shard.fuse.as_ref())
     }
 

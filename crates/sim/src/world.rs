@@ -6,20 +6,20 @@
 //! seed gives the same [`trace`](World::trace).
 
 mod disk;
+mod host;
 mod post;
-mod site;
 mod slow;
 mod streams;
 #[cfg(test)]
 mod tests;
 mod traffic;
 
-use crate::links::{GROUP, Host, Links, Medium, Network, PORT};
+use crate::links::{GROUP, HostStatus, Links, Medium, Network, PORT};
 use crate::wheel::{Entry, Wheel};
 use bruit_node::{Node, Now};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Wire, mix};
+use host::Host;
 use post::Input;
-use site::Site;
 use slow::Slow;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -103,9 +103,10 @@ type Flights = Box<dyn FnMut(u64, Option<u64>, u32, u32)>;
 type Make<P> = Box<dyn FnMut(Birth<'_>) -> Node<P>>;
 
 /// Nodes, links and a virtual clock.
+#[doc(alias = "simulator")]
 pub struct World<P: Protocol> {
     seed: u64,
-    sites: Vec<Site<P>>,
+    hosts: Vec<Host<P>>,
     shared: Shared<P::Event>,
     make: Make<P>,
     bucket: Vec<Entry<Input>>,
@@ -126,7 +127,7 @@ where
         let wheel = Wheel::new(u64::from(links.floor_us.min(WIDEST)));
         let network = Network { links: Medium::new(links), ..Network::default() };
         let shared = Shared { wheel, network, told: Vec::new(), story: None, packets: false, tap: None, flights: None, now: 0 };
-        let mut world = World { seed, sites: Vec::new(), shared, make: Box::new(make), bucket: Vec::new(), reversed: false };
+        let mut world = World { seed, hosts: Vec::new(), shared, make: Box::new(make), bucket: Vec::new(), reversed: false };
         (0..n).for_each(|_| {
             world.add();
         });
@@ -135,24 +136,24 @@ where
 
     /// Another host; its number.
     pub fn add(&mut self) -> u32 {
-        let i = self.sites.len() as u32;
-        self.sites.push(Site::new(i, self.seed));
+        let i = self.hosts.len() as u32;
+        self.hosts.push(Host::new(i, self.seed));
         let network = &mut self.shared.network;
-        network.hosts.push(Host::Down);
+        network.hosts.push(HostStatus::Down);
         network.ports.push(PORT);
         network.clogs.push(0);
-        network.cuts.grow(self.sites.len());
+        network.cuts.grow(self.hosts.len());
         i
     }
 
     /// How many hosts there are.
     pub fn len(&self) -> u32 {
-        self.sites.len() as u32
+        self.hosts.len() as u32
     }
 
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
-        self.sites.is_empty()
+        self.hosts.is_empty()
     }
 
     /// The virtual time since the world began.
@@ -162,17 +163,17 @@ where
 
     /// Whether a process runs on host `i`, paused or not.
     pub fn is_up(&self, i: u32) -> bool {
-        self.sites[i as usize].node.is_some()
+        self.hosts[i as usize].node.is_some()
     }
 
     /// Whether the process on host `i` stands still.
     pub fn is_paused(&self, i: u32) -> bool {
-        self.sites[i as usize].paused.is_some()
+        self.hosts[i as usize].paused.is_some()
     }
 
     /// How many processes host `i` has started.
     pub fn life(&self, i: u32) -> u32 {
-        self.sites[i as usize].life
+        self.hosts[i as usize].life
     }
 
     /// The node on host `i`.
@@ -180,7 +181,7 @@ where
     /// # Panics
     /// If no process runs there, as for all that need one.
     pub fn node(&self, i: u32) -> &Node<P> {
-        self.sites[i as usize].node.as_ref().unwrap_or_else(|| panic!("no process runs on host {i}"))
+        self.hosts[i as usize].node.as_ref().unwrap_or_else(|| panic!("no process runs on host {i}"))
     }
 
     /// The protocol of the node on host `i`.
@@ -195,27 +196,27 @@ where
 
     /// What host `i` sent and received.
     pub fn traffic(&self, i: u32) -> Traffic {
-        self.sites[i as usize].traffic
+        self.hosts[i as usize].traffic
     }
 
     /// What all hosts sent and received.
     pub fn total_traffic(&self) -> Traffic {
-        self.sites.iter().fold(Traffic::default(), |sum, site| sum + site.traffic)
+        self.hosts.iter().fold(Traffic::default(), |sum, host| sum + host.traffic)
     }
 
     /// Connections that host `i` has.
     pub fn streams(&self, i: u32) -> usize {
-        self.sites[i as usize].streams.len()
+        self.hosts[i as usize].streams.len()
     }
 
     /// The disk of host `i`.
     pub fn disk(&mut self, i: u32) -> &mut Disk {
-        &mut self.sites[i as usize].disk
+        &mut self.hosts[i as usize].disk
     }
 
     /// A hash over all that was ever told to any process.
     pub fn trace(&self) -> u64 {
-        self.sites.iter().fold(0, |hash, site| mix(hash ^ site.trace))
+        self.hosts.iter().fold(0, |hash, host| mix(hash ^ host.trace))
     }
 
     /// Starts a process on host `i`, if none runs there.
@@ -224,52 +225,52 @@ where
             return;
         }
         let now = self.shared.now;
-        let site = &mut self.sites[i as usize];
-        site.disk.open();
-        let life = site.life;
+        let host = &mut self.hosts[i as usize];
+        host.disk.open();
+        let life = host.life;
         let mut dice = Rng::named(self.seed, PeerId(u64::from(i)), &format!("life {life}"));
         // An epoch of its own, up to a month: nobody can compare two nodes' times by accident.
-        site.clock.reborn(now, dice.below(u32::MAX).into());
+        host.clock.reborn(now, dice.below(u32::MAX).into());
         let (address, group) = (self.shared.network.address(i), (self.shared.network.segments > 0).then_some(GROUP));
-        let birth = Birth { node: i, life, seed: dice.bits(), address, group, disk: &site.disk };
+        let birth = Birth { node: i, life, seed: dice.bits(), address, group, disk: &host.disk };
         let node = (self.make)(birth);
-        self.shared.network.hosts[i as usize] = Host::Up;
+        self.shared.network.hosts[i as usize] = HostStatus::Up;
         self.shared.story(|| format!("{i} starts"));
-        self.sites[i as usize].start(now, node, &mut self.shared);
+        self.hosts[i as usize].start(now, node, &mut self.shared);
     }
 
     /// Ends the process on host `i` without a word. The host answers dials with a refusal.
     pub fn kill(&mut self, i: u32) {
         self.shared.story(|| format!("{i} is killed"));
-        self.shared.network.hosts[i as usize] = Host::Down;
-        self.sites[i as usize].stop(self.shared.now, &mut self.shared);
+        self.shared.network.hosts[i as usize] = HostStatus::Down;
+        self.hosts[i as usize].stop(self.shared.now, &mut self.shared);
     }
 
     /// Host `i` is gone, process and all: nothing answers there.
     pub fn unplug(&mut self, i: u32) {
         self.shared.story(|| format!("{i} is unplugged"));
         self.kill_silently(i);
-        self.shared.network.hosts[i as usize] = Host::Gone;
+        self.shared.network.hosts[i as usize] = HostStatus::Gone;
     }
 
     fn kill_silently(&mut self, i: u32) {
-        self.sites[i as usize].streams.forget();
-        self.sites[i as usize].stop(self.shared.now, &mut self.shared);
+        self.hosts[i as usize].streams.forget();
+        self.hosts[i as usize].stop(self.shared.now, &mut self.shared);
     }
 
     /// Empties the disk of host `i`.
     pub fn wipe(&mut self, i: u32) {
-        self.sites[i as usize].disk = Disk::default();
+        self.hosts[i as usize].disk = Disk::default();
     }
 
     /// The process on host `i` stands still for a while; what comes meanwhile waits for it.
     pub fn pause(&mut self, i: u32, span: Duration) {
         let until = self.edge_after(span);
         self.shared.story(|| format!("{i} stands still for {span:?}"));
-        let site = &mut self.sites[i as usize];
-        if site.node.is_some() {
-            site.paused = Some(site.paused.map_or(until, |p| p.max(until)));
-            site.set_alarm(&mut self.shared);
+        let host = &mut self.hosts[i as usize];
+        if host.node.is_some() {
+            host.paused = Some(host.paused.map_or(until, |p| p.max(until)));
+            host.set_alarm(&mut self.shared);
         }
     }
 
@@ -278,20 +279,20 @@ where
     pub fn slow(&mut self, i: u32, service: Duration, queue: u32, span: Duration) {
         let (now, until) = (self.shared.now, self.edge_after(span));
         self.shared.story(|| format!("{i} takes {service:?} for each event, for {span:?}"));
-        let site = &mut self.sites[i as usize];
-        site.slow = Some(Slow::new(site.slow, now, service.as_micros() as u64, queue as usize, until));
-        site.set_alarm(&mut self.shared);
+        let host = &mut self.hosts[i as usize];
+        host.slow = Some(Slow::new(host.slow, now, service.as_micros() as u64, queue as usize, until));
+        host.set_alarm(&mut self.shared);
     }
 
     /// Ends a pause of host `i` now, and it is as fast as any.
     pub fn resume(&mut self, i: u32) {
         let now = self.shared.now;
-        let site = &mut self.sites[i as usize];
-        site.paused = site.paused.map(|_| now);
-        if let Some(slow) = &mut site.slow {
+        let host = &mut self.hosts[i as usize];
+        host.paused = host.paused.map(|_| now);
+        if let Some(slow) = &mut host.slow {
             slow.until = now;
         }
-        site.set_alarm(&mut self.shared);
+        host.set_alarm(&mut self.shared);
     }
 
     /// From now on host `i` listens on another port: its next process is found at another address.
@@ -301,14 +302,14 @@ where
 
     /// Host `i`'s clocks gain so many microseconds in a second.
     pub fn drift(&mut self, i: u32, ppm: i32) {
-        let site = &mut self.sites[i as usize];
-        site.clock.drift(self.shared.now, ppm);
-        site.set_alarm(&mut self.shared);
+        let host = &mut self.hosts[i as usize];
+        host.clock.drift(self.shared.now, ppm);
+        host.set_alarm(&mut self.shared);
     }
 
     /// Host `i`'s wall clock jumps by so many milliseconds.
     pub fn step(&mut self, i: u32, milliseconds: i64) {
-        self.sites[i as usize].clock.step(self.shared.now, milliseconds);
+        self.hosts[i as usize].clock.step(self.shared.now, milliseconds);
     }
 
     /// From now on there are so many links with IP multicast, of which host `i` is on number `i` modulo that; 0: none. Each who
@@ -358,18 +359,18 @@ where
 
     /// Runs one command at node `i`, as its user would.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        self.sites[i as usize].command(self.shared.now, &mut self.shared, |node, now| node.command(now, f))
+        self.hosts[i as usize].command(self.shared.now, &mut self.shared, |node, now| node.command(now, f))
     }
 
     /// Does something to node `i` that no world does by itself, as its driver would: one entry, or a setting.
     pub fn entry<R>(&mut self, i: u32, f: impl FnOnce(&mut Node<P>, Now) -> R) -> R {
-        self.sites[i as usize].command(self.shared.now, &mut self.shared, f)
+        self.hosts[i as usize].command(self.shared.now, &mut self.shared, f)
     }
 
     /// The contact by which node `i` knows the address of host `of`.
     pub fn contact(&mut self, i: u32, of: u32) -> PeerId {
         let address = self.address(of);
-        self.sites[i as usize].command(self.shared.now, &mut self.shared, |node, _| node.contact(address))
+        self.hosts[i as usize].command(self.shared.now, &mut self.shared, |node, _| node.contact(address))
     }
 
     /// Lets virtual time pass, rounded up to the edge of a bucket.
@@ -447,7 +448,7 @@ where
             let mut entries = bucket.drain(..).peekable();
             while let Some(to) = entries.peek().map(|e| e.to) {
                 let of_node = std::iter::from_fn(|| entries.next_if(|e| e.to == to));
-                self.sites[to as usize].live(start, of_node, &mut self.shared);
+                self.hosts[to as usize].live(start, of_node, &mut self.shared);
             }
         }
         self.bucket = bucket;

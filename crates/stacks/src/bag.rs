@@ -6,14 +6,14 @@ use std::sync::Arc;
 /// The events that a carrier has: as many as events keep, so that it can hand over what is asked for.
 #[derive(Debug)]
 pub struct Bag {
-    window: Window<Stamp, Held>,
+    window: Window<Stamp, StoredEvent>,
     /// The time of this turn: an event is older in each.
     pub(crate) now: Time,
 }
 
 /// An event, how old it was when it came, and when that was.
 #[derive(Debug)]
-struct Held {
+struct StoredEvent {
     parcel: Parcel,
     came: Time,
 }
@@ -37,13 +37,13 @@ impl Set for Bag {
     }
 
     fn get(&self, id: Stamp) -> Option<Parcel> {
-        let Held { parcel: Parcel { event, age }, came } = self.window.get(&id)?;
+        let StoredEvent { parcel: Parcel { event, age }, came } = self.window.get(&id)?;
         Some(Parcel { event: Arc::clone(event), age: *age + self.now.since(*came) })
     }
 
     fn insert(&mut self, item: Parcel) -> bool {
         let (stamp, cost) = (item.event.stamp, UserEvent::size(&item.event));
-        let seen = self.window.insert(stamp, Held { parcel: item, came: self.now }, cost);
+        let seen = self.window.insert(stamp, StoredEvent { parcel: item, came: self.now }, cost);
         while self.window.shrink().is_some() {}
         seen == Seen::New
     }

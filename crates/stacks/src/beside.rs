@@ -3,9 +3,9 @@
 pub(crate) mod shared;
 
 use crate::carrier::{self, Carrier};
-use crate::company::{Board, Company};
 use crate::core::{self, Core, Whole};
 use crate::never::Never;
+use crate::participants::{Board, Participants};
 use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
@@ -29,15 +29,15 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     also: Option<R>,
     guest: Option<Guest>,
     /// Who speaks the guest's protocol.
-    company: Company,
+    company: Participants,
     aggregate: Option<Aggregate>,
     /// Who adds up numbers.
-    adders: Company,
+    adders: Participants,
     /// Who hears what was added up.
     listener: Option<Listener>,
     kv: Option<Kv>,
     /// Who has the database.
-    keepers: Company,
+    keepers: Participants,
     /// Who hears what becomes of it.
     watcher: Option<Watcher>,
     /// Whether others have the same ring.
@@ -197,12 +197,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             own,
             also,
             guest: None,
-            company: Company::default(),
+            company: Participants::default(),
             aggregate: None,
-            adders: Company::default(),
+            adders: Participants::default(),
             listener: None,
             kv: None,
-            keepers: Company::default(),
+            keepers: Participants::default(),
             watcher: None,
             agreement: None,
             unicast: None,
@@ -218,7 +218,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// that they speak it; without, all members.
     #[must_use]
     pub fn with_guest(mut self, guest: Guest) -> Self {
-        self.company = Company::of((GUESTS, guest.name().clone()));
+        self.company = Participants::of((GUESTS, guest.name().clone()));
         self.guest = Some(guest);
         self
     }
@@ -229,7 +229,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     #[must_use]
     pub fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Self {
         let aggregate = if self.core.swim().is_partial() { aggregate.among_neighbours() } else { aggregate };
-        self.adders = Company::of((AGGREGATE, "1".into()));
+        self.adders = Participants::of((AGGREGATE, "1".into()));
         (self.aggregate, self.listener) = (Some(aggregate), Some(listener));
         self
     }
@@ -238,7 +238,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// say in endpoint state that they have one; where there is none, all members.
     #[must_use]
     pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
-        self.keepers = Company::of((KV, "1".into()));
+        self.keepers = Participants::of((KV, "1".into()));
         (self.kv, self.watcher) = (Some(kv), Some(watcher));
         self
     }
@@ -438,7 +438,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
 /// Parts that not all nodes have, and who has them.
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    fn company(&mut self, part: Rare) -> &mut Company {
+    fn company(&mut self, part: Rare) -> &mut Participants {
         match part {
             Rare::Guest => &mut self.company,
             Rare::Aggregate => &mut self.adders,

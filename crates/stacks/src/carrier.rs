@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 /// How events travel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "dissemination", alias = "broadcast")]
 pub enum Spread {
     /// At once to ring neighbours and a few others, then in the spare room of packets: see [`events::Relay`].
     #[default]
@@ -60,13 +61,14 @@ const SHORTEST: Duration = Duration::from_millis(10);
 
 /// A protocol that carries events.
 #[derive(Debug)]
+#[doc(alias = "disseminator")]
 pub struct Carrier {
-    way: Way,
+    way: Disseminator,
     wiring: Wiring<Said>,
 }
 
 #[derive(Debug)]
-enum Way {
+enum Disseminator {
     Rumor(Rumor<Bag>),
     Mail(Mail<Bag>),
     Tree(Tree<Bag>),
@@ -145,7 +147,7 @@ part!(InPlumtree, Carrier, Plumtree<Bag>, Plumtree, 3);
 macro_rules! within {
     ($name:ident, $way:ident, $place:ty, $of:ty) => {
         fn $name(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut $of, &mut Context<'_, $of>)) {
-            let Way::$way(protocol) = &mut self.way else { return };
+            let Disseminator::$way(protocol) = &mut self.way else { return };
             protocol.set_mut().now = cx.now;
             let (mut dice, peers) = (cx.rng.clone(), cx.peers);
             cx.lend::<$place, _>(&mut self.wiring, &mut dice, peers, |cx| f(protocol, cx));
@@ -164,9 +166,9 @@ impl Carrier {
         let (bag, checked) = (Bag::new(events), "checked settings");
         let way = match spread {
             Spread::Backlog => return None,
-            Spread::Rumor(config) => Way::Rumor(Rumor::new(config, bag).expect(checked)),
-            Spread::Mail(config) => Way::Mail(Mail::new(config, bag).expect(checked)),
-            Spread::Tree(config) => Way::Tree(Tree::new(me, config, bag).expect(checked)),
+            Spread::Rumor(config) => Disseminator::Rumor(Rumor::new(config, bag).expect(checked)),
+            Spread::Mail(config) => Disseminator::Mail(Mail::new(config, bag).expect(checked)),
+            Spread::Tree(config) => Disseminator::Tree(Tree::new(me, config, bag).expect(checked)),
         };
         Some(Carrier { way, wiring: Wiring::default() })
     }
@@ -175,7 +177,7 @@ impl Carrier {
     pub(crate) fn plumtree(events: &events::Config) -> Carrier {
         let config = plumtree::Config::within(events.quiet.max(SHORTEST));
         let tree = Plumtree::new(Arc::new(config), Bag::new(events)).expect("a pause above zero");
-        Carrier { way: Way::Plumtree(tree), wiring: Wiring::default() }
+        Carrier { way: Disseminator::Plumtree(tree), wiring: Wiring::default() }
     }
 
     within!(in_rumor, Rumor, InRumor, Rumor<Bag>);
@@ -186,40 +188,40 @@ impl Carrier {
     /// Takes an event of this node's own, and begins to carry it.
     pub fn begin(&mut self, cx: &mut Context<'_, Self>, parcel: Parcel) {
         match self.way {
-            Way::Rumor(_) => self.in_rumor(cx, |rumor, cx| _ = rumor.start(cx, parcel)),
-            Way::Mail(_) => self.in_mail(cx, |mail, cx| _ = mail.send(cx, parcel)),
-            Way::Tree(_) => self.in_tree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
-            Way::Plumtree(_) => self.in_plumtree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
+            Disseminator::Rumor(_) => self.in_rumor(cx, |rumor, cx| _ = rumor.start(cx, parcel)),
+            Disseminator::Mail(_) => self.in_mail(cx, |mail, cx| _ = mail.send(cx, parcel)),
+            Disseminator::Tree(_) => self.in_tree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
+            Disseminator::Plumtree(_) => self.in_plumtree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
         }
     }
 
     /// The events that it still tells.
     pub fn telling(&self) -> BTreeSet<Stamp> {
         match &self.way {
-            Way::Rumor(rumor) => rumor.telling().collect(),
-            Way::Mail(mail) => mail.sending().collect(),
-            Way::Tree(tree) => tree.sending().collect(),
-            Way::Plumtree(tree) => tree.telling().collect(),
+            Disseminator::Rumor(rumor) => rumor.telling().collect(),
+            Disseminator::Mail(mail) => mail.sending().collect(),
+            Disseminator::Tree(tree) => tree.sending().collect(),
+            Disseminator::Plumtree(tree) => tree.telling().collect(),
         }
     }
 
     /// Which way it is: `rumor`, `mail`, `tree` or `plumtree`.
     pub fn way(&self) -> &'static str {
         match self.way {
-            Way::Rumor(_) => "rumor",
-            Way::Mail(_) => "mail",
-            Way::Tree(_) => "tree",
-            Way::Plumtree(_) => "plumtree",
+            Disseminator::Rumor(_) => "rumor",
+            Disseminator::Mail(_) => "mail",
+            Disseminator::Tree(_) => "tree",
+            Disseminator::Plumtree(_) => "plumtree",
         }
     }
 
     /// Copies of events that it has sent.
     pub fn sent(&self) -> u64 {
         match &self.way {
-            Way::Rumor(rumor) => rumor.counters().told,
-            Way::Mail(mail) => mail.counters().data + mail.counters().repairs,
-            Way::Tree(tree) => tree.counters().data + tree.counters().repairs,
-            Way::Plumtree(tree) => tree.counters().data,
+            Disseminator::Rumor(rumor) => rumor.counters().told,
+            Disseminator::Mail(mail) => mail.counters().data + mail.counters().repairs,
+            Disseminator::Tree(tree) => tree.counters().data + tree.counters().repairs,
+            Disseminator::Plumtree(tree) => tree.counters().data,
         }
     }
 
@@ -227,10 +229,10 @@ impl Carrier {
     pub fn speaks(&self, message: &Message) -> bool {
         matches!(
             (&self.way, message),
-            (Way::Rumor(_), Message::Rumor(_))
-                | (Way::Mail(_), Message::Mail(_))
-                | (Way::Tree(_), Message::Tree(_))
-                | (Way::Plumtree(_), Message::Plumtree(_))
+            (Disseminator::Rumor(_), Message::Rumor(_))
+                | (Disseminator::Mail(_), Message::Mail(_))
+                | (Disseminator::Tree(_), Message::Tree(_))
+                | (Disseminator::Plumtree(_), Message::Plumtree(_))
         )
     }
 

@@ -7,9 +7,9 @@ use crate::beside::{
     KV,
     shared::{Shelf, path},
 };
-#[cfg(feature = "state")]
-use crate::company::Board;
 use crate::core::{Core, CoreConfig, Membership};
+#[cfg(feature = "state")]
+use crate::participants::Board;
 use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, What};
 use bruit_hyparview as hyparview;

@@ -3,10 +3,10 @@
 mod bag;
 pub mod beside;
 pub mod carrier;
-mod company;
 mod core;
 mod full;
 mod never;
+mod participants;
 #[cfg(feature = "state")]
 pub mod sharing;
 

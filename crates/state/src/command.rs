@@ -80,7 +80,7 @@ impl<S: Spread> State<S> {
             cx.notify(Event::Changed { node: me, key, value: value.value });
         }
         if self.is_running() {
-            self.tell(cx, me, above, None);
+            self.disseminate(cx, me, above, None);
         }
         Ok(version)
     }
@@ -140,7 +140,7 @@ impl<S: Spread> State<S> {
         self.guard.forget(node);
         self.spread.forget(node);
         cx.notify(Event::Removed(node));
-        self.tell(cx, node, 0, None);
+        self.disseminate(cx, node, 0, None);
         Ok(())
     }
 }

@@ -320,14 +320,14 @@ mod tests {
         let from = |id| Origin { peer: Some(PeerId(id)), path: Path::new(id, None) };
         let syns = turn(&mut small, |state, cx| state.send_all_syns(cx, PeerId(1)));
         let acks: Vec<Message> =
-            syns.into_iter().flat_map(|syn| turn(&mut large, |state, cx| state.on_word(cx, from(2), syn))).collect();
+            syns.into_iter().flat_map(|syn| turn(&mut large, |state, cx| state.dispatch(cx, from(2), syn))).collect();
         assert_eq!(acks.len(), 1);
         assert!(acks[0].size() <= packet && acks[0].size() > packet - 30, "{}", acks[0].size());
         let back = turn(&mut large, |state, cx| state.send_all_syns(cx, PeerId(2)));
         for syn in back {
-            for ack in turn(&mut small, |state, cx| state.on_word(cx, from(1), syn)) {
+            for ack in turn(&mut small, |state, cx| state.dispatch(cx, from(1), syn)) {
                 assert!(ack.size() <= packet, "{}", ack.size());
-                for ack2 in turn(&mut large, |state, cx| state.on_word(cx, from(2), ack)) {
+                for ack2 in turn(&mut large, |state, cx| state.dispatch(cx, from(2), ack)) {
                     assert!(ack2.size() <= packet, "{}", ack2.size());
                 }
             }

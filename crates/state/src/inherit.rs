@@ -37,7 +37,7 @@ impl<S: Spread> State<S> {
         let above = self.own().max_version();
         values.iter().for_each(|(key, value)| _ = self.repeat(cx, key, value));
         if self.own().max_version() > above {
-            self.tell(cx, self.me, above, None);
+            self.disseminate(cx, self.me, above, None);
         }
     }
 

@@ -7,10 +7,10 @@ use crate::endpoint::Status;
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack2, Message};
-use crate::schema::Guard;
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::table::Taken;
+use crate::validator::Validator;
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
 use bruit_proto::{Context, Origin, PeerId, Time, Wall, mutant};
@@ -65,7 +65,7 @@ impl<S: Spread> State<S> {
         }
         self.sweep_later(cx);
         if push {
-            self.tell(cx, node, if later { 0 } else { max }, from.peer);
+            self.disseminate(cx, node, if later { 0 } else { max }, from.peer);
         }
         true
     }
@@ -180,7 +180,7 @@ impl<S: Spread> State<S> {
             }
         }
         if adopted {
-            self.tell(cx, self.me, above, None);
+            self.disseminate(cx, self.me, above, None);
         }
     }
 
@@ -203,7 +203,7 @@ impl<S: Spread> State<S> {
 
 /// Whether a value of another node is within its bounds: not stamped from too far ahead, and as its schema says.
 pub(crate) fn admits(
-    guard: &mut Guard,
+    guard: &mut Validator,
     stamps: &mut Hlc,
     counters: &mut Counters,
     (now, wall): (Time, Wall),

@@ -37,11 +37,11 @@ pub trait Spread {
 /// One entry a node: a later change of it replaces what waits, and reaches back to where that began.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    backlog: Backlog<PeerId, Piece>,
+    backlog: Backlog<PeerId, Piggyback>,
 }
 
 #[derive(Clone, Debug)]
-struct Piece {
+struct Piggyback {
     node: PeerId,
     /// What is told is what the node said above this version.
     above: u64,
@@ -76,7 +76,7 @@ impl Spread for Relay {
         out.retain(|peer| *peer != node);
         let told: Vec<PeerId> = out.iter().copied().chain(from).chain([node]).collect();
         let copies = told.len() as u32 - 1;
-        self.backlog.put(node, Piece { node, above, told });
+        self.backlog.put(node, Piggyback { node, above, told });
         self.backlog.count(&node, copies, transmit_limit(MULT, peers.cluster_size()));
         above
     }

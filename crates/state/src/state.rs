@@ -6,15 +6,15 @@ use crate::endpoint::{Endpoint, Status};
 use crate::event::{Disagreement, Event, Shown};
 use crate::heart_beat::HeartBeat;
 use crate::home::Home;
-use crate::keep::Keep;
 use crate::message::Message;
 use crate::notation::Exchange;
+use crate::persistence::Persistence;
 use crate::pulse::Doubt;
 use crate::rebuild::Rebuild;
-use crate::schema::Guard;
 use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
 use crate::table::Table;
+use crate::validator::Validator;
 use crate::value::{Key, Value};
 use bruit_kit::{Hlc, Schema};
 use bruit_proto::{Change, Context, Duration, Lost, Origin, Outlet, PeerId, Protocol, Receipt, Room, Sorted, Time, Wire, mutant};
@@ -63,7 +63,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) clock: u64,
     /// The greatest generation that this node is known to have had.
     pub(crate) stored: Option<u64>,
-    pub(crate) kept: Option<Box<Keep>>,
+    pub(crate) kept: Option<Box<Persistence>>,
     pub(crate) stamps: Hlc,
     /// The database that keeps shared keys, if there is one.
     pub(crate) home: Option<Home>,
@@ -71,7 +71,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) said_upto: Option<Key>,
     /// The shared keys that this node removed, and when.
     pub(crate) removed: BTreeMap<Key, Hlc>,
-    pub(crate) guard: Guard,
+    pub(crate) guard: Validator,
     /// How changes travel ahead of the exchange.
     pub(crate) spread: S,
     pub(crate) seeds: Vec<PeerId>,
@@ -128,7 +128,7 @@ impl<S: Spread> State<S> {
             home: None,
             said_upto: None,
             removed: BTreeMap::new(),
-            guard: Guard::new(config.schemas.clone()),
+            guard: Validator::new(config.schemas.clone()),
             spread,
             seeds: Vec::new(),
             phase: Phase::Running,
@@ -275,11 +275,11 @@ impl<S: Spread> State<S> {
         self.keep_generation(cx);
         self.beat();
         self.spread.forget(self.me);
-        self.tell(cx, self.me, 0, None);
+        self.disseminate(cx, self.me, 0, None);
     }
 
     /// Tells some peers at once what `node` said above a version; others in the spare room of packets.
-    pub(crate) fn tell(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
+    pub(crate) fn disseminate(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
         if !self.config.spread {
             return;
         }
@@ -346,7 +346,7 @@ impl<S: Spread> State<S> {
         }
     }
 
-    fn fill_packet(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
+    fn piggyback(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
         let peers = self.peers(cx);
         if !self.liveness().admits(Some(to), cx.peers) {
             return;
@@ -369,7 +369,7 @@ impl<S: Spread> State<S> {
         }
     }
 
-    pub(crate) fn on_word(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+    pub(crate) fn dispatch(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
             Message::Sum(sum) => self.on_sum(cx, from, sum),
             Message::Sums(sums) => self.on_sums(cx, from, &sums),
@@ -405,7 +405,7 @@ impl<S: Spread> Protocol for State<S> {
         } else {
             match self.phase {
                 Phase::Shadow(_) => self.in_shadow(cx, from, message),
-                Phase::Running => self.on_word(cx, from, message),
+                Phase::Running => self.dispatch(cx, from, message),
                 Phase::Stopped => {}
             }
         }
@@ -444,7 +444,7 @@ impl<S: Spread> Protocol for State<S> {
         if let Outlet::Packet(to) = to
             && self.is_running()
         {
-            self.fill_packet(cx, to, room);
+            self.piggyback(cx, to, room);
         }
     }
 }

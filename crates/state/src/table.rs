@@ -18,7 +18,7 @@ pub(crate) struct Entry {
     pub(crate) alive: bool,
     pub(crate) quiet: Quiet,
     /// When it was asked for an echo.
-    pub(crate) echo: Option<Asked>,
+    pub(crate) echo: Option<EchoSent>,
     pub(crate) arrivals: Option<Arrivals>,
     /// Whether phi last said the opposite of `alive`.
     pub(crate) differs: bool,
@@ -80,11 +80,11 @@ impl Quiet {
 
 /// A moment, one microsecond later than it was, so that none takes no room of its own.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asked(NonZero<u64>);
+pub(crate) struct EchoSent(NonZero<u64>);
 
-impl Asked {
-    pub(crate) fn at(now: Time) -> Asked {
-        Asked(NonZero::<u64>::MIN.saturating_add(now.0))
+impl EchoSent {
+    pub(crate) fn at(now: Time) -> EchoSent {
+        EchoSent(NonZero::<u64>::MIN.saturating_add(now.0))
     }
 
     pub(crate) fn age(self, now: Time) -> Duration {

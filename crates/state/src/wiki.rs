@@ -67,19 +67,19 @@ pub(crate) fn hold(table: &mut Table, node: PeerId, generation: u64, heartbeat: 
 
 /// One turn, and what was said in it.
 pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, &mut Context<'_, State>)) -> Vec<Message> {
-    let (mut sink, mut rng) = (Said::default(), Rng::seeded(1));
+    let (mut sink, mut rng) = (Recorder::default(), Rng::seeded(1));
     f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &Nobody, &mut sink));
     sink.messages
 }
 
 /// Keeps messages and what was to be persisted, and nothing else.
 #[derive(Debug, Default)]
-pub(crate) struct Said {
+pub(crate) struct Recorder {
     messages: Vec<Message>,
     pub(crate) batches: Vec<Batch>,
 }
 
-impl Sink<State> for Said {
+impl Sink<State> for Recorder {
     fn send(&mut self, _: PeerId, message: Message) {
         self.messages.push(message);
     }

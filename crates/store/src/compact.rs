@@ -18,8 +18,8 @@
 //! windows read the log `n / 2` times over: once for a million keys, five times for ten.
 
 use crate::index::Index;
+use crate::log_entry::{CHUNK, HEADER, MAGIC, begin, changes, finish, put_change};
 use crate::medium::{Medium, Which};
-use crate::record::{CHUNK, HEADER, MAGIC, begin, changes, finish, put_change};
 use crate::scan::Scan;
 use bruit_proto::Malformed;
 use std::io;

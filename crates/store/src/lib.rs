@@ -30,11 +30,11 @@
 mod compact;
 mod index;
 mod load;
+mod log_entry;
 mod medium;
-mod record;
 mod scan;
 mod table;
 
+pub use log_entry::{FORMAT, Later, MAGIC, MAX_RECORD, check};
 pub use medium::{Medium, Memory, Which};
-pub use record::{FORMAT, Later, MAGIC, MAX_RECORD, check};
 pub use table::{Damage, Rows, SHORT, Table};

@@ -1,4 +1,4 @@
-use crate::record::Change;
+use crate::log_entry::Change;
 use crate::table::Rows;
 
 /// Changes that are put into the rows at once, at least.

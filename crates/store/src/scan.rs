@@ -1,5 +1,5 @@
+use crate::log_entry::{HEADER, body, stated};
 use crate::medium::{Medium, Which};
-use crate::record::{HEADER, body, stated};
 use bruit_proto::Malformed;
 use std::io;
 

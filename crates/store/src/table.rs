@@ -1,7 +1,7 @@
 use crate::compact::{Compaction, Next};
 use crate::load::Load;
+use crate::log_entry::{self, Later, MAGIC, MAX_RECORD};
 use crate::medium::{Medium, Memory, Which};
-use crate::record::{self, Later, MAGIC, MAX_RECORD};
 use crate::scan::Scan;
 use bruit_proto::{Batch, Malformed, Rng};
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ const ROOM: usize = 1 << 20;
 
 /// What of a log could not be read. The table goes on without it.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "corruption")]
 pub struct Damage {
     /// What is wrong with the first byte that is not good.
     pub why: &'static str,
@@ -76,7 +77,7 @@ impl<M: Medium> Table<M> {
             }
         }
         let broken = (log.is_none() || damage.is_some()).then_some(which);
-        let live = rows.iter().map(|(key, value)| key.len() + value.len() + record::HEADER).sum::<usize>();
+        let live = rows.iter().map(|(key, value)| key.len() + value.len() + log_entry::HEADER).sum::<usize>();
         let long = SHORT.max(2 * live);
         let mut table = Table { medium, length: good, long, broken, compaction: None, since: 0, damage: None };
         // What a process left that ended while it wrote the log anew takes room.
@@ -125,11 +126,11 @@ impl<M: Medium> Table<M> {
     /// # Errors
     /// The medium's, or that one is larger than [`MAX_RECORD`]: none of them is kept.
     pub fn keep(&mut self, batches: &[Batch]) -> io::Result<()> {
-        if batches.iter().any(|batch| record::size(batch) > MAX_RECORD) {
+        if batches.iter().any(|batch| log_entry::size(batch) > MAX_RECORD) {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "a batch of more than 16 MiB"));
         }
         let mut bytes = Vec::new();
-        batches.iter().for_each(|batch| record::put(&mut bytes, batch));
+        batches.iter().for_each(|batch| log_entry::put(&mut bytes, batch));
         match self.append(&bytes) {
             // The next log may have taken the room.
             Err(_) if self.compaction.is_some() => {
@@ -246,7 +247,7 @@ impl<M: Medium> Table<M> {
 fn read(medium: &mut impl Medium, which: Which) -> io::Result<(Rows, Option<(usize, &'static str)>)> {
     let mut beginning = [0; 64];
     let length = medium.read(which, 0, &mut beginning)?;
-    record::check(&beginning[..length])?;
+    log_entry::check(&beginning[..length])?;
     if !beginning.starts_with(MAGIC) {
         return Ok((Rows::new(), Some((0, "not the beginning of a table"))));
     }
@@ -259,7 +260,7 @@ fn read(medium: &mut impl Medium, which: Which) -> io::Result<(Rows, Option<(usi
                 break;
             }
         };
-        for change in record::changes(&record[record::HEADER..]) {
+        for change in log_entry::changes(&record[log_entry::HEADER..]) {
             // Its checksum is right: this is what was written, and no damage.
             load.add(&change.map_err(|_| Later::record(at))?);
         }
@@ -277,7 +278,7 @@ impl Table<Memory> {
     /// The process ended while this was being written: some of its bytes are there, none or all of them as well.
     pub fn tear(&mut self, batch: &Batch, dice: &mut Rng) {
         let mut bytes = Vec::new();
-        record::put(&mut bytes, batch);
+        log_entry::put(&mut bytes, batch);
         bytes.truncate(dice.below(bytes.len() as u32 + 1) as usize);
         self.broken = Some(Which::Log);
         // A full medium takes none of it.

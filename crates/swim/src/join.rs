@@ -142,7 +142,7 @@ impl Swim {
     /// else is known.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let leaving = self.is_leaving();
-        let join = &mut self.busy.join;
+        let join = &mut self.active.join;
         let mut group: Vec<PeerId> = Vec::new();
         contacts.iter().for_each(|contact| {
             if !group.contains(contact) {
@@ -169,7 +169,7 @@ impl Swim {
     /// What the names of seeds lead to now, in place of what they led to before. Of a node that is alone they are asked at once;
     /// else the new ones are asked for their view.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        let join = &mut self.busy.join;
+        let join = &mut self.active.join;
         let now: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
         let old = std::mem::replace(&mut join.seeds, now);
         join.unasked.retain(|contact| join.named.contains(contact) || join.seeds.contains(contact));
@@ -181,31 +181,31 @@ impl Swim {
             self.give_way(cx);
             self.begin_round(cx);
         } else {
-            self.busy.join.unasked.extend(new);
+            self.active.join.unasked.extend(new);
         }
     }
 
     /// Everybody else is gone: the way back leads through the seeds, one of which may be there again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
-        if self.members.live_count() == 0 && self.busy.join.joined && !self.busy.join.pausing {
+        if self.members.live_count() == 0 && self.active.join.joined && !self.active.join.pausing {
             self.begin_round(cx);
         }
     }
 
     /// A round that nobody waits for and that nobody has answered ends: there is something better to ask.
     fn give_way(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(round) = self.busy.join.round.take_if(|round| !round.named && round.carrier.is_none()) {
+        if let Some(round) = self.active.join.round.take_if(|round| !round.named && round.carrier.is_none()) {
             round.dials.iter().for_each(|dial| cx.close(dial.stream));
         }
     }
 
     /// Asks the next group that somebody waits for; whoever is alone asks everybody.
     pub(crate) fn begin_round(&mut self, cx: &mut Context<'_, Self>) {
-        if self.is_leaving() || self.busy.join.round.is_some() {
+        if self.is_leaving() || self.active.join.round.is_some() {
             return;
         }
         let alone = self.members.live_count() == 0;
-        let group = self.busy.join.waiting.pop_front();
+        let group = self.active.join.waiting.pop_front();
         let named = group.is_some();
         let mut left = match group {
             Some(group) => group,
@@ -218,8 +218,8 @@ impl Swim {
         // Those who start together begin at different ones.
         let first = cx.rng.below(left.len() as u32) as usize;
         left.rotate_left(first);
-        self.busy.join.pausing = false;
-        self.busy.join.round = Some(Box::new(Round {
+        self.active.join.pausing = false;
+        self.active.join.round = Some(Box::new(Round {
             named,
             alone,
             since: cx.now,
@@ -236,7 +236,7 @@ impl Swim {
 
     /// Contacts and those whom an earlier process knew, in turn.
     fn whoever(&self) -> Vec<PeerId> {
-        let (mut contacts, mut recalled) = (self.busy.join.contacts(), self.recalled().map(crate::Member::id));
+        let (mut contacts, mut recalled) = (self.active.join.contacts(), self.recalled().map(crate::Member::id));
         let mut all = Vec::new();
         loop {
             let pair = (contacts.next(), recalled.next());
@@ -249,7 +249,7 @@ impl Swim {
 
     /// Dials so many more.
     fn dial(&mut self, cx: &mut Context<'_, Self>, count: usize) {
-        let Some(round) = &mut self.busy.join.round else { return };
+        let Some(round) = &mut self.active.join.round else { return };
         for _ in 0..count.min(MAX_DIALS.saturating_sub(round.dials.len())) {
             let Some((to, contact)) = round.next() else { break };
             let stream = cx.open(to, Class::Bulk, SILENCE);
@@ -260,7 +260,7 @@ impl Swim {
 
     /// Dials are slow, or it is time to try again.
     pub(crate) fn go_on_joining(&mut self, cx: &mut Context<'_, Self>) {
-        match &mut self.busy.join.round {
+        match &mut self.active.join.round {
             Some(round) if round.carrier.is_none() => {
                 round.more = (round.more * 2).min(MAX_DIALS);
                 let more = round.more;
@@ -273,20 +273,20 @@ impl Swim {
             }
             Some(_) => {}
             None => {
-                self.busy.join.pausing = false;
+                self.active.join.pausing = false;
                 self.begin_round(cx);
             }
         }
     }
 
     pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        if self.busy.join.round.is_none() {
+        if self.active.join.round.is_none() {
             return;
         }
         if self.is_leaving() {
             return self.give_up_joining(cx);
         }
-        let Some(round) = &mut self.busy.join.round else { return };
+        let Some(round) = &mut self.active.join.round else { return };
         let Some(i) = round.dials.iter().position(|dial| dial.stream == stream) else { return };
         match what {
             StreamNews::Opened if round.carrier.is_some() => {
@@ -321,7 +321,7 @@ impl Swim {
 
     /// A dial came to nothing: on to the next, or to the end of the round.
     fn not_let_in(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: Why, carried: bool) {
-        let Some(round) = &mut self.busy.join.round else { return };
+        let Some(round) = &mut self.active.join.round else { return };
         if !carried && round.dials.iter().any(|dial| dial.contact == contact) {
             return; // another dial to it may be answered
         }
@@ -344,19 +344,19 @@ impl Swim {
 
     /// All were asked, and nobody has let us in.
     fn end_round(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(round) = self.busy.join.round.take() else { return };
+        let Some(round) = self.active.join.round.take() else { return };
         if let Some(contact) = round.busy.first() {
             // It is of the cluster, and so are we; or it has too many to serve, and is asked again.
             if self.members.live_count() > 0 {
                 return self.let_in(cx, *contact);
             }
             if round.named {
-                self.busy.join.waiting.push_back(round.busy);
+                self.active.join.waiting.push_back(round.busy);
             }
-        } else if !self.busy.join.waiting.is_empty() {
+        } else if !self.active.join.waiting.is_empty() {
             return self.begin_round(cx);
         }
-        let join = &mut self.busy.join;
+        let join = &mut self.active.join;
         let pause = (RETRY.0 * 2u32.saturating_pow(join.failures.min(8))).min(RETRY.1);
         join.failures += 1;
         join.pausing = true;
@@ -367,7 +367,7 @@ impl Swim {
     /// My name is known: announce above it.
     pub(crate) fn on_above(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64) {
         let Some(stream) = from.path.stream().filter(|s| self.is_asking_on(*s)) else { return };
-        if is_far_ahead(incarnation, self.me().incarnation) && self.busy.join.joined {
+        if is_far_ahead(incarnation, self.me().incarnation) && self.active.join.joined {
             return cx.reject(from, "incarnation far ahead");
         }
         let Some(next) = incarnation.checked_add(1) else { return cx.reject(from, "incarnation far ahead") };
@@ -377,7 +377,7 @@ impl Swim {
     }
 
     pub(crate) fn on_taken(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        if from.path.stream().is_some_and(|stream| self.busy.join.asks_on(stream)) {
+        if from.path.stream().is_some_and(|stream| self.active.join.asks_on(stream)) {
             self.give_up_joining(cx);
             self.lose_name(cx);
         }
@@ -387,14 +387,14 @@ impl Swim {
     pub(crate) fn on_busy(&mut self, cx: &mut Context<'_, Self>, from: Origin, ask: Option<Arc<Record>>) {
         let Some(stream) = from.path.stream() else { return };
         cx.close(stream);
-        if !self.busy.join.asks_on(stream) {
+        if !self.active.join.asks_on(stream) {
             return;
         }
         let record = ask.filter(|record| record.id() != self.id());
         if let Some(record) = record.as_ref().filter(|record| self.members.status(record.id()).is_none()) {
             cx.know(record.id(), Some(record));
         }
-        let Some(round) = &mut self.busy.join.round else { return };
+        let Some(round) = &mut self.active.join.round else { return };
         let Some(contact) = round.dials.iter().find(|dial| dial.stream == stream).map(|dial| dial.contact) else { return };
         if !round.busy.contains(&contact) {
             round.busy.push(contact);
@@ -405,10 +405,10 @@ impl Swim {
 
     /// The first full sync is done.
     pub(crate) fn join_done(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if !self.busy.join.asks_on(stream) {
+        if !self.active.join.asks_on(stream) {
             return;
         }
-        let Some(round) = &mut self.busy.join.round else { return };
+        let Some(round) = &mut self.active.join.round else { return };
         // What else is to be said there goes on.
         let Some(i) = round.dials.iter().position(|dial| dial.stream == stream) else { return };
         let contact = round.dials.swap_remove(i).contact;
@@ -418,7 +418,7 @@ impl Swim {
     /// This node is in the cluster: a contact let it in, or others to whom it led.
     fn let_in(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
         self.give_up_joining(cx);
-        let join = &mut self.busy.join;
+        let join = &mut self.active.join;
         (join.failures, join.pausing, join.joined) = (0, false, true);
         join.unasked = join.contacts().filter(|other| *other != contact).collect();
         cx.notify(Event::Joined { contact });
@@ -429,7 +429,7 @@ impl Swim {
 
     /// The round is over, whoever might still answer.
     fn give_up_joining(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(round) = self.busy.join.round.take() {
+        if let Some(round) = self.active.join.round.take() {
             round.dials.iter().for_each(|dial| cx.close(dial.stream));
         }
         cx.cancel(Timer::Join);

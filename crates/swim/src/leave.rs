@@ -29,7 +29,7 @@ impl Swim {
             return;
         }
         self.stop(cx, true);
-        let (peer, clock) = (self.id(), self.busy.clock.tick());
+        let (peer, clock) = (self.id(), self.active.clock.tick());
         self.members.update(peer, |m| m.intent = clock);
         self.forget_news(peer);
         self.go_on_leaving(cx);
@@ -44,7 +44,7 @@ impl Swim {
         });
         // Neighbours of a partial view were told by whoever knows them: that and what was said last is to leave before the process ends.
         let within = if self.is_partial() { AGAIN } else { self.config.leave_within };
-        self.busy.leave = Some(Leave { until: cx.now + within, told: vec![], heard: 0, over: false, goodbye });
+        self.active.leave = Some(Leave { until: cx.now + within, told: vec![], heard: 0, over: false, goodbye });
         self.restart_probing(cx);
         for timer in [Timer::Probe, Timer::Suspicion, Timer::Join, Timer::Settle] {
             cx.cancel(timer);
@@ -53,7 +53,7 @@ impl Swim {
     }
 
     pub(crate) fn go_on_leaving(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(leave) = &self.busy.leave else { return };
+        let Some(leave) = &self.active.leave else { return };
         let enough = if self.is_partial() { ENOUGH } else { ENOUGH.min(self.members.live_count()) };
         if leave.over || leave.heard >= enough || cx.now >= leave.until {
             return self.gone(cx);
@@ -63,7 +63,7 @@ impl Swim {
         for peer in pick_live(&self.members, cx.rng, ENOUGH, |p| !again && told.contains(&p)) {
             let seq = self.next_seq();
             cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
-            let leave = self.busy.leave.as_mut().expect("a leave is under way");
+            let leave = self.active.leave.as_mut().expect("a leave is under way");
             leave.told.retain(|t| t.0 != peer);
             leave.told.push((peer, seq));
         }
@@ -80,12 +80,12 @@ impl Swim {
 
     /// What one that has left says of itself.
     pub(crate) fn goodbye(&self) -> Option<Update> {
-        self.busy.leave.as_ref().filter(|leave| leave.goodbye).map(|_| self.epitaph(self.me()))
+        self.active.leave.as_ref().filter(|leave| leave.goodbye).map(|_| self.notify_dead(self.me()))
     }
 
     /// Somebody acknowledges what came with a goodbye.
     pub(crate) fn left_word_arrived(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
-        let Some(leave) = self.busy.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
+        let Some(leave) = self.active.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
         let before = leave.told.len();
         leave.told.retain(|t| *t != (peer, seq));
         if leave.told.len() < before {
@@ -107,11 +107,11 @@ impl Swim {
         let since = dead - (self.config.probe_every * u32::from(self.config.health_limit) + verdict);
         let mut left: Vec<_> = self.members.gone_ones().filter(|m| m.status == Status::Left && m.since >= since).collect();
         left.sort_unstable_by_key(|m| (std::cmp::Reverse(m.since), m.id()));
-        let epitaphs: Vec<Update> = left.into_iter().take(MAX_RETOLD).map(|m| self.epitaph(m)).collect();
-        for epitaph in epitaphs {
-            cx.send(peer, Message::Update(epitaph.clone()));
-            if !self.tells(epitaph.about()) {
-                self.spread(cx, epitaph, Some(peer));
+        let epitaphs: Vec<Update> = left.into_iter().take(MAX_RETOLD).map(|m| self.notify_dead(m)).collect();
+        for notify_dead in epitaphs {
+            cx.send(peer, Message::Update(notify_dead.clone()));
+            if !self.tells(notify_dead.about()) {
+                self.broadcast(cx, notify_dead, Some(peer));
             }
         }
     }
@@ -120,12 +120,12 @@ impl Swim {
     pub(crate) fn insists_on_goodbye(&self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64) -> bool {
         let held = self.members.get(peer).filter(|m| m.status == Status::Left && m.incarnation >= incarnation);
         let Some(held) = held.filter(|_| self.native()) else { return false };
-        cx.reply(from.path, Message::Update(self.epitaph(held)));
+        cx.reply(from.path, Message::Update(self.notify_dead(held)));
         true
     }
 
     fn gone(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(leave) = self.busy.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
+        let Some(leave) = self.active.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
         cx.cancel(Timer::Leave);
         if !std::mem::replace(&mut leave.over, true) {
             cx.notify(Event::Gone);
@@ -144,10 +144,10 @@ impl Swim {
         let known = self.member(peer).filter(|m| m.record.name() == name && peer != self.id());
         let incarnation = known.ok_or_else(|| Refused::Unknown(name.into()))?.incarnation;
         self.admit_recalled(peer);
-        let clock = self.busy.clock.tick();
+        let clock = self.active.clock.tick();
         self.depart(cx, None, peer, incarnation, (clock, prune));
         self.remember_change(peer);
-        self.spread(cx, Update::Left { peer, incarnation, clock, prune }, None);
+        self.broadcast(cx, Update::Left { peer, incarnation, clock, prune }, None);
         Ok(())
     }
 }

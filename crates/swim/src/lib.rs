@@ -25,38 +25,38 @@
 //! restarts; `care` looks after the dead, the seeds and the clock; `cases` keeps why who was suspected; `dialect` lists what
 //! memberlist does otherwise.
 
+mod active_state;
 mod admission;
-mod busy;
-mod care;
-mod cases;
+mod broadcast_queue;
 mod config;
 mod counters;
 mod dialect;
 mod health;
 mod join;
-mod keep;
 mod leave;
+mod maintenance;
 mod member;
 mod members;
 mod message;
-mod news;
 mod notation;
-mod pings;
+mod partial_view;
+mod persistence;
 mod probe;
-mod shown;
 mod suspicion;
+mod suspicion_log;
 mod sync;
 mod updates;
+mod user_ping;
 mod wire;
 
-pub use cases::{Case, End, Ended, Step, Tried};
 pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
 pub use member::{Member, Status, beats};
 pub use members::Base;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
-pub use pings::MAX_PINGS;
 pub use suspicion::suspicion_timeout;
+pub use suspicion_log::{Case, End, Ended, Step, Tried};
+pub use user_ping::MAX_PINGS;
 
 use bruit_kit::Lazy;
 use bruit_proto::{
@@ -177,12 +177,12 @@ pub struct Swim {
     members: members::Members,
     probe: probe::Probe,
     health: health::Health,
-    busy: Lazy<busy::Busy>,
-    care: care::Care,
+    active: Lazy<active_state::ActiveState>,
+    maintenance: maintenance::Maintenance,
     /// One a second fills it in 136 years.
     probes: u32,
     /// Nothing where it is this protocol alone that says who there is.
-    shown: Option<Box<shown::Shown>>,
+    shown: Option<Box<partial_view::PartialView>>,
 }
 
 impl Swim {
@@ -197,8 +197,8 @@ impl Swim {
             members: members::Members::new(base, record),
             probe: probe::Probe::default(),
             health: health::Health::new(config.health_limit),
-            busy: Lazy::default(),
-            care: care::Care::default(),
+            active: Lazy::default(),
+            maintenance: maintenance::Maintenance::default(),
             probes: 0,
             shown: None,
             config,
@@ -238,22 +238,22 @@ impl Swim {
 
     /// Whether nobody has answered for several periods.
     pub fn is_isolated(&self) -> bool {
-        self.busy.trouble.isolated
+        self.active.isolation.isolated
     }
 
     /// Whether a leave was begun.
     pub fn is_leaving(&self) -> bool {
-        self.busy.leave.is_some()
+        self.active.leave.is_some()
     }
 
     /// What was counted so far.
     pub fn counters(&self) -> Counters {
-        Counters { probes: self.probes.into(), ..self.busy.counters }
+        Counters { probes: self.probes.into(), ..self.active.counters }
     }
 
     /// Who accuses this member now, the initiator first; empty unless it is suspect.
     pub fn accusers(&self, peer: PeerId) -> &[PeerId] {
-        self.busy.suspicions.accusers(peer)
+        self.active.suspicions.accusers(peer)
     }
 
     /// Replaces this node's tags. Changes that come faster than news is told are told as one.
@@ -394,8 +394,8 @@ impl Protocol for Swim {
         self.probe_stream(cx, stream, what);
         self.join_stream(cx, stream, what);
         self.sync_stream(cx, stream, what);
-        if what != StreamNews::Opened && self.busy.admission.knows(stream) {
-            self.busy.admission.forget(stream);
+        if what != StreamNews::Opened && self.active.admission.knows(stream) {
+            self.active.admission.forget(stream);
         }
     }
 
@@ -408,7 +408,7 @@ impl Protocol for Swim {
             return self.shift_pings(cx, lost);
         }
         self.wake(cx.now, lost);
-        self.busy.suspicions.shift(lost);
+        self.active.suspicions.shift(lost);
         self.wait_for_suspicions(cx);
         self.restart_probing(cx);
         self.shift_pings(cx, lost);
@@ -417,7 +417,7 @@ impl Protocol for Swim {
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         match to {
-            Outlet::Packet(peer) => self.fill_packet(cx.now, peer, room),
+            Outlet::Packet(peer) => self.piggyback(cx.now, peer, room),
             Outlet::Stream(stream) => self.fill_stream(stream, room),
         }
     }

@@ -36,11 +36,11 @@ pub(crate) struct Members {
     /// Self's place in the base.
     my_place: u32,
     /// Nothing while the base is all that there is to know, self included.
-    own: Option<Box<Own>>,
+    own: Option<Box<Overrides>>,
 }
 
 /// Members that differ from the base, or are not in it.
-struct Own {
+struct Overrides {
     me: Member,
     /// Sum of the live members' hashes, self and the base included.
     digest: u64,
@@ -65,12 +65,12 @@ impl Members {
         }
         let me = Member::new(record, 0, Status::Alive, Time::ZERO);
         let digest = base.digest.wrapping_add(me.hash());
-        Members { base, my_place: NOWHERE, own: Some(Box::new(Own::new(me, digest, Vec::new()))) }
+        Members { base, my_place: NOWHERE, own: Some(Box::new(Overrides::new(me, digest, Vec::new()))) }
     }
 
-    fn own(&mut self) -> &mut Own {
+    fn own(&mut self) -> &mut Overrides {
         let (base, place) = (&self.base, self.my_place);
-        self.own.get_or_insert_with(|| Box::new(Own::new(base.members[place as usize].clone(), base.digest, vec![place])))
+        self.own.get_or_insert_with(|| Box::new(Overrides::new(base.members[place as usize].clone(), base.digest, vec![place])))
     }
 
     pub(crate) fn me(&self) -> &Member {
@@ -243,10 +243,10 @@ impl Members {
     }
 }
 
-impl Own {
-    fn new(me: Member, digest: u64, hidden: Vec<u32>) -> Own {
+impl Overrides {
+    fn new(me: Member, digest: u64, hidden: Vec<u32>) -> Overrides {
         let (index, gone) = (BTreeMap::new(), BTreeMap::new());
-        Own { me, digest, slots: Vec::new(), free: Vec::new(), index, live: Vec::new(), gone, hidden }
+        Overrides { me, digest, slots: Vec::new(), free: Vec::new(), index, live: Vec::new(), gone, hidden }
     }
 
     fn get(&self, id: PeerId) -> Option<&Member> {

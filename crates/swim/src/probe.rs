@@ -1,5 +1,5 @@
-use crate::cases::{Step, Tried, step};
-use crate::pings::Asked;
+use crate::suspicion_log::{Step, Tried, step};
+use crate::user_ping::UserPing;
 use crate::{Event, Message, Order, Swim, Timer, earlier, pick_live};
 use bruit_kit::Permutation;
 use bruit_proto::{Class, Context, Duration, Origin, Path, PeerId, StreamId, StreamNews, Time, Wall, mix, mutant};
@@ -68,14 +68,14 @@ fn millis(now: Time) -> u16 {
 }
 
 /// Pings that are no probes of this node's own.
-pub(crate) struct Errands {
+pub(crate) struct PingRelays {
     /// For others.
     relays: Vec<Relay>,
     /// For the user.
-    pub(crate) asked: Vec<Asked>,
+    pub(crate) asked: Vec<UserPing>,
 }
 
-bruit_kit::idle!(Errands { relays: Vec::new(), asked: Vec::new() });
+bruit_kit::idle!(PingRelays { relays: Vec::new(), asked: Vec::new() });
 
 /// A ping made for somebody else (SWIM section 3.1).
 struct Relay {
@@ -96,8 +96,8 @@ impl Swim {
     /// Forgets the probe under way: this node stood still, so silence means nothing.
     pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.drop_probe(cx);
-        if !self.busy.errands.relays.is_empty() {
-            self.busy.errands.relays.clear();
+        if !self.active.ping_relays.relays.is_empty() {
+            self.active.ping_relays.relays.clear();
         }
         cx.cancel(Timer::Relay);
         cx.set(Timer::Probe, self.config.probe_every);
@@ -157,7 +157,7 @@ impl Swim {
     /// A ping; one that is suspected is told so with it (Lifeguard section IV-C, the buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
         cx.send(target, Message::Ping { seq, digest: self.digest_to_show() });
-        if let Some(accusation) = self.busy.suspicions.as_update(target).filter(|_| self.config.buddy) {
+        if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
             cx.send(target, Message::Update(accusation));
         }
     }
@@ -219,7 +219,7 @@ impl Swim {
             cx.set(Timer::Indirect, self.config.probe_timeout / 2);
         }
         let Some(current) = &mut self.probe.current else { return };
-        self.busy.counters.probes_indirect += 1;
+        self.active.counters.probes_indirect += 1;
         let began = current.began(cx.now);
         let indirect = current.indirect.insert(Box::default());
         step(&mut indirect.steps, began, Tried::Ping);
@@ -277,7 +277,7 @@ impl Swim {
         let health = self.health.score();
         let missed = if helpers == 0 { 1 } else { helpers - nacks.len() };
         self.health.worse(missed as u8);
-        self.busy.counters.probes_failed += 1;
+        self.active.counters.probes_failed += 1;
         self.probe.unanswered += 1;
         let mut accusers = vec![self.id()];
         if self.nacks_accuse() {
@@ -287,7 +287,7 @@ impl Swim {
         let probed = self.members.get(target).filter(|m| m.is_live());
         if let Some(incarnation) = probed.map(|m| m.incarnation) {
             self.accuse(cx, target, incarnation, &accusers, None);
-            self.busy.suspicions.cases.probed(target, steps, health);
+            self.active.suspicions.cases.probed(target, steps, health);
         }
     }
 
@@ -313,8 +313,8 @@ impl Swim {
         if from.peer.is_some_and(|peer| self.answers_ping(cx, peer, seq)) {
             return;
         }
-        if let Some(i) = self.busy.errands.relays.iter().position(|r| r.seq == seq) {
-            let relay = self.busy.errands.relays.swap_remove(i);
+        if let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) {
+            let relay = self.active.ping_relays.relays.swap_remove(i);
             let answer = Message::Ack { seq: relay.theirs, digest: self.digest_to_show() };
             return cx.reply(relay.asker, answer);
         }
@@ -322,8 +322,8 @@ impl Swim {
             self.drop_probe(cx);
             self.health.better();
             self.probe.unanswered = 0;
-            if self.busy.trouble.isolated {
-                self.busy.trouble.isolated = false;
+            if self.active.isolation.isolated {
+                self.active.isolation.isolated = false;
                 cx.notify(Event::Isolated(false));
             }
             if !second {
@@ -341,21 +341,21 @@ impl Swim {
         if self.members.status(target).is_none() {
             return; // cannot tell: the asker counts a missing nack
         }
-        if self.busy.errands.relays.len() >= MAX_RELAYS {
-            self.busy.counters.relays_refused += 1;
+        if self.active.ping_relays.relays.len() >= MAX_RELAYS {
+            self.active.counters.relays_refused += 1;
             return;
         }
         let mine = self.next_seq();
         // Lifeguard section IV-A: the nack leaves at 80 % of the timeout, in both dialects. memberlist waits for all of it: with
         // its own settings that nack comes after the end of the period in which it would count.
         let until = cx.now + self.config.probe_timeout * 4 / 5;
-        self.busy.errands.relays.push(Relay { seq: mine, asker: from.path, theirs: seq, until });
+        self.active.ping_relays.relays.push(Relay { seq: mine, asker: from.path, theirs: seq, until });
         self.send_ping(cx, target, mine);
         self.wait_for_relays(cx);
     }
 
     fn wait_for_relays(&mut self, cx: &mut Context<'_, Self>) {
-        let next = self.busy.errands.relays.iter().fold(None, |next, r| earlier(next, Some(r.until)));
+        let next = self.active.ping_relays.relays.iter().fold(None, |next, r| earlier(next, Some(r.until)));
         match next {
             Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
             None => cx.cancel(Timer::Relay),
@@ -365,7 +365,7 @@ impl Swim {
     /// The targets of relayed pings are silent: their askers hear that we, at least, are there.
     pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        self.busy.errands.relays.retain(|relay| {
+        self.active.ping_relays.relays.retain(|relay| {
             let waits = relay.until > now;
             if !waits {
                 cx.reply(relay.asker, Message::Nack { seq: relay.theirs });

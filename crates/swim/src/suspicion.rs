@@ -1,6 +1,6 @@
-use crate::cases::Cases;
 use crate::member::{Status, beats, is_far_ahead};
 use crate::message::MAX_ACCUSERS;
+use crate::suspicion_log::SuspicionLog;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::BTreeMap;
@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 /// Members under suspicion.
 pub(crate) struct Suspicions {
     of: BTreeMap<PeerId, Suspicion>,
-    pub(crate) cases: Cases,
+    pub(crate) cases: SuspicionLog,
 }
 
-bruit_kit::idle!(Suspicions { of: BTreeMap::new(), cases: Cases::NONE });
+bruit_kit::idle!(Suspicions { of: BTreeMap::new(), cases: SuspicionLog::NONE });
 
 struct Suspicion {
     incarnation: u64,
@@ -113,15 +113,15 @@ impl Swim {
                 cx.know(peer, Some(&record));
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
-            self.busy.suspicions.of.insert(peer, Suspicion { incarnation, accusers: vec![], since: cx.now, calls: 0 });
-            self.busy.suspicions.cases.open(peer, incarnation, cx.now, from, self.health.score());
-            self.busy.counters.suspicions += 1;
+            self.active.suspicions.of.insert(peer, Suspicion { incarnation, accusers: vec![], since: cx.now, calls: 0 });
+            self.active.suspicions.cases.open(peer, incarnation, cx.now, from, self.health.score());
+            self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by: accusers[0] });
         }
         if self.add_accusers(cx.now, peer, accusers) {
             self.wait_for_suspicions(cx);
-            let update = self.busy.suspicions.as_update(peer).expect("it is suspected");
-            self.spread(cx, update, from);
+            let update = self.active.suspicions.as_update(peer).expect("it is suspected");
+            self.broadcast(cx, update, from);
         } else {
             self.heard_again(peer);
         }
@@ -129,7 +129,7 @@ impl Swim {
 
     /// Adds those who are new; the accused itself does not count. Whether any was.
     fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
-        let Suspicions { of, cases } = &mut self.busy.suspicions;
+        let Suspicions { of, cases } = &mut self.active.suspicions;
         let Some(suspicion) = of.get_mut(&peer) else { return false };
         let before = suspicion.accusers.len();
         for accuser in accusers {
@@ -160,7 +160,7 @@ impl Swim {
         if mutant("suspicion timer never set") {
             return;
         }
-        let next = self.busy.suspicions.of.values().fold(None, |next, s| earlier(next, Some(self.attention(s))));
+        let next = self.active.suspicions.of.values().fold(None, |next, s| earlier(next, Some(self.attention(s))));
         match next {
             Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
             None => cx.cancel(Timer::Suspicion),
@@ -169,17 +169,17 @@ impl Swim {
 
     /// Makes the last calls and ends the suspicions that are due (SWIM section 4.2).
     pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
-        let due = self.busy.suspicions.of.iter().filter(|(_, s)| self.attention(s) <= cx.now).map(|(p, _)| *p);
+        let due = self.active.suspicions.of.iter().filter(|(_, s)| self.attention(s) <= cx.now).map(|(p, _)| *p);
         let due: Vec<PeerId> = due.take(ENDED_AT_ONCE).collect();
         for peer in due {
-            let suspicion = &self.busy.suspicions.of[&peer];
+            let suspicion = &self.active.suspicions.of[&peer];
             if self.has_last_call() && suspicion.calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
-                self.busy.suspicions.of.get_mut(&peer).expect("it is due").calls += 1;
+                self.active.suspicions.of.get_mut(&peer).expect("it is due").calls += 1;
                 let seq = self.next_seq();
                 self.send_ping(cx, peer, seq);
             } else {
                 let incarnation = suspicion.incarnation;
-                self.busy.suspicions.of.remove(&peer);
+                self.active.suspicions.of.remove(&peer);
                 self.declare_dead(cx, peer, incarnation);
             }
         }
@@ -192,11 +192,11 @@ impl Swim {
         } else {
             incarnation
         };
-        self.busy.counters.declared_dead += 1;
+        self.active.counters.declared_dead += 1;
         self.bury(cx, peer, incarnation, Status::Dead, None);
         self.remember_change(peer);
         let by = self.id();
-        self.spread(cx, Update::Dead { peer, incarnation, by }, None);
+        self.broadcast(cx, Update::Dead { peer, incarnation, by }, None);
     }
 }
 

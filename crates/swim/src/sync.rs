@@ -45,8 +45,8 @@ const AGREED: u32 = 4;
 const PER_BUCKET: u32 = 4;
 
 /// Conversations, and what changed last.
-pub(crate) struct Syncs {
-    talks: BTreeMap<StreamId, Talk>,
+pub(crate) struct SyncSessions {
+    sessions: BTreeMap<StreamId, SyncSession>,
     /// The conversation that this node began, if one is going on.
     asking: Option<StreamId>,
     /// When it was dialled, until it is answered.
@@ -61,8 +61,8 @@ pub(crate) struct Syncs {
     pub(crate) exchange_at: Option<Time>,
 }
 
-bruit_kit::idle!(Syncs {
-    talks: BTreeMap::new(),
+bruit_kit::idle!(SyncSessions {
+    sessions: BTreeMap::new(),
     asking: None,
     dialled: None,
     recent: VecDeque::new(),
@@ -74,8 +74,8 @@ bruit_kit::idle!(Syncs {
 
 /// One conversation.
 #[derive(Default)]
-pub(crate) struct Talk {
-    out: VecDeque<Saying>,
+pub(crate) struct SyncSession {
+    out: VecDeque<Outgoing>,
     /// Fingerprints in the other's recent list that this side lacks.
     lacks: Vec<u32>,
     searched: bool,
@@ -83,54 +83,54 @@ pub(crate) struct Talk {
 }
 
 /// What waits to be said in a conversation.
-enum Saying {
+enum Outgoing {
     Message(Message),
     Member(PeerId),
 }
 
-impl Syncs {
-    pub(crate) fn talk(&mut self, stream: StreamId) -> Option<&mut Talk> {
-        self.talks.get_mut(&stream)
+impl SyncSessions {
+    pub(crate) fn session(&mut self, stream: StreamId) -> Option<&mut SyncSession> {
+        self.sessions.get_mut(&stream)
     }
 }
 
 impl Swim {
     /// Opens a place for a conversation; whether there was one or is room for one.
     pub(crate) fn talk_on(&mut self, stream: StreamId) -> bool {
-        if !self.busy.sync.talks.contains_key(&stream) && self.busy.sync.talks.len() >= MAX_TALKS {
-            self.busy.counters.talks_refused += 1;
+        if !self.active.sync.sessions.contains_key(&stream) && self.active.sync.sessions.len() >= MAX_TALKS {
+            self.active.counters.talks_refused += 1;
             return false;
         }
-        self.busy.sync.talks.entry(stream).or_default();
+        self.active.sync.sessions.entry(stream).or_default();
         true
     }
 
     /// Says something in a conversation, after what waits there.
     pub(crate) fn say(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, message: Message) {
         let most = self.members.len() + MAX_WAITING;
-        let Some(talk) = self.busy.sync.talks.get_mut(&stream) else { return };
-        if talk.out.len() >= most {
-            self.busy.counters.talks_refused += 1;
-            self.busy.sync.talks.remove(&stream);
+        let Some(session) = self.active.sync.sessions.get_mut(&stream) else { return };
+        if session.out.len() >= most {
+            self.active.counters.talks_refused += 1;
+            self.active.sync.sessions.remove(&stream);
             return cx.close(stream);
         }
-        talk.out.push_back(Saying::Message(message));
+        session.out.push_back(Outgoing::Message(message));
         cx.wake(stream);
     }
 
     /// A stream has credit: says what waits.
     pub(crate) fn fill_stream(&mut self, stream: StreamId, room: &mut Room<'_, Message>) {
-        let Some(talk) = self.busy.sync.talks.get_mut(&stream) else { return };
-        while let Some(saying) = talk.out.pop_front() {
+        let Some(session) = self.active.sync.sessions.get_mut(&stream) else { return };
+        while let Some(saying) = session.out.pop_front() {
             let message = match saying {
-                Saying::Message(message) => message,
-                Saying::Member(peer) => match self.members.get(peer) {
+                Outgoing::Message(message) => message,
+                Outgoing::Member(peer) => match self.members.get(peer) {
                     Some(m) => Message::Update(m.alive()),
                     None => continue,
                 },
             };
             if let Err(message) = room.offer(message) {
-                talk.out.push_front(Saying::Message(message));
+                session.out.push_front(Outgoing::Message(message));
                 return;
             }
         }
@@ -138,7 +138,7 @@ impl Swim {
 
     /// Whether this node may vouch for a member: half of the tombstone time bounds how old its word may be.
     pub(crate) fn vouches(&self, member: &Member, now: Time) -> bool {
-        let heard = member.heard >= self.busy.trouble.awake && now.since(member.heard) < self.config.tombstone / 2;
+        let heard = member.heard >= self.active.isolation.awake && now.since(member.heard) < self.config.tombstone / 2;
         let fresh = member.id() == self.id() || heard;
         member.is_live() && (fresh || mutant("sync passes on an old alive"))
     }
@@ -150,9 +150,9 @@ impl Swim {
         }
         let stream = cx.open(peer, Class::Bulk, SILENCE);
         if self.talk_on(stream) {
-            self.busy.sync.asking = Some(stream);
-            self.busy.sync.dialled = Some(cx.now);
-            self.busy.counters.deltas += 1;
+            self.active.sync.asking = Some(stream);
+            self.active.sync.dialled = Some(cx.now);
+            self.active.counters.deltas += 1;
             let fingerprints = self.recent_fingerprints();
             self.say(cx, stream, Message::Recent { asks: true, fingerprints });
         }
@@ -160,39 +160,39 @@ impl Swim {
 
     /// Whether this node asks nobody, or asked somebody who did not even answer the dial: another is asked then.
     fn give_up_slow_dial(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let Some(stream) = self.busy.sync.asking else { return true };
-        let slow = self.busy.sync.dialled.is_some_and(|at| cx.now.since(at) > HEDGE);
+        let Some(stream) = self.active.sync.asking else { return true };
+        let slow = self.active.sync.dialled.is_some_and(|at| cx.now.since(at) > HEDGE);
         if slow {
-            self.busy.sync.asking = None;
-            self.busy.sync.talks.remove(&stream);
+            self.active.sync.asking = None;
+            self.active.sync.sessions.remove(&stream);
             cx.close(stream);
         }
         slow
     }
 
     fn recent_fingerprints(&self) -> Vec<u32> {
-        self.busy.sync.recent.iter().filter_map(|p| self.members.get(*p)).filter(|m| m.is_live()).map(short).collect()
+        self.active.sync.recent.iter().filter_map(|p| self.members.get(*p)).filter(|m| m.is_live()).map(short).collect()
     }
 
     /// This member's state changed: it leads the recent-update list (Demers et al. 1987, section 1.3).
     pub(crate) fn remember_change(&mut self, peer: PeerId) {
-        self.busy.sync.recent.retain(|p| *p != peer);
-        self.busy.sync.recent.push_front(peer);
-        self.busy.sync.recent.truncate(RECENT);
+        self.active.sync.recent.retain(|p| *p != peer);
+        self.active.sync.recent.push_front(peer);
+        self.active.sync.recent.truncate(RECENT);
     }
 
     /// What this conversation brings is no news for others.
     pub(crate) fn mute(&mut self, stream: StreamId) {
-        if let Some(talk) = self.busy.sync.talk(stream) {
-            talk.learned = FEW;
+        if let Some(session) = self.active.sync.session(stream) {
+            session.learned = FEW;
         }
     }
 
     /// Whether what this conversation brings is little enough to be passed on as news.
     pub(crate) fn worth_relaying(&mut self, stream: StreamId) -> bool {
-        let Some(talk) = self.busy.sync.talk(stream) else { return true };
-        talk.learned += 1;
-        talk.learned <= FEW
+        let Some(session) = self.active.sync.session(stream) else { return true };
+        session.learned += 1;
+        session.learned <= FEW
     }
 
     pub(crate) fn on_recent(&mut self, cx: &mut Context<'_, Self>, from: Origin, asks: bool, fingerprints: &[u32]) {
@@ -206,8 +206,8 @@ impl Swim {
             let mine = self.recent_fingerprints();
             self.say(cx, stream, Message::Recent { asks: false, fingerprints: mine });
             self.say(cx, stream, Message::Want { fingerprints: lacks });
-        } else if let Some(talk) = self.busy.sync.talk(stream) {
-            talk.lacks = lacks;
+        } else if let Some(session) = self.active.sync.session(stream) {
+            session.lacks = lacks;
         }
     }
 
@@ -225,14 +225,14 @@ impl Swim {
         wanted.sort_unstable();
         let members = self.members.iter().filter(|m| wanted.binary_search(&short(m)).is_ok() && self.vouches(m, now));
         let ids: Vec<PeerId> = members.map(Member::id).collect();
-        let asking = self.busy.sync.asking == Some(stream);
-        let (digest, clock) = (self.members.digest(), self.busy.clock.now());
-        let Some(talk) = self.busy.sync.talk(stream) else { return };
-        if talk.out.len() < MAX_WAITING {
-            talk.out.extend(ids.into_iter().map(Saying::Member));
+        let asking = self.active.sync.asking == Some(stream);
+        let (digest, clock) = (self.members.digest(), self.active.clock.now());
+        let Some(session) = self.active.sync.session(stream) else { return };
+        if session.out.len() < MAX_WAITING {
+            session.out.extend(ids.into_iter().map(Outgoing::Member));
         }
         let next = if asking {
-            Message::Want { fingerprints: std::mem::take(&mut talk.lacks) }
+            Message::Want { fingerprints: std::mem::take(&mut session.lacks) }
         } else {
             Message::Sent { digest, clock }
         };
@@ -242,23 +242,23 @@ impl Swim {
     /// The other side has sent all that was wanted.
     pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, clock: u64) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
-        self.busy.clock.approach(clock);
-        if self.busy.sync.asking != Some(stream) {
+        self.active.clock.approach(clock);
+        if self.active.sync.asking != Some(stream) {
             return cx.close(stream); // the asker's last word
         }
         self.join_done(cx, stream);
         let equal = digest == self.members.digest();
-        let Some(talk) = self.busy.sync.talk(stream) else { return };
-        if !equal && !std::mem::replace(&mut talk.searched, true) {
+        let Some(session) = self.active.sync.session(stream) else { return };
+        if !equal && !std::mem::replace(&mut session.searched, true) {
             let depth = depth_for(self.members.count());
             let sums = self.sums(depth);
             return self.say(cx, stream, Message::Sums { depth, sums });
         }
-        let last = Message::Sent { digest: self.members.digest(), clock: self.busy.clock.now() };
+        let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
         if cx.write(stream, last).is_ok() {
             cx.close(stream);
         }
-        self.busy.sync.asking = None;
+        self.active.sync.asking = None;
         self.settle_later(cx);
     }
 
@@ -301,8 +301,8 @@ impl Swim {
         let now = cx.now;
         let surplus = |m: &&Member| within(m) && theirs.binary_search(&short(m)).is_err() && self.vouches(m, now);
         let ids: Vec<PeerId> = self.members.iter().filter(surplus).map(Member::id).collect();
-        let Some(talk) = self.busy.sync.talk(stream).filter(|t| t.out.len() < MAX_WAITING) else { return };
-        talk.out.extend(ids.into_iter().map(Saying::Member));
+        let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_WAITING) else { return };
+        session.out.extend(ids.into_iter().map(Outgoing::Member));
         self.say(cx, stream, Message::Want { fingerprints: lacks });
     }
 
@@ -313,33 +313,33 @@ impl Swim {
         // One that comes back may remember them.
         let back = self.members.get(but).is_some_and(|m| m.incarnation > 0);
         let left = self.members.gone_ones().filter(|m| back && m.status == crate::Status::Left && m.id() != but);
-        let left: Vec<Saying> = left.map(|m| Saying::Message(Message::Update(self.epitaph(m)))).collect();
-        let last = Message::Sent { digest: self.members.digest(), clock: self.busy.clock.now() };
-        if let Some(talk) = self.busy.sync.talk(stream).filter(|t| t.out.len() < MAX_WAITING) {
-            talk.out.extend(left);
-            talk.out.extend(ids.into_iter().map(Saying::Member));
+        let left: Vec<Outgoing> = left.map(|m| Outgoing::Message(Message::Update(self.notify_dead(m)))).collect();
+        let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
+        if let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_WAITING) {
+            session.out.extend(left);
+            session.out.extend(ids.into_iter().map(Outgoing::Member));
             self.say(cx, stream, last);
         }
     }
 
     /// The conversation that this node asked for from now on is this one.
     pub(crate) fn asks_on(&mut self, stream: StreamId) {
-        self.busy.sync.dialled = None;
-        self.busy.sync.asking = Some(stream);
+        self.active.sync.dialled = None;
+        self.active.sync.asking = Some(stream);
     }
 
     pub(crate) fn is_asking_on(&self, stream: StreamId) -> bool {
-        self.busy.sync.asking == Some(stream)
+        self.active.sync.asking == Some(stream)
     }
 
     pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        if what == StreamNews::Opened && self.busy.sync.asking == Some(stream) {
-            self.busy.sync.dialled = None;
+        if what == StreamNews::Opened && self.active.sync.asking == Some(stream) {
+            self.active.sync.dialled = None;
         }
         if what != StreamNews::Opened {
-            self.busy.sync.talks.remove(&stream);
-            if self.busy.sync.asking == Some(stream) {
-                self.busy.sync.asking = None;
+            self.active.sync.sessions.remove(&stream);
+            if self.active.sync.asking == Some(stream) {
+                self.active.sync.asking = None;
                 self.settle_later(cx);
             }
         }
@@ -352,24 +352,24 @@ impl Swim {
     const SETTLE: Duration = Duration::from_secs(30);
 
     pub(crate) fn is_settling(&self) -> bool {
-        self.busy.sync.settling.is_some()
+        self.active.sync.settling.is_some()
     }
 
     /// Joining, or not yet known to agree with anybody.
     pub(crate) fn is_new(&self, now: Time) -> bool {
-        self.is_settling() || self.busy.join.is_young(now)
+        self.is_settling() || self.active.join.is_young(now)
     }
 
     pub(crate) fn begin_settling(&mut self, cx: &mut Context<'_, Self>) {
-        self.busy.sync.settling = Some(cx.now + Self::SETTLE);
-        self.busy.sync.agreed = 0;
+        self.active.sync.settling = Some(cx.now + Self::SETTLE);
+        self.active.sync.agreed = 0;
         self.settle_later(cx);
     }
 
     fn settle_later(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_settling() {
             // From a quarter of a gossip interval on, longer as more agree; nodes that joined together spread out.
-            let grain = self.config.gossip_every / 4 * 2u32.pow(self.busy.sync.agreed);
+            let grain = self.config.gossip_every / 4 * 2u32.pow(self.active.sync.agreed);
             let wait = cx.rng.between(grain, grain * 3);
             cx.set(Timer::Settle, wait);
         }
@@ -377,13 +377,13 @@ impl Swim {
 
     /// Compares with a random member, by ping.
     pub(crate) fn settle(&mut self, cx: &mut Context<'_, Self>) {
-        if self.busy.sync.settling.is_none_or(|until| cx.now >= until) {
-            self.busy.sync.settling = None;
+        if self.active.sync.settling.is_none_or(|until| cx.now >= until) {
+            self.active.sync.settling = None;
             return;
         }
         if let Some(peer) = crate::pick_live(&self.members, cx.rng, 1, |_| false).first() {
             let seq = self.next_seq();
-            self.busy.sync.settle_seq = seq;
+            self.active.sync.settle_seq = seq;
             cx.send(*peer, Message::Ping { seq, digest: self.digest_to_show() });
         }
         self.settle_later(cx);
@@ -392,18 +392,18 @@ impl Swim {
     /// A member holds something else.
     pub(crate) fn disagreed(&mut self) {
         if self.is_settling() {
-            self.busy.sync.agreed = 0;
+            self.active.sync.agreed = 0;
         }
     }
 
     /// A random member that was asked holds the same.
     pub(crate) fn agrees(&mut self, cx: &mut Context<'_, Self>, seq: u32) {
-        if !self.is_settling() || seq != self.busy.sync.settle_seq {
+        if !self.is_settling() || seq != self.active.sync.settle_seq {
             return;
         }
-        self.busy.sync.agreed += 1;
-        if self.busy.sync.agreed >= AGREED {
-            self.busy.sync.settling = None;
+        self.active.sync.agreed += 1;
+        if self.active.sync.agreed >= AGREED {
+            self.active.sync.settling = None;
             cx.cancel(Timer::Settle);
         }
     }

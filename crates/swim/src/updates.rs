@@ -1,6 +1,6 @@
-use crate::care::Rival;
-use crate::cases::{End, Ended};
+use crate::maintenance::Rival;
 use crate::member::{Status, beats, is_far_ahead};
+use crate::suspicion_log::{End, Ended};
 use crate::{Event, Member, Message, Swim, Update};
 use bruit_proto::{Change, Context, Origin, PeerId, Record, mutant};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Swim {
         }
         let Some(held) = self.members.get(peer) else {
             if self.members.len() >= MAX_MEMBERS {
-                self.busy.counters.members_refused += 1;
+                self.active.counters.members_refused += 1;
                 return cx.reject(from, "more members than this node keeps");
             }
             self.members.insert(record.clone(), incarnation, Status::Alive, cx.now);
@@ -80,10 +80,10 @@ impl Swim {
         if replaced {
             self.cease_probing(cx, peer);
         }
-        if self.busy.suspicions.end(peer) {
-            self.busy.counters.refuted += 1;
+        if self.active.suspicions.end(peer) {
+            self.active.counters.refuted += 1;
             let end = End { at: cx.now, how: Ended::Refuted, from: from.peer };
-            self.busy.suspicions.cases.close(peer, incarnation, end, self.health.score());
+            self.active.suspicions.cases.close(peer, incarnation, end, self.health.score());
             self.wait_for_suspicions(cx);
             cx.notify(Event::Refuted { peer });
         }
@@ -116,13 +116,13 @@ impl Swim {
         let Some(stream) = from.path.stream() else { return };
         let Some(held) = self.members.get(peer) else { return };
         if !held.is_live() && held.incarnation >= incarnation {
-            let update = self.epitaph(held);
+            let update = self.notify_dead(held);
             self.say(cx, stream, Message::Update(update));
         }
     }
 
     /// What is said of a member that is gone.
-    pub(crate) fn epitaph(&self, member: &Member) -> Update {
+    pub(crate) fn notify_dead(&self, member: &Member) -> Update {
         let (peer, incarnation) = (member.id(), member.incarnation);
         match member.status {
             Status::Left => Update::Left { peer, incarnation, clock: member.intent, prune: member.pruned },
@@ -147,7 +147,7 @@ impl Swim {
     }
 
     fn on_left(&mut self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64, clock: u64, prune: bool) {
-        if self.busy.clock.witness(clock).is_err() {
+        if self.active.clock.witness(clock).is_err() {
             return cx.reject(from, "clock far ahead");
         }
         self.admit_recalled(peer);
@@ -198,12 +198,12 @@ impl Swim {
             m.status = status;
             m.since = cx.now;
         });
-        self.busy.suspicions.end(peer);
+        self.active.suspicions.end(peer);
         self.wait_for_suspicions(cx);
         let (change, how) = if status == Status::Left { (Change::Left, Ended::Left) } else { (Change::Down, Ended::Dead) };
         if was != Some(status) {
             let end = End { at: cx.now, how, from };
-            self.busy.suspicions.cases.close(peer, incarnation, end, self.health.score());
+            self.active.suspicions.cases.close(peer, incarnation, end, self.health.score());
             cx.notify(Event::Peer { peer, change });
         }
         self.keep_few_tombstones(cx);
@@ -221,7 +221,7 @@ impl Swim {
             None => !matches!(update, Update::Alive { .. }) || !self.is_new(cx.now),
         };
         if relays && !self.is_drowsy(cx.now) {
-            self.spread(cx, update, from.peer);
+            self.broadcast(cx, update, from.peer);
         } else {
             self.forget_news(update.about());
         }
@@ -262,7 +262,7 @@ impl Swim {
             let me = self.id();
             self.members.update(me, |m| m.incarnation = next);
             self.health.worse(1);
-            self.busy.counters.refutations += 1;
+            self.active.counters.refutations += 1;
             self.tell_of_me(cx);
         }
         let answer = self.my_update();
@@ -275,7 +275,7 @@ impl Swim {
         if session > self.me().record.session() {
             return false;
         }
-        let rival = &mut self.busy.trouble.rival;
+        let rival = &mut self.active.isolation.rival;
         if rival.session != session {
             *rival = Rival { session, words: 0 };
         }
@@ -286,7 +286,7 @@ impl Swim {
     /// This node is accused and refutes: its own case.
     fn accused_myself(&mut self, cx: &Context<'_, Self>, from: Origin, update: &Update, incarnation: u64) {
         let (me, health) = (self.id(), self.health.score());
-        let cases = &mut self.busy.suspicions.cases;
+        let cases = &mut self.active.suspicions.cases;
         cases.open(me, incarnation, cx.now, from.peer, health);
         match update {
             Update::Suspect { accusers, .. } => accusers.iter().for_each(|by| cases.accused(me, *by, cx.now)),

@@ -1,6 +1,7 @@
 use crate::envelope::{Envelope, parts};
+use crate::header::{Header, KEY, NAME, NAMED};
 use crate::keys::KeyRing;
-use crate::own::{Header, KEY, NAME, NAMED, associated, open};
+use crate::local_session::{associated, open};
 use crate::sealing::is_sealed;
 use bruit_proto::{Malformed, PeerId, Reader};
 

@@ -1,7 +1,7 @@
 use crate::frames::{Hello, MAGIC, put_length};
 use crate::keys::KeyId;
+use crate::local_session::{LocalSession, RESERVE};
 use crate::mismatch::FOREIGN_LABEL;
-use crate::own::{Own, RESERVE};
 use crate::seal::{Mode, Seal, Tally};
 use crate::sealing::{Arrival, Sealing, is_sealed};
 use bruit_proto::{Malformed, PeerId, Reader, Time, Wall};
@@ -103,7 +103,7 @@ impl Envelope {
     }
 
     /// What streams are sealed with.
-    pub(crate) fn own(&self) -> Option<&Own> {
+    pub(crate) fn own(&self) -> Option<&LocalSession> {
         self.active().map(|s| &s.own)
     }
 

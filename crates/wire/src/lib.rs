@@ -14,27 +14,27 @@
 //! datagram is bound to the label and to the receiver's session in the same way.
 //! docs/wire.md pins the layout with test vectors.
 
-mod asking;
 mod channel;
 mod dissect;
 mod envelope;
 mod frames;
+mod header;
 mod keys;
-mod limit;
+mod local_session;
 mod message;
 mod mismatch;
 mod noise;
+mod noise_resolver;
 mod notes;
-mod own;
 mod packer;
-mod parts;
+mod rate_limit;
+mod replay_window;
 mod seal;
 mod sealing;
+mod session_discovery;
 mod sessions;
 pub mod tags;
-mod window;
 
-pub use asking::MAX_WAITING;
 pub use channel::Channel;
 pub use dissect::{Captured, Unsealed, unseal, verifies};
 pub use envelope::{Envelope, Opened};
@@ -46,4 +46,5 @@ pub use notes::{Note, messages, notes};
 pub use packer::{DEFAULT_PACKET, MAX_PACKET, MIN_PACKET, Packer, TooLarge};
 pub use seal::{Fresh, Mode, Seal, Tally};
 pub use sealing::{Arrival, is_sealed};
+pub use session_discovery::MAX_WAITING;
 pub use sessions::{MAX_GUESTS, MAX_RETIRED};

@@ -11,9 +11,10 @@
 
 use crate::envelope::nameable;
 use crate::frames::{Buffer, Hello, put_length};
+use crate::header::{KEY, SEALED, TAG};
+use crate::local_session::LocalSession;
 use crate::mismatch::{FOREIGN_KEY, UNOPENED};
-use crate::own::{KEY, Own, SEALED, TAG};
-use crate::parts::Parts;
+use crate::noise_resolver::NoiseResolver;
 use crate::seal::Fresh;
 use bruit_proto::{Malformed, PeerId, Reader};
 use snow::{Builder, HandshakeState, TransportState};
@@ -37,7 +38,7 @@ pub(crate) const MAX_RECORD: usize = 16 * 1024;
 const LENGTH: usize = 2;
 
 /// How far the two have come.
-enum State {
+enum Handshake {
     /// The dialler's message is written.
     Asked(Box<HandshakeState>),
     Ready(Box<TransportState>),
@@ -47,7 +48,7 @@ enum State {
 
 /// One end of a sealed stream.
 pub(crate) struct Noise {
-    state: State,
+    state: Handshake,
     /// The handshake message that is still to be written.
     unsaid: Vec<u8>,
     /// The other side has said that it says no more.
@@ -56,17 +57,17 @@ pub(crate) struct Noise {
 
 impl Noise {
     /// The dialler's end, to `to`, which is [`PeerId::NONE`] if only an address is known.
-    pub(crate) fn dial(own: &Own, to: PeerId) -> Noise {
+    pub(crate) fn dial(own: &LocalSession, to: PeerId) -> Noise {
         let (bits, psk) = own.keys.dialling();
         let mut handshake = builder(own, psk, |b| b.build_initiator());
         let mut unsaid = vec![0; OPENING];
         unsaid[0] = SEALED | bits;
         write(&mut handshake, own.me, to, &mut unsaid[1..]).expect("the first message of a handshake");
-        Noise { state: State::Asked(Box::new(handshake)), unsaid, ended: false }
+        Noise { state: Handshake::Asked(Box::new(handshake)), unsaid, ended: false }
     }
 
     /// The answerer's end: `opening` is the dialler's message.
-    pub(crate) fn answer(own: &Own, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
+    pub(crate) fn answer(own: &LocalSession, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
         let bits = key_bits(opening[0])?;
         let mut why = FOREIGN_KEY;
         for psk in own.keys.answering(bits) {
@@ -87,7 +88,7 @@ impl Noise {
 
     /// Whether frames may be written.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(self.state, State::Ready(_))
+        matches!(self.state, Handshake::Ready(_))
     }
 
     /// Whether the other side has said that it says no more.
@@ -111,7 +112,7 @@ impl Noise {
     }
 
     fn record(&mut self, text: &[u8], out: &mut Vec<u8>) {
-        let State::Ready(transport) = &mut self.state else { unreachable!("a record before the handshake") };
+        let Handshake::Ready(transport) = &mut self.state else { unreachable!("a record before the handshake") };
         let size = text.len() + TAG;
         out.extend_from_slice(&(size as u16).to_be_bytes());
         let start = out.len();
@@ -121,11 +122,11 @@ impl Noise {
     }
 
     /// Takes the answer to the dialler's message, once it is all there.
-    pub(crate) fn answered(&mut self, own: &Own, came: &mut Buffer) -> Result<Option<Hello>, Malformed> {
-        if !matches!(self.state, State::Asked(_)) || came.held() < ANSWER {
+    pub(crate) fn answered(&mut self, own: &LocalSession, came: &mut Buffer) -> Result<Option<Hello>, Malformed> {
+        if !matches!(self.state, Handshake::Asked(_)) || came.held() < ANSWER {
             return Ok(None);
         }
-        let State::Asked(mut handshake) = std::mem::replace(&mut self.state, State::Broken) else { return Ok(None) };
+        let Handshake::Asked(mut handshake) = std::mem::replace(&mut self.state, Handshake::Broken) else { return Ok(None) };
         let hello = read(&mut handshake, own.me, came.take(ANSWER))?.ok_or(Malformed("answer on a stream damaged"))?;
         self.state = ready(*handshake);
         Ok(Some(hello))
@@ -133,7 +134,7 @@ impl Noise {
 
     /// Opens the next record, once it is all there; whether one was.
     pub(crate) fn open(&mut self, came: &mut Buffer, text: &mut Buffer) -> Result<bool, Malformed> {
-        let State::Ready(transport) = &mut self.state else { return Ok(false) };
+        let Handshake::Ready(transport) = &mut self.state else { return Ok(false) };
         if self.ended && came.held() > 0 {
             return Err(Malformed("record after the last"));
         }
@@ -165,15 +166,19 @@ pub(crate) fn key_bits(first: u8) -> Result<u8, Malformed> {
     if first & !KEY == SEALED { Ok(first & KEY) } else { Err(Malformed("stream of an unknown kind or version")) }
 }
 
-fn builder(own: &Own, psk: &[u8; 32], build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>) -> HandshakeState {
+fn builder(
+    own: &LocalSession,
+    psk: &[u8; 32],
+    build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
+) -> HandshakeState {
     let params = PATTERN.parse().expect("a pattern that snow knows");
-    let builder = Builder::with_resolver(params, Box::new(Parts(Fresh::clone(&own.fresh))));
+    let builder = Builder::with_resolver(params, Box::new(NoiseResolver(Fresh::clone(&own.fresh))));
     let built = builder.psk(0, psk).and_then(|b| b.prologue(&own.label)).and_then(build);
     built.expect("everything that the pattern needs")
 }
 
-fn ready(handshake: HandshakeState) -> State {
-    State::Ready(Box::new(handshake.into_transport_mode().expect("both messages went")))
+fn ready(handshake: HandshakeState) -> Handshake {
+    Handshake::Ready(Box::new(handshake.into_transport_mode().expect("both messages went")))
 }
 
 /// Fails if the other side's ephemeral key is none that a secret can be made with.
@@ -209,8 +214,8 @@ mod tests {
     use snow::types::{Cipher, Dh, Hash, Random};
     use std::sync::Arc;
 
-    /// Computes as [`Parts`] does, with a public key of small order.
-    struct Worthless(Parts);
+    /// Computes as [`NoiseResolver`] does, with a public key of small order.
+    struct Worthless(NoiseResolver);
 
     impl CryptoResolver for Worthless {
         fn resolve_rng(&self) -> Option<Box<dyn Random>> {
@@ -258,9 +263,9 @@ mod tests {
     fn a_member_whose_key_no_secret_can_be_made_with_is_refused() {
         let fresh: Fresh = Arc::new(|| 7);
         let seal = Seal { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 1, fresh: Arc::clone(&fresh) };
-        let own = Own::new(seal, "test", PeerId(2));
+        let own = LocalSession::new(seal, "test", PeerId(2));
         let (bits, psk) = own.keys.dialling();
-        let builder = Builder::with_resolver(PATTERN.parse().unwrap(), Box::new(Worthless(Parts(fresh))));
+        let builder = Builder::with_resolver(PATTERN.parse().unwrap(), Box::new(Worthless(NoiseResolver(fresh))));
         let mut handshake = builder.psk(0, psk).unwrap().prologue(b"test").unwrap().build_initiator().unwrap();
         let mut opening = vec![SEALED | bits; OPENING];
         write(&mut handshake, PeerId(1), PeerId(2), &mut opening[1..]).unwrap();

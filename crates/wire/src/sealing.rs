@@ -1,9 +1,10 @@
-use crate::asking::{Asking, Waiting};
 use crate::envelope::{Envelope, Opened, nameable};
+use crate::header::{GROUP, HEADER, HELLO, Header, NAME, NAMED, SEALED, TAG};
 use crate::keys::KeyRing;
-use crate::limit::Limit;
-use crate::own::{GROUP, HEADER, HELLO, Header, NAME, NAMED, Own, SEALED, TAG};
+use crate::local_session::LocalSession;
+use crate::rate_limit::RateLimit;
 use crate::seal::{Mode, Seal, Tally};
+use crate::session_discovery::{SessionDiscovery, Waiting};
 use crate::sessions::Sessions;
 use bruit_proto::{Malformed, PeerId, Reader, Time, Wall};
 use std::borrow::Cow;
@@ -29,13 +30,13 @@ pub enum Arrival<'a> {
 pub(crate) struct Sealing {
     /// `None`: switched off, and as if there were none. It is kept, for its counter must never begin again.
     mode: Option<Mode>,
-    pub(crate) own: Own,
+    pub(crate) own: LocalSession,
     clocks: Option<(Time, Wall)>,
     sessions: Sessions,
-    asking: Asking,
-    answers: Limit,
-    guesses: Limit,
-    tries: Limit,
+    discovery: SessionDiscovery,
+    answers: RateLimit,
+    guesses: RateLimit,
+    tries: RateLimit,
     pub(crate) tally: Tally,
 }
 
@@ -43,16 +44,16 @@ impl Sealing {
     pub(crate) fn new(seal: Seal, label: &str, me: PeerId) -> Sealing {
         Sealing {
             mode: Some(seal.mode),
-            own: Own::new(seal, label, me),
+            own: LocalSession::new(seal, label, me),
             clocks: None,
             sessions: Sessions::default(),
-            asking: Asking::default(),
+            discovery: SessionDiscovery::default(),
             // Answers: a thousand that join through one seed at once. Guesses answer what could not be verified: enough to
             // be found after a restart, useless to a flood. Tries: that many members that know an earlier session of mine;
             // a flood that names their sessions costs no more than that, four times 2 µs each.
-            answers: Limit::new(1_024),
-            guesses: Limit::new(8),
-            tries: Limit::new(1_024),
+            answers: RateLimit::new(1_024),
+            guesses: RateLimit::new(8),
+            tries: RateLimit::new(1_024),
             tally: Tally::default(),
         }
     }
@@ -106,13 +107,13 @@ impl Sealing {
 
     /// Whether what is said to this peer on a stream is sealed.
     pub(crate) fn seals(&self, now: Time, to: PeerId, at: SocketAddr) -> bool {
-        let binding = || self.sessions.binding(self.asking.resolve(now, to, at)?, at);
+        let binding = || self.sessions.binding(self.discovery.resolve(now, to, at)?, at);
         self.mode == Some(Mode::Require) || self.mode.is_some() && binding().is_some_and(|b| b.heard)
     }
 
     /// What is to be sent, for a packet that is packed but not closed; `None`: it must go in the open.
     pub(crate) fn close(&mut self, now: Time, to: PeerId, at: SocketAddr, draft: &mut Vec<u8>) -> [Option<Vec<u8>>; 2] {
-        let binding = self.asking.resolve(now, to, at).and_then(|peer| self.sessions.binding(peer, at));
+        let binding = self.discovery.resolve(now, to, at).and_then(|peer| self.sessions.binding(peer, at));
         match (binding, self.mode) {
             (_, None) => [None, None],
             (Some(b), Some(mode)) if b.heard || mode == Mode::Require => {
@@ -121,7 +122,7 @@ impl Sealing {
             (_, Some(Mode::Permissive)) => [None, self.ask(now, at)],
             (_, Some(Mode::Require)) => {
                 let waiting = Waiting { to, at, draft: std::mem::take(draft), since: now };
-                self.tally.given_up += self.asking.wait(waiting);
+                self.tally.given_up += self.discovery.wait(waiting);
                 [None, self.ask(now, at)]
             }
         }
@@ -129,10 +130,10 @@ impl Sealing {
 
     /// The next packet that waited for this peer, sealed. Call until `None` whenever it has spoken.
     pub(crate) fn release(&mut self, now: Time, peer: PeerId, from: SocketAddr) -> Option<(SocketAddr, Vec<u8>)> {
-        self.tally.given_up += self.asking.expire(now);
-        let waiting = self.asking.next(peer, from)?;
+        self.tally.given_up += self.discovery.expire(now);
+        let waiting = self.discovery.next(peer, from)?;
         if waiting.is_nameless() {
-            self.asking.open_door(now, from, peer);
+            self.discovery.open_door(now, from, peer);
         }
         let b = self.sessions.binding(peer, waiting.at)?;
         Some((waiting.at, self.seal_for(b.session, !b.knows_me, &waiting.draft[Envelope::HEADER..])))
@@ -166,12 +167,12 @@ impl Sealing {
             (sender, 0)
         };
         let new = self.sessions.accept(sender, session, header.counter, from, text.len() > start)?;
-        if self.asking.has_asked(from) {
-            self.asking.open_door(now, from, sender);
+        if self.discovery.has_asked(from) {
+            self.discovery.open_door(now, from, sender);
         }
         self.stay_bounded();
         // Somebody says who it is, unasked: it may not know that we have changed, too.
-        if new && text.len() == start && !self.asking.awaits(sender, from) {
+        if new && text.len() == start && !self.discovery.awaits(sender, from) {
             let empty = self.seal_for(session, true, &[]);
             return self.answer(now, empty, None);
         }
@@ -244,7 +245,7 @@ impl Sealing {
 
     /// A hello to this address, unless it was asked a moment ago or too many were.
     pub(crate) fn ask(&mut self, now: Time, at: SocketAddr) -> Option<Vec<u8>> {
-        let yes = self.asking.ask(now, at)?;
+        let yes = self.discovery.ask(now, at)?;
         *if yes { &mut self.tally.asked } else { &mut self.tally.not_asked } += 1;
         yes.then(|| self.hello())
     }
@@ -279,7 +280,7 @@ pub fn is_sealed(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::own::MAX_PACKETS;
+    use crate::local_session::MAX_PACKETS;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 

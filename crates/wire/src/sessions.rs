@@ -1,4 +1,4 @@
-use crate::window::Window;
+use crate::replay_window::ReplayWindow;
 use bruit_proto::{Malformed, PeerId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,14 +14,14 @@ pub const MAX_RETIRED: usize = 4_096;
 #[derive(Clone, Copy, Debug, Default)]
 struct Windows {
     /// Of those bound to mine.
-    mine: Window,
+    mine: ReplayWindow,
     /// Of those said to a group. Both are numbered in one row, and come by different ways.
-    group: Window,
+    group: ReplayWindow,
 }
 
 /// One session of a peer.
 #[derive(Clone, Copy, Debug)]
-struct Known {
+struct PeerSession {
     session: u64,
     windows: Windows,
     /// Where its last packet came from.
@@ -48,14 +48,14 @@ pub(crate) struct Binding {
 
 /// What is remembered of a session that is over.
 #[derive(Clone, Copy, Debug)]
-struct Over {
+struct EndedSession {
     windows: Windows,
     turn: u64,
 }
 
-impl Known {
-    fn new(session: u64) -> Known {
-        Known { session, windows: Windows::default(), at: None, home: None, heard: false, knows_me: false, turn: 0 }
+impl PeerSession {
+    fn new(session: u64) -> PeerSession {
+        PeerSession { session, windows: Windows::default(), at: None, home: None, heard: false, knows_me: false, turn: 0 }
     }
 
     fn is_at(&self, place: SocketAddr) -> bool {
@@ -63,7 +63,7 @@ impl Known {
     }
 
     /// Two processes under one name are at two places: what comes from one place is one process, or one after another.
-    fn shares_place(&self, with: &Known) -> bool {
+    fn shares_place(&self, with: &PeerSession) -> bool {
         [self.at, self.home].into_iter().flatten().any(|place| with.is_at(place))
     }
 }
@@ -73,35 +73,35 @@ impl Known {
 #[derive(Debug, Default)]
 struct Peer {
     /// The one in its record.
-    home: Option<Known>,
+    home: Option<PeerSession>,
     /// At the same place: the one before it, or the last that only packets told of.
-    beside: Option<Box<Known>>,
+    beside: Option<Box<PeerSession>>,
     /// At another place.
-    other: Option<Box<Known>>,
+    other: Option<Box<PeerSession>>,
     member: bool,
 }
 
 impl Peer {
-    fn all(&self) -> impl Iterator<Item = &Known> {
+    fn all(&self) -> impl Iterator<Item = &PeerSession> {
         self.home.iter().chain(self.beside.as_deref()).chain(self.other.as_deref())
     }
 
-    fn all_mut(&mut self) -> impl Iterator<Item = &mut Known> {
+    fn all_mut(&mut self) -> impl Iterator<Item = &mut PeerSession> {
         self.home.iter_mut().chain(self.beside.as_deref_mut()).chain(self.other.as_deref_mut())
     }
 
-    fn find(&self, session: u64) -> Option<&Known> {
+    fn find(&self, session: u64) -> Option<&PeerSession> {
         self.all().find(|k| k.session == session)
     }
 
     /// One that only a packet told of, from this place; which goes for it.
-    fn guest(&mut self, session: u64, from: SocketAddr) -> Option<Known> {
+    fn guest(&mut self, session: u64, from: SocketAddr) -> Option<PeerSession> {
         let slot = if self.home.is_some_and(|home| home.is_at(from)) { &mut self.beside } else { &mut self.other };
-        slot.replace(Box::new(Known::new(session))).map(|old| *old)
+        slot.replace(Box::new(PeerSession::new(session))).map(|old| *old)
     }
 
     /// The record names another; which go for it.
-    fn settle(&mut self, home: Known) -> Vec<Known> {
+    fn settle(&mut self, home: PeerSession) -> Vec<PeerSession> {
         let mut before = [self.home.replace(home), self.beside.take().map(|k| *k)];
         // Whose place was taken may live, if two go by one name, and speaks by its latest: both are heard, until a third comes.
         before.sort_by_key(|known| std::cmp::Reverse(known.map(|k| k.turn)));
@@ -125,7 +125,7 @@ pub(crate) struct Sessions {
     owners: BTreeMap<u64, PeerId>,
     guests: usize,
     /// No packet brings them back. A record can: of two processes under one name the one may be dead for a while.
-    retired: BTreeMap<u64, Over>,
+    retired: BTreeMap<u64, EndedSession>,
     turns: u64,
 }
 
@@ -157,11 +157,11 @@ impl Sessions {
             return;
         }
         self.turns += 1;
-        let new = Known { turn: self.turns, ..p.find(session).copied().unwrap_or(Known::new(session)) };
+        let new = PeerSession { turn: self.turns, ..p.find(session).copied().unwrap_or(PeerSession::new(session)) };
         // That the record brings it back does not say that it speaks: what came after it from its place still does.
         let over = self.retired.remove(&session);
-        let known = over.map_or(new, |Over { windows, turn }| Known { windows, turn, ..new });
-        let old = p.settle(Known { home: at, ..known });
+        let known = over.map_or(new, |EndedSession { windows, turn }| PeerSession { windows, turn, ..new });
+        let old = p.settle(PeerSession { home: at, ..known });
         self.owners.insert(session, peer);
         old.into_iter().for_each(|old| self.retire(old));
     }
@@ -267,9 +267,9 @@ impl Sessions {
         }
     }
 
-    fn retire(&mut self, old: Known) {
+    fn retire(&mut self, old: PeerSession) {
         self.owners.remove(&old.session);
-        self.retired.insert(old.session, Over { windows: old.windows, turn: old.turn });
+        self.retired.insert(old.session, EndedSession { windows: old.windows, turn: old.turn });
     }
 }
 

@@ -28,7 +28,7 @@ const ROUND: Duration = Duration::from_secs(1);
 
 /// What all trials of a setting measured.
 #[derive(Default)]
-struct Seen {
+struct Measured {
     join: Vec<f64>,
     idle: Vec<f64>,
     packets: Vec<f64>,
@@ -66,8 +66,8 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
     Ok(Figures { nodes: options.nodes, trials: options.trials, settings })
 }
 
-fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBar) -> Result<Seen> {
-    let mut seen = Seen::default();
+fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBar) -> Result<Measured> {
+    let mut seen = Measured::default();
     for i in 0..options.trials {
         // A runtime of its own: nothing of the trial before is left.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -78,7 +78,7 @@ fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBa
     Ok(seen)
 }
 
-async fn trial(n: u32, config: Option<&StateConfig>, mut dice: Rng, seen: &mut Seen) -> Result<()> {
+async fn trial(n: u32, config: Option<&StateConfig>, mut dice: Rng, seen: &mut Measured) -> Result<()> {
     let cluster = Loopback::start(n, &mut dice, |node| match config {
         Some(config) => node.state(config.clone()),
         None => node,

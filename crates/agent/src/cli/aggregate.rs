@@ -6,14 +6,14 @@ use std::time::Duration;
 
 /// What to do with numbers.
 #[derive(Debug, Subcommand)]
-pub(crate) enum AggregateOf {
+pub(crate) enum AggregateCommand {
     /// Ask all members for a number now: count, sum, average, the least, the greatest, and whose they are. Exits 5 if some are
     /// silent, 6 if nobody has it.
     Get {
         /// `load1`, `memory_used`, or what somebody has set.
         name: String,
         #[command(flatten)]
-        asked: Asked,
+        asked: QueryOptions,
     },
     /// Say a number of the agent's own, until it ends. Exits 7 if it cannot be added up or breaks its schema.
     Set {
@@ -31,30 +31,30 @@ pub(crate) enum AggregateOf {
     /// List which numbers there are, and how many nodes have each.
     Ls {
         #[command(flatten)]
-        whom: Whom,
+        whom: FilterOptions,
     },
     /// Print a line a second of what all add up to, until interrupted.
     Watch {
         /// `load1`, `memory_used`, or what somebody has set.
         name: String,
         #[command(flatten)]
-        asked: Asked,
+        asked: QueryOptions,
     },
 }
 
 /// What to ask for.
 #[derive(Args, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct QueryOptions {
     /// Only this figure: avg, sum, min, max, count, a percentile as in p95, or the greatest as in top:3.
     #[arg(long = "fn", value_name = "FIGURE")]
     pub(crate) figure: Option<Figure>,
     #[command(flatten)]
-    pub(crate) whom: Whom,
+    pub(crate) whom: FilterOptions,
 }
 
 /// Whom to ask.
 #[derive(Args, Debug)]
-pub(crate) struct Whom {
+pub(crate) struct FilterOptions {
     /// Only members with this tag; of several, all must match. `*` stands for anything.
     #[arg(long = "tag", value_name = "K=GLOB")]
     pub(crate) tags: Vec<String>,

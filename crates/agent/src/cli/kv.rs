@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// What to do with the database.
 #[derive(Debug, Subcommand)]
-pub(crate) enum KvOf {
+pub(crate) enum KvCommand {
     /// Print the value of a key as it is; control characters are escaped on a terminal. Exits 6 if there is none.
     Get {
         /// `bucket/photos`.
@@ -29,7 +29,7 @@ pub(crate) enum KvOf {
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
         #[command(flatten)]
-        how: How,
+        how: WriteOptions,
     },
     /// Delete keys: all of them, or none. Exits 6 if there is no such key.
     #[command(visible_alias = "rm")]
@@ -38,7 +38,7 @@ pub(crate) enum KvOf {
         #[arg(required = true)]
         keys: Vec<String>,
         #[command(flatten)]
-        how: How,
+        how: WriteOptions,
     },
     /// List keys with their values, in order; a long value is shortened, but for `-o json` and `-o jsonl`.
     Ls {
@@ -78,7 +78,7 @@ pub(crate) enum KvOf {
 
 /// On which condition to write, and what to wait for.
 #[derive(Args, Debug)]
-pub(crate) struct How {
+pub(crate) struct WriteOptions {
     /// Only if the key has this version at this node, or no value. Exits 7 if not.
     #[arg(long = "if", value_name = "VERSION|none", value_parser = |text: &str| expected(text).map(|_| text.to_owned()))]
     pub(crate) only_if: Option<String>,

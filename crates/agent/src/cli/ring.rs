@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// What to do with the ring. Agents take part that were started with `--ring`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum RingOf {
+pub(crate) enum RingCommand {
     /// Print who owns a key. Exits 6 if nobody owns anything.
     Lookup {
         /// Any text.

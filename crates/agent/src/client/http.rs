@@ -60,7 +60,7 @@ impl Socket {
         within(patience, &place, "whether it did what it was asked for is not known", asked).await
     }
 
-    pub(super) async fn stream(self, path: &str) -> Result<Happenings, Failure> {
+    pub(super) async fn stream(self, path: &str) -> Result<EventStream, Failure> {
         let place = self.place.clone();
         let response = self.send(&Request { method: "GET", path: path.into(), body: None }).await?;
         let status = response.status();
@@ -69,7 +69,7 @@ impl Socket {
             let problem = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
             return Err(super::refused(status.as_u16(), &problem));
         }
-        Ok(Happenings { place, body: response.into_body(), held: Vec::new(), seen: 0 })
+        Ok(EventStream { place, body: response.into_body(), held: Vec::new(), seen: 0 })
     }
 
     async fn send(self, request: &Request) -> Result<Response<Incoming>, Failure> {
@@ -115,7 +115,7 @@ fn broken(place: &str, error: &dyn std::fmt::Display) -> Failure {
 }
 
 /// Server-sent events, as they come.
-pub(super) struct Happenings {
+pub(super) struct EventStream {
     place: String,
     body: Incoming,
     held: Vec<u8>,
@@ -123,7 +123,7 @@ pub(super) struct Happenings {
     seen: usize,
 }
 
-impl Happenings {
+impl EventStream {
     /// The next one's data; `None` when the agent has ended the stream.
     pub(super) async fn next(&mut self) -> Result<Option<Value>, Failure> {
         loop {

@@ -4,7 +4,7 @@ mod import;
 
 use super::http::escape;
 use super::{Failure, Reply, Request, find, follow, print, refused};
-use crate::cli::{How, KvOf, Output};
+use crate::cli::{KvCommand, Output, WriteOptions};
 use crate::output;
 use bruit::kv::MAX_VALUE;
 use bruit_daemon::BAD_CONFIG;
@@ -27,25 +27,25 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// So many bytes of a value are asked for where a line shows it.
 const CUT: usize = 400;
 
-pub(super) async fn run(command: &KvOf, agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
+pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
     let text = format == Output::Text;
     match command {
-        KvOf::Get { key, trace } => {
+        KvCommand::Get { key, trace } => {
             let entry = ask(agent, &get(format!("/v1/kv/{}?trace", escape(key)))).await?;
             if text { print::kv::value(&entry, *trace).map_err(|e| broken(&e))? } else { output::json(&entry) }
         }
-        KvOf::Put { key, value, ttl, how } => {
+        KvCommand::Put { key, value, ttl, how } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
             let mut done = change_all(agent, vec![change], how).await?;
             done["key"] = key.as_str().into();
             if text { print::kv::written(&done) } else { output::json(&done) }
         }
-        KvOf::Del { keys, how } => {
+        KvCommand::Del { keys, how } => {
             let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), how).await?;
             if text { keys.iter().for_each(|key| print::kv::deleted(key, &done)) } else { output::json(&done) }
         }
-        KvOf::Ls { prefix } => list(agent, prefix, format).await?,
-        KvOf::Export { prefix } => {
+        KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
+        KvCommand::Export { prefix } => {
             let mut pages = Pages::new(prefix, None);
             while let Some(page) = pages.next(agent).await? {
                 page.iter().for_each(|entry| {
@@ -55,21 +55,21 @@ pub(super) async fn run(command: &KvOf, agent: Option<&str>, format: Output) -> 
                 });
             }
         }
-        KvOf::Import { file } => {
+        KvCommand::Import { file } => {
             let changes = import::run(agent, file).await?;
             if text { println!("{changes} changes are written") } else { output::json(&json!({ "changes": changes })) }
         }
-        KvOf::Watch { prefix, from } => {
+        KvCommand::Watch { prefix, from } => {
             let from = from.as_ref().map_or_else(String::new, |from| format!("&from={}", escape(from)));
             let cut = if text { format!("&cut={CUT}") } else { String::new() };
             let path = format!("/v1/database/stream?prefix={}{from}{cut}", escape(prefix));
             return follow(find::agent(agent).await?, &path, format, |change| Some(print::kv::change(change))).await;
         }
-        KvOf::Status => {
+        KvCommand::Status => {
             let status = ask(agent, &get("/v1/database".into())).await?;
             if text { print::kv::status(&status) } else { output::json(&status) }
         }
-        KvOf::Merge { .. } => {
+        KvCommand::Merge { .. } => {
             let merged = ask(agent, &post("/v1/database/merge", json!({}))).await?;
             if text { print::kv::merged(&merged) } else { output::json(&merged) }
         }
@@ -107,7 +107,7 @@ async fn ask(agent: Option<&str>, request: &Request) -> Result<Value, Failure> {
     }
 }
 
-async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, how: &How) -> Result<Value, Failure> {
+async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, how: &WriteOptions) -> Result<Value, Failure> {
     changes.iter_mut().for_each(|change| change.only_if.clone_from(&how.only_if));
     let mut body = json!({ "changes": changes });
     if let Some(nodes) = how.ack {

@@ -7,7 +7,7 @@ mod ring;
 mod state;
 mod why;
 
-use crate::cli::{Client, EventOf};
+use crate::cli::{Client, EventCommand};
 pub(super) use aggregate::line as added_up;
 use bruit_daemon::settings::listing;
 use serde_json::Value;
@@ -30,8 +30,8 @@ pub(super) fn text(command: &Client, value: &Value) {
             println!("{} is on its way", say.name.as_deref().unwrap_or_default())
         }
         Client::Event { of: None, .. } => event::waited(value),
-        Client::Event { of: Some(EventOf::Ls { tree: None }), .. } => event::recent(value),
-        Client::Event { of: Some(EventOf::Ls { tree: Some(_) }), .. } => event::tree(value),
+        Client::Event { of: Some(EventCommand::Ls { tree: None }), .. } => event::recent(value),
+        Client::Event { of: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(value),
         Client::Ping { name } => println!("{name} answers in {}", micros(&value["rtt_us"])),
         Client::Reachability => reachability(value),
         Client::Reload => reload(value),

@@ -1,14 +1,14 @@
 //! Lines of hex: a datagram each. Spaces and colons between bytes are left out, as are empty lines and comments behind `#`.
 
-use super::{Bad, Found, Place};
+use super::{Bad, Datagram, Place};
 
-pub(super) fn read(input: &[u8]) -> (Vec<Found>, Vec<Bad>) {
+pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
     let (mut found, mut bad) = (Vec::new(), Vec::new());
     for (i, line) in input.split(|byte| *byte == b'\n').enumerate() {
         let at = Place::Line(i + 1);
         match bytes(line) {
             Ok(bytes) if bytes.is_empty() => {}
-            Ok(bytes) => found.push(Found { at, seen: None, bytes }),
+            Ok(bytes) => found.push(Datagram { at, seen: None, bytes }),
             Err(wrong) => bad.push((at, wrong)),
         }
     }

@@ -1,6 +1,6 @@
 //! Captures as tcpdump and Wireshark write them: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any` and raw IP.
 
-use super::{Bad, Found, Place};
+use super::{Bad, Datagram, Place};
 use etherparse::{NetSlice, SlicedPacket, TransportSlice};
 use pcap_parser::traits::PcapNGPacketBlock;
 use pcap_parser::{Block, Linktype, PcapBlockOwned, PcapError, create_reader};
@@ -47,7 +47,7 @@ fn per_second(resolution: u8) -> u128 {
     }
 }
 
-pub(super) fn read(input: &[u8]) -> (Vec<Found>, Vec<Bad>) {
+pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
     let (mut capture, mut bad) = (Capture::default(), Vec::new());
     let mut reader = match create_reader(BUFFER, input) {
         Ok(reader) => reader,
@@ -80,7 +80,7 @@ pub(super) fn read(input: &[u8]) -> (Vec<Found>, Vec<Bad>) {
 
 #[derive(Default)]
 struct Capture {
-    found: Vec<Found>,
+    found: Vec<Datagram>,
     interfaces: Vec<Interface>,
     /// So many so far, of any kind.
     packets: usize,
@@ -120,7 +120,7 @@ impl Capture {
     fn packet(&mut self, link: Linktype, micros: u64, data: &[u8]) {
         self.packets += 1;
         if let Some((from, to, bytes)) = datagram(link, data) {
-            self.found.push(Found { at: Place::Packet(self.packets), seen: Some((micros, from, to)), bytes });
+            self.found.push(Datagram { at: Place::Packet(self.packets), seen: Some((micros, from, to)), bytes });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! What one datagram says, with what was learned from those before it.
 
-use super::Found;
+use super::Datagram;
 use crate::cli::DecodeOptions;
 use bruit::capture::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 use bruit::proto::{Malformed, PeerId, Protocol};
@@ -28,7 +28,7 @@ pub(super) struct Reader<'a> {
 
 /// What a datagram says.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct Decoded {
     pub(super) sender: Option<String>,
     /// In the open: whether it verifies for somebody who is known. Sealed, if it was opened it does.
     pub(super) verified: Option<bool>,
@@ -67,7 +67,7 @@ impl fmt::Display for Sealed {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(keys: Option<KeyRing>, options: &'a DecodeOptions, found: &[Found]) -> Reader<'a> {
+    pub(super) fn new(keys: Option<KeyRing>, options: &'a DecodeOptions, found: &[Datagram]) -> Reader<'a> {
         let names = options.node.iter().map(|name| (PeerId::named(name), name.clone())).collect();
         let senders = found.iter().filter_map(|one| match Captured::read(&one.bytes) {
             Ok(Captured::Sealed { session, .. }) => Some(session),
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// It is no datagram of bruit's.
-    pub(super) fn read(&mut self, packet: &[u8]) -> Result<Told, Malformed> {
+    pub(super) fn read(&mut self, packet: &[u8]) -> Result<Decoded, Malformed> {
         match Captured::read(packet)? {
             Captured::Open { sender, body, .. } => {
                 let mut told = self.told(sender, body);
@@ -92,13 +92,13 @@ impl<'a> Reader<'a> {
                 let id = |keys: &KeyRing| keys.ids().find(|id| (id.0 & 0x1F) as u8 == key).map(|id| id.to_string());
                 let sealed = Sealed { hello, group, key, key_id: self.keys.as_ref().and_then(id), session, counter };
                 let told = self.unsealed(hello || group, session, packet);
-                Ok(Told { sealed: Some(sealed), ..told })
+                Ok(Decoded { sealed: Some(sealed), ..told })
             }
         }
     }
 
-    fn unsealed(&mut self, nobody: bool, session: u64, packet: &[u8]) -> Told {
-        let closed = |why: Option<&str>| Told {
+    fn unsealed(&mut self, nobody: bool, session: u64, packet: &[u8]) -> Decoded {
+        let closed = |why: Option<&str>| Decoded {
             sender: None,
             verified: None,
             sealed: None,
@@ -126,13 +126,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Messages, which may name nodes that are not known by name yet.
-    fn told(&mut self, sender: PeerId, body: &[u8]) -> Told {
+    fn told(&mut self, sender: PeerId, body: &[u8]) -> Decoded {
         self.learn(sender, body);
         let (notes, wrong) = notes::<Message>(body, &|id| self.name(id));
         let left =
             |(at, wrong): (usize, Malformed)| format!("{} bytes from byte {at} on cannot be read: {wrong}", body.len() - at);
         let sender = (sender != PeerId::NONE).then(|| self.name(sender));
-        Told { sender, verified: None, sealed: None, notes: Some(notes), unreadable: wrong.map(left) }
+        Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable: wrong.map(left) }
     }
 
     fn name(&self, id: PeerId) -> String {

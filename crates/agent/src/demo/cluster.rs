@@ -1,12 +1,12 @@
 //! The nodes of the demo, and what is done to them.
 
 use super::faults::Islands;
-use super::order::Way;
+use super::order::Direction;
 use anyhow::{Context, Result, bail};
 use bruit::stacks::state::Detector;
 use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StateConfig};
 use bruit_daemon::become_ready;
-use bruit_observer::{Picture, Runs, Watched};
+use bruit_observer::{Observer, Runs, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ struct Process {
 /// The cluster.
 pub(super) struct Cluster {
     pub(super) slots: Vec<Slot>,
-    pub(super) picture: Picture,
+    pub(super) observer: Observer,
     /// Whom each node knows.
     pub(super) membership: Membership,
     /// Whether they share a ring.
@@ -52,11 +52,11 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Of no nodes yet.
-    pub(super) fn empty(picture: Picture, spread: Spread, membership: Membership, ring: bool) -> Cluster {
+    pub(super) fn empty(observer: Observer, spread: Spread, membership: Membership, ring: bool) -> Cluster {
         let state = StateConfig { detector: Detector::Both, every: ROUND, ..StateConfig::default() };
         let core = CoreConfig { spread, ..CoreConfig::default() };
         let (state, aggregate) = (state.into(), Arc::default());
-        Cluster { slots: Vec::new(), picture, membership, ring, core, state, aggregate, islands: Islands::default(), loss: 0 }
+        Cluster { slots: Vec::new(), observer, membership, ring, core, state, aggregate, islands: Islands::default(), loss: 0 }
     }
 
     /// Binds and starts `n` nodes; none knows another.
@@ -98,9 +98,9 @@ impl Cluster {
         let mut average = node.aggregate().watch(Question::of(LOAD)?).await?;
         // All want to know it until they stop, so each side of a cut goes on asking.
         tokio::spawn(async move { while average.next().await.is_some() {} });
-        let (picture, watched, source) = (self.picture.clone(), node.clone(), node.events());
-        self.picture.watch(Watched::running(&node));
-        tokio::spawn(async move { picture.follow(&watched, source, |_| {}).await });
+        let (observer, watched, source) = (self.observer.clone(), node.clone(), node.events());
+        self.observer.watch(Watched::running(&node));
+        tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
         slot.process = Some(Process { events: node.events(), node, paused: None });
         self.break_links().await
     }
@@ -129,14 +129,14 @@ impl Cluster {
     /// Stops it without a word.
     pub(super) async fn kill(&mut self, i: usize) {
         self.slots[i].stop().await;
-        self.picture.turn(&self.slots[i].name, Runs::Stopped);
+        self.observer.turn(&self.slots[i].name, Runs::Stopped);
     }
 
     /// Starts a new process in its place, which joins through the others.
     pub(super) async fn restart(&mut self, i: usize) -> Result<()> {
         self.kill(i).await;
         self.run(i).await?;
-        self.picture.turn(&self.slots[i].name, Runs::Freely);
+        self.observer.turn(&self.slots[i].name, Runs::Freely);
         let others: Vec<String> = self.running().filter(|j| *j != i).map(|j| self.slots[j].at.to_string()).take(SEEDS).collect();
         let node = self.node(i)?.clone();
         tokio::spawn(async move { node.join(others).await });
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// From now on nothing gets through between these and all others.
-    pub(super) async fn cut(&mut self, island: Vec<usize>, way: Way) -> Result<()> {
+    pub(super) async fn cut(&mut self, island: Vec<usize>, way: Direction) -> Result<()> {
         self.islands.add(island, way);
         self.break_links().await
     }
@@ -175,7 +175,7 @@ impl Cluster {
     /// Loses so many percent of all datagrams.
     pub(super) async fn lose(&mut self, percent: u32) -> Result<()> {
         self.loss = percent;
-        self.picture.lose(percent);
+        self.observer.lose(percent);
         self.break_links().await
     }
 
@@ -199,7 +199,7 @@ impl Cluster {
             Some(_) if self.islands.hold(i) => Runs::Cut,
             Some(_) => Runs::Freely,
         };
-        self.picture.turn(&slot.name, runs);
+        self.observer.turn(&slot.name, runs);
     }
 
     /// It says goodbye and stops.

@@ -1,15 +1,15 @@
 //! Who is cut off from whom.
 
 use super::cluster::Slot;
-use super::order::Way;
+use super::order::Direction;
 use bruit::Cut;
 
 /// Cuts that were made. Two nodes are apart if one cut has the one inside and the other outside.
 #[derive(Debug, Default)]
-pub(super) struct Islands(Vec<(Vec<usize>, Way)>);
+pub(super) struct Islands(Vec<(Vec<usize>, Direction)>);
 
 impl Islands {
-    pub(super) fn add(&mut self, island: Vec<usize>, way: Way) {
+    pub(super) fn add(&mut self, island: Vec<usize>, way: Direction) {
         self.0.push((island, way));
     }
 
@@ -22,8 +22,8 @@ impl Islands {
     pub(super) fn around(&self, i: usize, slots: &[Slot]) -> Cut {
         let lost = |from: usize, to: usize| {
             self.0.iter().any(|(island, way)| match (island.contains(&from), island.contains(&to)) {
-                (true, false) => *way != Way::In,
-                (false, true) => *way != Way::Out,
+                (true, false) => *way != Direction::In,
+                (false, true) => *way != Direction::Out,
                 _ => false,
             })
         };

@@ -20,7 +20,7 @@ pub(super) enum Order {
     /// Says goodbye.
     Leave(String),
     /// These are one side of a cut.
-    Cut(Vec<String>, Way),
+    Cut(Vec<String>, Direction),
     /// Nothing is cut any more.
     Heal,
     /// So many percent of all datagrams are lost.
@@ -45,7 +45,7 @@ impl fmt::Display for Order {
 /// Which way nothing gets through, seen from those who are cut off.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Way {
+pub(super) enum Direction {
     #[default]
     Both,
     In,

@@ -1,13 +1,13 @@
 //! The page of the demo: the picture of all its nodes, and the controls that break them.
 
-use super::order::{Asked, Order, Way};
+use super::order::{Asked, Direction, Order};
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use bruit_http::{Answer, Body, Problem, Query, Routes, Server, body_json, router};
-use bruit_observer::Picture;
+use bruit_observer::Observer;
 use serde::Deserialize;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use tokio::sync::{mpsc, oneshot};
 /// What a request of the page finds.
 #[derive(Clone)]
 pub(crate) struct Served {
-    pub(super) picture: Picture,
+    pub(super) observer: Observer,
     pub(super) orders: mpsc::Sender<Asked>,
 }
 
 /// Serves the page at `at`; where that is.
 pub(super) async fn serve(at: &str, served: Served) -> Result<(Server, SocketAddr)> {
-    let router = served.picture.router().merge(router(routes(), served));
+    let router = served.observer.router().merge(router(routes(), served));
     Server::at(at, router).await.with_context(|| format!("cannot serve the page at {at}"))
 }
 
@@ -77,7 +77,7 @@ async fn leave(State(served): State<Served>, Query(At { at }): Query<At>) -> Ans
 struct Island {
     nodes: Vec<String>,
     #[serde(default)]
-    way: Way,
+    way: Direction,
 }
 
 async fn cut(State(served): State<Served>, body: Body) -> Answer {
@@ -102,7 +102,7 @@ async fn loss(State(served): State<Served>, body: Body) -> Answer {
 
 /// The scenes that were played, in order.
 async fn scenes(State(served): State<Served>) -> Answer {
-    Ok(Json(served.picture.scenes()))
+    Ok(Json(served.observer.scenes()))
 }
 
 #[cfg(test)]

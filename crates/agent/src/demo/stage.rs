@@ -1,7 +1,7 @@
 //! Where scenes are played: the cluster, what was heard of it, and the clock of each scene.
 
 use super::cluster::Cluster;
-use super::seen::Seen;
+use super::opinions::Opinions;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
 use bruit_observer::View;
@@ -119,13 +119,13 @@ impl Stage {
 
     /// What each node sees.
     pub(super) async fn views(&self) -> Views {
-        self.cluster.picture.views(&self.cluster.picture.everyone()).await
+        self.cluster.observer.views(&self.cluster.observer.everyone()).await
     }
 
     /// How the others see node `i`.
-    pub(super) fn seen(&self, i: usize, views: &Views) -> Seen {
+    pub(super) fn seen(&self, i: usize, views: &Views) -> Opinions {
         let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
-        Seen::by(others, &self.cluster.slots[i].name)
+        Opinions::by(others, &self.cluster.slots[i].name)
     }
 
     /// Takes what the nodes have said.
@@ -187,7 +187,7 @@ impl Stage {
     }
 
     /// Whether all others see node `i` so, and how they see it.
-    pub(super) fn all_see(&self, views: &Views, i: usize, status: fn(&Seen) -> usize) -> (bool, String) {
+    pub(super) fn all_see(&self, views: &Views, i: usize, status: fn(&Opinions) -> usize) -> (bool, String) {
         let seen = self.seen(i, views);
         (status(&seen) == seen.of(), format!("{} is {seen}", self.name(i)))
     }

@@ -1,10 +1,10 @@
 //! `bruit demo` on a terminal: each node as the others see it, the scene that is played, and keys to do things to a node.
 
-use super::order::{Asked, Order, Way};
-use super::seen::Seen;
+use super::opinions::Opinions;
+use super::order::{Asked, Direction, Order};
 use super::stage::Now;
 use anyhow::Result;
-use bruit_observer::{Picture, Runs, Watched};
+use bruit_observer::{Observer, Runs, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -32,11 +32,11 @@ const DETAILS: u16 = 4;
 const HELP: &str = "arrows  k kill  r restart  p pause  c cut off  h heal  l leave  e event  q quit";
 
 pub(super) struct Table {
-    picture: Picture,
+    observer: Observer,
     now: watch::Receiver<Now>,
     orders: mpsc::Sender<Asked>,
     page: SocketAddr,
-    nodes: Vec<(Watched, Seen)>,
+    nodes: Vec<(Watched, Opinions)>,
     /// Scenes that the log tells of.
     told: usize,
     log: VecDeque<String>,
@@ -49,9 +49,9 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(picture: Picture, now: watch::Receiver<Now>, orders: mpsc::Sender<Asked>, page: SocketAddr) -> Table {
+    pub(super) fn new(observer: Observer, now: watch::Receiver<Now>, orders: mpsc::Sender<Asked>, page: SocketAddr) -> Table {
         Table {
-            picture,
+            observer,
             now,
             orders,
             page,
@@ -111,7 +111,7 @@ impl Table {
             KeyCode::Char('r') => Order::Restart(name),
             KeyCode::Char('p') if node.runs == Runs::Paused => Order::Resume(name),
             KeyCode::Char('p') => Order::Pause(name),
-            KeyCode::Char('c') => Order::Cut(vec![name], Way::Both),
+            KeyCode::Char('c') => Order::Cut(vec![name], Direction::Both),
             KeyCode::Char('h') => Order::Heal,
             KeyCode::Char('l') => Order::Leave(name),
             KeyCode::Char('e') => return self.event(&name).await,
@@ -128,7 +128,7 @@ impl Table {
     async fn event(&mut self, name: &str) {
         self.events += 1;
         let event = format!("event-{}", self.events);
-        let said = match self.picture.node(Some(name)) {
+        let said = match self.observer.node(Some(name)) {
             Ok(node) => node.event(&event, b"").await.map_err(|e| e.to_string()),
             Err(problem) => Err(problem.detail().into()),
         };
@@ -140,12 +140,12 @@ impl Table {
 
     /// Asks every node what it sees, and says what has changed.
     async fn look(&mut self) {
-        let watched = self.picture.everyone();
-        let views = self.picture.views(&watched).await;
+        let watched = self.observer.everyone();
+        let views = self.observer.views(&watched).await;
         let (mut nodes, mut changed) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for (i, one) in watched.into_iter().enumerate() {
             let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
-            let seen = Seen::by(others, &one.name);
+            let seen = Opinions::by(others, &one.name);
             if self.nodes.get(i).is_some_and(|(_, before)| before.words() != seen.words()) {
                 changed.entry(seen.to_string()).or_default().push(one.name.clone());
             }
@@ -157,7 +157,7 @@ impl Table {
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             self.say(format!("{}{more}: {seen}", names[..names.len().min(NAMED)].join(", ")));
         }
-        let scenes = self.picture.scenes();
+        let scenes = self.observer.scenes();
         let scenes = scenes.as_array().map(Vec::as_slice).unwrap_or_default();
         for scene in scenes.iter().skip(self.told) {
             let verdict = if scene["ok"] == true { "ok" } else { "LATE" };
@@ -221,12 +221,12 @@ impl Table {
 }
 
 /// One node as the others see it: a sign and a colour for the worst that anyone says, and by how many.
-fn cell((node, seen): &(Watched, Seen), selected: bool) -> Span<'static> {
+fn cell((node, seen): &(Watched, Opinions), selected: bool) -> Span<'static> {
     let (sign, word, by, colour) = match seen {
-        Seen { dead: by @ 1.., .. } => ('x', "dead", *by, Color::Red),
-        Seen { suspect: by @ 1.., .. } => ('?', "suspect", *by, Color::Yellow),
-        Seen { left: by @ 1.., .. } => ('-', "left", *by, Color::DarkGray),
-        Seen { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
+        Opinions { dead: by @ 1.., .. } => ('x', "dead", *by, Color::Red),
+        Opinions { suspect: by @ 1.., .. } => ('?', "suspect", *by, Color::Yellow),
+        Opinions { left: by @ 1.., .. } => ('-', "left", *by, Color::DarkGray),
+        Opinions { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
         _ => ('.', "unknown", seen.unknown, Color::Gray),
     };
     let runs = match node.runs {

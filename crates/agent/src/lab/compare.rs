@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 /// One detector as JSON.
 #[derive(Serialize)]
-struct Told {
+struct Report {
     detector: &'static str,
     #[serde(flatten)]
     row: Row,
@@ -39,7 +39,7 @@ fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
             Detector::Phi => ("phi", compared.phi),
         };
         match format {
-            Format::Json => output::json(&Told { detector, row }),
+            Format::Json => output::json(&Report { detector, row }),
             Format::Text => {
                 let time = |s: Option<f64>| s.map_or("never".into(), |s| format!("{s:.1}"));
                 let Row { first_s, all_s, false_positives, bytes_per_node_s } = row;

@@ -13,7 +13,7 @@ const BAR: u64 = 40;
 
 /// The figures as JSON.
 #[derive(Serialize)]
-struct Told<'a> {
+struct Report<'a> {
     setup: String,
     seed: u64,
     #[serde(flatten)]
@@ -32,9 +32,9 @@ struct Stepped<'a> {
     hash: Option<String>,
 }
 
-impl<'a> Told<'a> {
+impl<'a> Report<'a> {
     fn new(setup: &Setup, experiment: &Experiment, outcome: &'a Outcome) -> Self {
-        Told { setup: setup.to_string(), seed: experiment.seed, outcome, hash: None, replay: experiment.command(setup) }
+        Report { setup: setup.to_string(), seed: experiment.seed, outcome, hash: None, replay: experiment.command(setup) }
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
             true
         }),
     };
-    let mut told = Told { hash: hash.map(hex), ..Told::new(setup, &experiment, &outcome) };
+    let mut told = Report { hash: hash.map(hex), ..Report::new(setup, &experiment, &outcome) };
     if options.step {
         told.replay.push_str(" --step");
     }
@@ -90,7 +90,7 @@ pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format)
         let outcome = known.watch(experiment, |_| {});
         over &= outcome.over;
         match format {
-            Format::Json => output::json(&Told::new(setup, experiment, &outcome)),
+            Format::Json => output::json(&Report::new(setup, experiment, &outcome)),
             Format::Text => println!("{name:width$}  {}", columns(&outcome, estimates)),
         }
     }

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 
 /// A paper as JSON.
 #[derive(Serialize)]
-struct Told<'a> {
+struct Report<'a> {
     #[serde(flatten)]
     paper: &'a Paper,
     ok: bool,
@@ -36,7 +36,7 @@ fn one(entry: &Entry, how: &Papers, options: &PaperOptions, format: Format) -> R
     let ok = paper.holds();
     let picture = paper.picture(entry.about, &typed());
     match format {
-        Format::Json => output::json(&Told { paper: &paper, ok }),
+        Format::Json => output::json(&Report { paper: &paper, ok }),
         Format::Text => {
             print(&paper);
             if options.plot {

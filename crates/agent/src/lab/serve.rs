@@ -1,10 +1,10 @@
 //! `bruit lab serve`: a page for runs of the lab. A run is decided by its address: the server runs it and streams what
 //! happens, the page holds all of it and shows any moment.
 
-mod asked;
 mod line;
 mod page;
 mod run;
+mod run_query;
 
 use crate::cli::{Format, ServeOptions};
 use crate::output;

@@ -49,9 +49,9 @@ impl Work {
 
 /// Looks at the threads of the disk.
 #[derive(Clone, Debug)]
-pub(crate) struct Watch(pub(crate) watch::Receiver<Work>);
+pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<Work>);
 
-impl Watch {
+impl StorageMonitor {
     pub(crate) fn now(&self) -> Storage {
         self.0.borrow().storage()
     }

@@ -54,11 +54,11 @@ const OF_CONNECTION: [HeaderName; 7] = [
 pub struct Forward {
     key: HeaderName,
     patience: Duration,
-    shared: Arc<Shared>,
+    shared: Arc<Inner>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct Inner {
     name: String,
     shares: watch::Receiver<Arc<Shares>>,
     started: Instant,
@@ -68,7 +68,7 @@ struct Shared {
 
 /// What became of a request, in the order of [`Forward::counts`].
 #[derive(Clone, Copy)]
-enum Done {
+enum Outcome {
     Served,
     Forwarded,
     Skipped,
@@ -123,7 +123,7 @@ impl Forward {
     /// [`CallError::NoRing`].
     pub fn new(node: &Node) -> Result<Forward, CallError> {
         let (name, shares, started) = (node.name().into(), node.ring().watch()?.0, Instant::now());
-        let shared = Shared { name, shares, started, connections: Connections::default(), counts: Default::default() };
+        let shared = Inner { name, shares, started, connections: Connections::default(), counts: Default::default() };
         Ok(Forward { key: KEY_HEADER, patience: Duration::from_secs(60), shared: Arc::new(shared) })
     }
 
@@ -169,7 +169,7 @@ impl Forward {
         }
     }
 
-    fn count(&self, done: Done) {
+    fn count(&self, done: Outcome) {
         self.shared.counts[done as usize].fetch_add(1, Relaxed);
     }
 
@@ -177,7 +177,7 @@ impl Forward {
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
-        self.try_owners(request, here).await.inspect_err(|_| self.count(Done::Failed))
+        self.try_owners(request, here).await.inspect_err(|_| self.count(Outcome::Failed))
     }
 
     async fn try_owners<F>(
@@ -193,7 +193,7 @@ impl Forward {
             let (attempt, done) = match route {
                 Route::Here => {
                     request.headers_mut().remove(FORWARDS);
-                    (here(request).await?, Done::Served)
+                    (here(request).await?, Outcome::Served)
                 }
                 Route::To(owner) => {
                     request.headers_mut().insert(FORWARDS, forwards.into());
@@ -201,7 +201,7 @@ impl Forward {
                         Some(at) => self.attempt(owner.record.name(), &at.to_string(), request).await?,
                         None => Attempt::Skipped(request, format!("{} takes no requests", owner.record.name())),
                     };
-                    (attempt, Done::Forwarded)
+                    (attempt, Outcome::Forwarded)
                 }
             };
             match attempt {
@@ -210,7 +210,7 @@ impl Forward {
                     return Ok(response);
                 }
                 Attempt::Skipped(back, why) => {
-                    self.count(Done::Skipped);
+                    self.count(Outcome::Skipped);
                     skipped.push(why);
                     request = back;
                 }

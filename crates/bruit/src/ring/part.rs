@@ -41,7 +41,7 @@ pub(super) fn drain(within: Duration) -> [u8; 8] {
 impl Part {
     pub(crate) fn start(node: &Node, config: Config) -> Part {
         let (handle, config) = (node.handle(), Arc::new(config));
-        let task = Task { me: handle.record().id(), orders: handle.orders().clone(), config: config.clone() };
+        let task = RingTask { me: handle.record().id(), orders: handle.orders().clone(), config: config.clone() };
         let (computed, shares) = watch::channel(Arc::new(Shares::of_nobody(task.me)));
         let (judged, health) = watch::channel(Health::Well);
         let (requests, requested) = mpsc::channel(1);
@@ -59,13 +59,13 @@ impl Part {
 }
 
 #[derive(Clone)]
-struct Task {
+struct RingTask {
     me: PeerId,
     orders: Orders<Full>,
     config: Arc<Config>,
 }
 
-impl Task {
+impl RingTask {
     /// Keeps the ring current.
     async fn compute(self, mut events: Events<Event>, computed: watch::Sender<Arc<Shares>>) -> Option<()> {
         loop {

@@ -9,7 +9,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::stacks::aggregate::Refused;
 use bruit::{CallError, Filter, Node, Question, Summary, Watch};
 use bruit_http::{Answer, Body, Path, Problem, Query, body_json};
-use bruit_observer::Place;
+use bruit_observer::StreamPermit;
 use futures_util::{Stream, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,15 +30,15 @@ const EVERY: Duration = Duration::from_secs(1);
 const NAMED: usize = 64;
 
 /// Whom to ask for what, and how long to wait.
-struct Asked {
+struct AggregateQuery {
     figure: Option<Figure>,
     group: Filter,
     wait: Duration,
 }
 
-impl Asked {
+impl AggregateQuery {
     /// Of a query in which `tag` may come several times.
-    fn read(Query(terms): Terms, with: &[&str]) -> Result<Asked, Problem> {
+    fn read(Query(terms): Terms, with: &[&str]) -> Result<AggregateQuery, Problem> {
         if let Some((name, _)) = terms.iter().find(|x| !with.contains(&x.0.as_str())) {
             return Err(Problem::bad(format!("unknown field `{name}`, expected one of {}", with.join(", "))));
         }
@@ -55,7 +55,7 @@ impl Asked {
             group = group.node(glob).map_err(|e| Problem::bad(e.to_string()))?;
         }
         let figure = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad(why))?;
-        Ok(Asked { figure, group, wait: Duration::from_millis(wait) })
+        Ok(AggregateQuery { figure, group, wait: Duration::from_millis(wait) })
     }
 
     fn question(&self, name: &str) -> Result<Question, CallError> {
@@ -94,7 +94,7 @@ fn told(name: &str, figure: Option<Figure>, summary: &Summary) -> Value {
 
 /// Which numbers there are, and how many nodes have each.
 pub(super) async fn all(State(agent): State<Arc<Agent>>, terms: Terms) -> Answer {
-    let asked = Asked::read(terms, &["tag", "node", "wait_ms"])?;
+    let asked = AggregateQuery::read(terms, &["tag", "node", "wait_ms"])?;
     let summary = agent.node.aggregate().ask(Question::names().within(asked.group), asked.wait).await?;
     let numbers = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
     let mut told = json!({ "numbers": numbers.collect::<Vec<_>>() });
@@ -106,20 +106,20 @@ const TERMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 
 /// What all nodes, or a group of them, add up to now.
 pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, terms: Terms) -> Answer {
-    let asked = Asked::read(terms, &TERMS)?;
+    let asked = AggregateQuery::read(terms, &TERMS)?;
     let summary = agent.node.aggregate().ask(asked.question(&name)?, asked.wait).await?;
     Ok(Json(told(&name, asked.figure, &summary)))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct To {
+struct NewValue {
     value: Value,
 }
 
 /// Says a number of this node's own: a number, or the text of one as people type it.
 pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> Answer {
-    let To { value } = body_json(&body)?;
+    let NewValue { value } = body_json(&body)?;
     let typed = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let number = match &value {
         Value::Number(number) => number.as_f64(),
@@ -164,10 +164,10 @@ impl Source {
 /// What it holds for as long as somebody reads.
 struct Reader {
     name: String,
-    asked: Asked,
+    asked: AggregateQuery,
     source: Source,
     first: Option<Summary>,
-    _place: Place,
+    _place: StreamPermit,
 }
 
 /// The same each second, as server-sent events.
@@ -176,8 +176,8 @@ pub(super) async fn watch(
     Path(name): Path<String>,
     terms: Terms,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let asked = Asked::read(terms, &TERMS)?;
-    let (question, place) = (asked.question(&name)?, bruit_observer::place(&agent.picture)?);
+    let asked = AggregateQuery::read(terms, &TERMS)?;
+    let (question, place) = (asked.question(&name)?, bruit_observer::permit(&agent.observer)?);
     // What nobody has is told at once, as in `get`.
     let first = Some(agent.node.aggregate().ask(question.clone(), asked.wait).await?);
     let source = if asked.figure.is_none_or(Figure::is_kept) {

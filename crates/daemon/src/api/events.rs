@@ -42,12 +42,12 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>) -> Answer {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Which {
+pub(super) struct TreeQuery {
     id: Option<String>,
 }
 
 /// The infection tree of this event, or of the newest.
-pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(which): Query<Which>) -> Answer {
+pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(which): Query<TreeQuery>) -> Answer {
     let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, "unknown-event", detail);
     let recent = agent.node.recent_events().await?;
     let id: EventId = match which.id {

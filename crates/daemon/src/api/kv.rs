@@ -72,7 +72,7 @@ fn told(entry: &Entry, most: usize, names: &Names) -> Value {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Which {
+pub(super) struct ListQuery {
     #[serde(default)]
     prefix: String,
     after: Option<String>,
@@ -81,8 +81,8 @@ pub(super) struct Which {
 }
 
 /// Keys in the order of their bytes, as many as fit into one answer, and where the next one begins.
-pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(which): Query<Which>) -> Answer {
-    let Which { prefix, after, limit, cut } = which;
+pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(which): Query<ListQuery>) -> Answer {
+    let ListQuery { prefix, after, limit, cut } = which;
     let limit = limit.unwrap_or(PAGE);
     if !(1..=PAGE).contains(&limit) {
         return Err(Problem::bad(format!("limit is 1 to {PAGE}")));
@@ -97,7 +97,7 @@ pub(super) async fn list(State(agent): State<Arc<Agent>>, Query(which): Query<Wh
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Traced {
+pub(super) struct GetQuery {
     trace: Option<String>,
 }
 
@@ -105,10 +105,10 @@ pub(super) struct Traced {
 pub(super) async fn get(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
-    Query(how): Query<Traced>,
+    Query(how): Query<GetQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let Traced { trace } = how;
+    let GetQuery { trace } = how;
     let found = agent.node.kv().get(&key).await?.ok_or_else(|| CallError::from(Refused::Unknown(key)))?;
     if trace.is_some() {
         return Ok(Json(told(&found, MAX_VALUE, &Names::of_all_times(&agent.node).await?)).into_response());
@@ -134,7 +134,7 @@ fn header_of<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a
 /// What to wait for, and how long a value holds.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct How {
+pub(super) struct WriteQuery {
     ttl: Option<String>,
     ack: Option<u32>,
     wait: Option<String>,
@@ -184,7 +184,7 @@ async fn write_one(
     agent: &Agent,
     key: String,
     write: impl FnOnce(Write, &str) -> Write,
-    How { ttl, ack, wait }: How,
+    WriteQuery { ttl, ack, wait }: WriteQuery,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let mut change = write(Write::new(), &key);
@@ -201,7 +201,7 @@ async fn write_one(
 pub(super) async fn put(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
-    Query(how): Query<How>,
+    Query(how): Query<WriteQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -213,7 +213,7 @@ pub(super) async fn put(
 pub(super) async fn remove(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
-    Query(how): Query<How>,
+    Query(how): Query<WriteQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     if how.ttl.is_some() {

@@ -1,6 +1,6 @@
 //! Accrual failure detection: how the heart of each other node is heard, beside what membership says of it.
 
-use super::state::Which;
+use super::state::NodeQuery;
 use crate::agent::Agent;
 use crate::settings::{DETECTORS, word};
 use axum::Json;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Each other node with its phi, by name, and where phi and membership were of two minds.
-pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(which): Query<Which>) -> Answer {
+pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(which): Query<NodeQuery>) -> Answer {
     let (node, only) = (&agent.node, which.node);
     let settings = agent.settings().state;
     if settings.detector == Detector::Swim {

@@ -15,12 +15,12 @@ use std::sync::Arc;
 /// Which node is meant.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Which {
+pub(super) struct NodeQuery {
     pub(super) node: Option<String>,
 }
 
 /// Each node with what it says, by name; of shared keys, those whose latest value it wrote.
-pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(which): Query<Which>) -> Answer {
+pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(which): Query<NodeQuery>) -> Answer {
     let (node, only) = (&agent.node, which.node);
     let names = Names::of(node).await?;
     let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
@@ -54,7 +54,7 @@ fn of(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, Shared
 }
 
 /// What a node says under one of its own keys; this one, unless another is named.
-pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(which): Query<Which>) -> Answer {
+pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(which): Query<NodeQuery>) -> Answer {
     let node = which.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
     if agent.node.state().of(&node).await?.is_none() {

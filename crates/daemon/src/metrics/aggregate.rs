@@ -1,13 +1,13 @@
 //! What the settings keep of all nodes' numbers.
 
-use super::{Page, escaped};
+use super::{Exposition, escaped};
 use crate::agent::Agent;
 use std::time::Duration;
 
 /// A round comes each second. After this the last one is no longer what is.
 const FRESH: Duration = Duration::from_secs(5);
 
-pub(super) fn write(page: &mut Page, agent: &Agent) {
+pub(super) fn write(page: &mut Exposition, agent: &Agent) {
     let found = agent.kept.found();
     if found.is_empty() {
         return;

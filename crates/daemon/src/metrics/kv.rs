@@ -1,11 +1,11 @@
 //! What the database holds and does.
 
-use super::{Page, Problem};
+use super::{Exposition, Problem};
 use crate::agent::Agent;
 use bruit::CallError;
 use bruit::kv::{Stage, Status};
 
-pub(super) async fn write(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = match agent.node.kv().status().await
     {
         // An agent that knows its neighbours alone has none.

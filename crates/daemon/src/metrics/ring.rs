@@ -1,6 +1,6 @@
 //! The ring, and the requests that are forwarded by it.
 
-use super::{Page, Problem};
+use super::{Exposition, Problem};
 use crate::agent::Agent;
 use bruit::PeerId;
 use bruit::ring::{Health, Standing};
@@ -8,7 +8,7 @@ use bruit::ring::{Health, Standing};
 /// Bits of a version that a floating-point number shows exactly.
 const VERSION_BITS: u32 = 48;
 
-pub(super) fn write(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+pub(super) fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     if agent.settings().ring.is_none() {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! What endpoint state does and holds.
 
-use super::{Page, Problem, escaped};
+use super::{Exposition, Problem, escaped};
 use crate::agent::Agent;
 use bruit::{Key, PeerId};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ struct Held {
     bytes: usize,
 }
 
-pub(super) async fn write(page: &mut Page, agent: &Agent) -> Result<(), Problem> {
+pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent.node.handle().look(|full| {
         let state = full.state()?;
         let mut held = Held::default();

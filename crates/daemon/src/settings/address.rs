@@ -1,6 +1,6 @@
 //! `host:port`, as people type it.
 
-use super::fault::{Wrong, wrong};
+use super::fault::{Invalid, invalid};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 /// The port of an agent, where none is said.
@@ -10,7 +10,7 @@ pub(crate) const PORT: u16 = 7946;
 pub(super) type Place = (String, Option<u16>);
 
 /// Reads `host`, `host:port` or an IPv6 address in brackets; of a URL, where it leads.
-pub(super) fn place(text: &str) -> Result<Place, Wrong> {
+pub(super) fn place(text: &str) -> Result<Place, Invalid> {
     let text = text.split_once("://").map_or(text, |url| url.1.trim_end_matches('/')).trim();
     let (host, port) = match (text.starts_with('['), text.rsplit_once(':')) {
         (true, _) if text.ends_with(']') => (text, None),
@@ -31,22 +31,22 @@ pub(super) fn place(text: &str) -> Result<Place, Wrong> {
     if is_v6(host) { Ok((format!("[{host}]"), port)) } else { Err(no_place(text)) }
 }
 
-fn no_place(text: &str) -> Wrong {
+fn no_place(text: &str) -> Invalid {
     let help = match text.strip_prefix(':').unwrap_or(text).parse::<u16>() {
         Ok(port) => format!("{port} is a port: say the host, too, as in 10.0.0.1:{port}"),
         Err(_) => "write it as in 10.0.0.1:7946 or [::1]:7946".into(),
     };
-    Wrong { message: format!("`{text}` is not host:port"), help: Some(help) }
+    Invalid { message: format!("`{text}` is not host:port"), help: Some(help) }
 }
 
 /// `2001:db8::a1:1001` is an address, or one with a port behind it.
-fn two_readings(text: &str, host: &str, port: Option<u16>) -> Wrong {
+fn two_readings(text: &str, host: &str, port: Option<u16>) -> Invalid {
     let whole = format!("[{text}]:{PORT}");
     let help = match port.filter(|_| is_v6(host)) {
         Some(port) => format!("write {whole} if it is an address without a port, [{host}]:{port} if {port} is the port"),
         None => format!("write {whole}"),
     };
-    Wrong {
+    Invalid {
         message: format!("`{text}` is an IPv6 address without brackets: where its port begins cannot be told"),
         help: Some(help),
     }
@@ -63,7 +63,7 @@ pub(super) fn ip(host: &str) -> Option<IpAddr> {
 }
 
 /// A node to join through: a host, with a port or without, or a service, whose DNS records say the ports.
-pub(crate) fn seed(text: &str) -> Result<String, Wrong> {
+pub(crate) fn seed(text: &str) -> Result<String, Invalid> {
     let text = text.trim();
     if text.starts_with('_') {
         return Ok(text.into());
@@ -73,14 +73,14 @@ pub(crate) fn seed(text: &str) -> Result<String, Wrong> {
 }
 
 /// An address that others are told; without a port it is the bound one's.
-pub(super) fn told(text: &str) -> Result<SocketAddr, Wrong> {
+pub(super) fn told(text: &str) -> Result<SocketAddr, Invalid> {
     let text = &without_link(text.trim());
     let told = text.parse().ok().or_else(|| text.parse().ok().map(|ip: std::net::Ipv4Addr| SocketAddr::new(ip.into(), 0)));
     if let Some(told) = told {
         return Ok(told);
     }
     let (host, port) = place(text)?;
-    format!("{host}:{}", port.unwrap_or(0)).parse().map_err(|_| Wrong {
+    format!("{host}:{}", port.unwrap_or(0)).parse().map_err(|_| Invalid {
         message: format!("`{text}` is not address:port"),
         help: Some("others are told an address, not a name; port 0 stands for the bound one".into()),
     })
@@ -95,11 +95,11 @@ fn without_link(text: &str) -> String {
 }
 
 /// The items of a list of addresses: people put several into one text.
-pub(super) fn items(texts: &[String]) -> Result<Vec<&str>, Wrong> {
+pub(super) fn items(texts: &[String]) -> Result<Vec<&str>, Invalid> {
     let mut items = Vec::new();
     for text in texts {
         if text.trim().is_empty() {
-            return Err(wrong("an address is empty; leave it out, or say host:port"));
+            return Err(invalid("an address is empty; leave it out, or say host:port"));
         }
         items.extend(text.split(|c: char| c == ',' || c.is_whitespace()).filter(|item| !item.is_empty()));
     }
@@ -133,8 +133,8 @@ mod tests {
         assert!(why.contains("[2001:db8::a1:1001]:7946") && why.contains("[2001:db8::a1]:1001"), "{why}");
         assert!(seed("::1").expect_err("no brackets").to_string().contains("write [::1]:7946"));
         assert!(seed("fe80::1%eth0").is_err() && told("2001:db8::a1:1001").is_err());
-        for wrong in ["", ":7946", "7946", "host:", "host:x", "host:70000", "http://host:1/path", "[::1", "[::1]x"] {
-            assert!(seed(wrong).is_err(), "{wrong}");
+        for invalid in ["", ":7946", "7946", "host:", "host:x", "host:70000", "http://host:1/path", "[::1", "[::1]x"] {
+            assert!(seed(invalid).is_err(), "{invalid}");
         }
         assert!(seed(":7946").expect_err("no host").to_string().contains("10.0.0.1:7946"));
     }

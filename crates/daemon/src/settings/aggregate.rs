@@ -1,6 +1,6 @@
 //! `[aggregate]`: which numbers are asked for all the time, and what this node's own may be.
 
-use super::fault::{Wrong, wrong};
+use super::fault::{Invalid, invalid};
 use super::{Settings, schema};
 use bruit::stacks::aggregate::{MAX_KEPT, MAX_NUMBERS};
 use bruit::{AggregateConfig, Profile, Question, Schema};
@@ -29,32 +29,32 @@ impl Aggregate {
 }
 
 /// Whether a number can be called so.
-fn named(name: &str) -> Result<(), Wrong> {
-    Question::of(name).map(drop).map_err(|why| wrong(why.to_string()))
+fn named(name: &str) -> Result<(), Invalid> {
+    Question::of(name).map(drop).map_err(|why| invalid(why.to_string()))
 }
 
-pub(super) fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Wrong> {
+pub(super) fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     texts.iter().try_for_each(|name| named(name))?;
     texts.sort();
     texts.dedup();
     if texts.len() > MAX_KEPT {
-        return Err(wrong(format!("{} numbers; a cluster keeps at most {MAX_KEPT}", texts.len())));
+        return Err(invalid(format!("{} numbers; a cluster keeps at most {MAX_KEPT}", texts.len())));
     }
     settings.aggregate.keep.clone_from(texts);
     Ok(())
 }
 
 /// One more schema: the number's name, then its fields as `name=value`.
-pub(super) fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Wrong> {
+pub(super) fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let (name, schema) = schema::of(texts)?;
     named(name)?;
     if !matches!(schema, Schema::F64 { .. } | Schema::Int { .. }) {
         let help = Some("say type = \"f64\" or type = \"int\"".into());
-        return Err(Wrong { message: format!("the schema of `{name}`: only numbers are added up"), help });
+        return Err(Invalid { message: format!("the schema of `{name}`: only numbers are added up"), help });
     }
     settings.aggregate.schemas.insert(name.into(), schema);
     if settings.aggregate.schemas.len() > MAX_NUMBERS {
-        return Err(wrong(format!("more than {MAX_NUMBERS} schemas; a node has no more numbers than that")));
+        return Err(invalid(format!("more than {MAX_NUMBERS} schemas; a node has no more numbers than that")));
     }
     Ok(())
 }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn only_numbers_have_schemas() {
-        let said = |of: &[&str]| schema(&mut Settings::default(), &mut texts(of)).map_err(|wrong| wrong.to_string());
+        let said = |of: &[&str]| schema(&mut Settings::default(), &mut texts(of)).map_err(|invalid| invalid.to_string());
         assert_eq!(said(&["disk/free", "type=f64", "min=0"]), Ok(()));
         for (of, part) in [
             (&["mode", "type=enum", "values=on"][..], "only numbers are added up"),

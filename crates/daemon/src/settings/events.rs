@@ -1,7 +1,7 @@
 //! `[events]`: how events travel.
 
 use super::Settings;
-use super::fault::{Wrong, wrong};
+use super::fault::{Invalid, invalid};
 use super::value::span;
 use bruit::{Profile, Spread};
 use clap::ValueEnum;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// How events travel, in a word.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum Way {
+pub enum Dissemination {
     /// At once to a few, then in the spare room of packets.
     #[default]
     Backlog,
@@ -22,18 +22,22 @@ pub enum Way {
 }
 
 /// The words for how events travel.
-pub(crate) const WAYS: [(&str, Way); 4] =
-    [("backlog", Way::Backlog), ("rumor", Way::Rumor), ("mail", Way::Mail), ("tree", Way::Tree)];
+pub(crate) const DISSEMINATIONS: [(&str, Dissemination); 4] = [
+    ("backlog", Dissemination::Backlog),
+    ("rumor", Dissemination::Rumor),
+    ("mail", Dissemination::Mail),
+    ("tree", Dissemination::Tree),
+];
 
 /// The table of settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
-    pub(crate) way: Way,
+    pub(crate) way: Dissemination,
     /// The cycle of rumors; the network's, unless set.
     pub(crate) rumor_every: Option<Duration>,
 }
 
-impl Way {
+impl Dissemination {
     /// As a stack is told, in such a network.
     pub fn spread(self, profile: Profile, rumor_every: Option<Duration>) -> Spread {
         // As far apart as a few round trips, so that what is on its way is not sent again.
@@ -43,17 +47,17 @@ impl Way {
             Profile::Wan => 500,
         });
         match self {
-            Way::Backlog => Spread::Backlog,
-            Way::Rumor => Spread::rumor(rumor_every.unwrap_or(every)),
-            Way::Mail => Spread::mail(every),
-            Way::Tree => Spread::tree(every),
+            Dissemination::Backlog => Spread::Backlog,
+            Dissemination::Rumor => Spread::rumor(rumor_every.unwrap_or(every)),
+            Dissemination::Mail => Spread::mail(every),
+            Dissemination::Tree => Spread::tree(every),
         }
     }
 }
 
-pub(super) fn rumor_every(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Wrong> {
+pub(super) fn rumor_every(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let every = span(texts)?;
-    Spread::rumor(every).check().map_err(|bad| wrong(bad.to_string()))?;
+    Spread::rumor(every).check().map_err(|bad| invalid(bad.to_string()))?;
     settings.events.rumor_every = Some(every);
     Ok(())
 }

@@ -9,37 +9,37 @@ const NEAR: usize = 2;
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) message: String,
-    pub(crate) at: At,
+    pub(crate) at: Location,
     pub(crate) help: Option<String>,
 }
 
 /// Why a value does not do.
 #[derive(Debug)]
-pub(crate) struct Wrong {
+pub(crate) struct Invalid {
     pub(crate) message: String,
     pub(crate) help: Option<String>,
 }
 
-impl Wrong {
-    pub(super) fn at(self, at: At) -> Fault {
+impl Invalid {
+    pub(super) fn at(self, at: Location) -> Fault {
         Fault { message: self.message, at, help: self.help }
     }
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for Invalid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
         self.help.as_ref().map_or(Ok(()), |help| write!(f, "; {help}"))
     }
 }
 
-pub(super) fn wrong(message: impl Into<String>) -> Wrong {
-    Wrong { message: message.into(), help: None }
+pub(super) fn invalid(message: impl Into<String>) -> Invalid {
+    Invalid { message: message.into(), help: None }
 }
 
 /// What to point at.
 #[derive(Clone, Debug)]
-pub(crate) enum At {
+pub(crate) enum Location {
     /// A flag or a variable, as it was given.
     Word(String),
     /// A whole file.
@@ -48,14 +48,14 @@ pub(crate) enum At {
     Place { path: String, line: usize, column: usize, width: usize, text: String },
 }
 
-impl At {
+impl Location {
     /// The place of a span of bytes in a file's text.
-    pub(super) fn span(path: &str, all: &str, span: std::ops::Range<usize>) -> At {
+    pub(super) fn span(path: &str, all: &str, span: std::ops::Range<usize>) -> Location {
         let start = floor(all, span.start.min(all.len()));
         let begin = all[..start].rfind('\n').map_or(0, |i| i + 1);
         let text = all[begin..].lines().next().unwrap_or_default();
         let end = floor(all, span.end.clamp(start, begin + text.len().max(start - begin)));
-        At::Place {
+        Location::Place {
             path: path.into(),
             line: all[..begin].matches('\n').count() + 1,
             column: all[begin..start].chars().count() + 1,
@@ -65,7 +65,7 @@ impl At {
     }
 
     pub(super) fn line(&self) -> usize {
-        if let At::Place { line, .. } = self { *line } else { 0 }
+        if let Location::Place { line, .. } = self { *line } else { 0 }
     }
 }
 
@@ -76,21 +76,21 @@ fn floor(text: &str, mut i: usize) -> usize {
     i
 }
 
-impl fmt::Display for At {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            At::Word(word) | At::File(word) => f.write_str(word),
-            At::Place { path, line, column, .. } => write!(f, "{path}:{line}:{column}"),
+            Location::Word(word) | Location::File(word) => f.write_str(word),
+            Location::Place { path, line, column, .. } => write!(f, "{path}:{line}:{column}"),
         }
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let margin = if let At::Place { line, .. } = &self.at { line.to_string().len() } else { 1 };
+        let margin = if let Location::Place { line, .. } = &self.at { line.to_string().len() } else { 1 };
         writeln!(f, "error: {}", self.message)?;
         writeln!(f, "{:margin$}--> {}", "", self.at)?;
-        if let At::Place { line, column, width, text, .. } = &self.at {
+        if let Location::Place { line, column, width, text, .. } = &self.at {
             writeln!(f, "{:margin$} |", "")?;
             writeln!(f, "{line} | {text}")?;
             writeln!(f, "{:margin$} | {:skip$}{}", "", "", "^".repeat(*width), skip = column - 1)?;
@@ -168,12 +168,12 @@ mod tests {
     #[test]
     fn a_place_has_its_caret() {
         let text = "a = 1\né = [\n";
-        let at = At::span("x.toml", text, 6..8);
+        let at = Location::span("x.toml", text, 6..8);
         let fault = Fault { message: "m".into(), at, help: Some("h".into()) };
         assert_eq!(fault.to_string(), "error: m\n --> x.toml:2:1\n  |\n2 | é = [\n  | ^\n  = help: h\n");
         for i in 0..=text.len() + 2 {
             for j in 0..=text.len() + 2 {
-                let _ = Fault { message: String::new(), at: At::span("x", text, i..j.max(i)), help: None }.to_string();
+                let _ = Fault { message: String::new(), at: Location::span("x", text, i..j.max(i)), help: None }.to_string();
             }
         }
     }

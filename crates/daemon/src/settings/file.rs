@@ -1,6 +1,6 @@
 //! The TOML file.
 
-use super::fault::{At, Fault, Faults, nearest};
+use super::fault::{Fault, Faults, Location, nearest};
 use super::text::Text;
 use super::value::{digits, same, tag};
 use super::{Layer, Origin, SETTINGS, Setting, Shape, Value};
@@ -32,13 +32,13 @@ pub(super) fn read(path: &Path, spoke: bool, faults: &mut Faults) -> Layer {
             ("the file is empty, and the agent has settings from it".into(), Some(help.into()))
         }
     };
-    faults.add(Fault { message, at: At::File(name), help });
+    faults.add(Fault { message, at: Location::File(name), help });
     Vec::new()
 }
 
 fn parse(path: &str, Text { text, lost }: &Text, faults: &mut Faults) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
-    let place = |span: Range<usize>| At::span(path, text, span);
+    let place = |span: Range<usize>| Location::span(path, text, span);
     let no_text = |at| Fault { message: "this character is not UTF-8".into(), at, help: Some("save the file as UTF-8".into()) };
     // In a comment it does no harm.
     let said = lost.iter().find(|at| says(table.get_ref(), **at));
@@ -47,10 +47,10 @@ fn parse(path: &str, Text { text, lost }: &Text, faults: &mut Faults) -> Layer {
     for error in &errors {
         let span = error.span().unwrap_or(0..0);
         let (help, at) = (remedy(text, span.start), place(span));
-        let wrong = lines.contains(&at.line()).then(|| no_text(at.clone()));
-        faults.add(wrong.unwrap_or_else(|| Fault { message: error.message().replace('\n', ", "), at, help }));
+        let invalid = lines.contains(&at.line()).then(|| no_text(at.clone()));
+        faults.add(invalid.unwrap_or_else(|| Fault { message: error.message().replace('\n', ", "), at, help }));
     }
-    let mut page = Page { path, text, whole: errors.is_empty(), faults, layer: Vec::new() };
+    let mut page = Parser { path, text, whole: errors.is_empty(), faults, layer: Vec::new() };
     page.table("", table.get_ref());
     page.layer.sort_by_key(|(_, value)| value.at.line());
     page.layer
@@ -96,7 +96,7 @@ fn remedy(text: &str, at: usize) -> Option<String> {
 }
 
 /// A file, and what was found in it.
-struct Page<'a> {
+struct Parser<'a> {
     path: &'a str,
     text: &'a str,
     /// Whether its syntax is sound: of a broken one not everything is to be told.
@@ -105,7 +105,7 @@ struct Page<'a> {
     layer: Layer,
 }
 
-impl Page<'_> {
+impl Parser<'_> {
     /// Keys of a table, whose names begin with `section`.
     fn table(&mut self, section: &str, table: &DeTable<'_>) {
         let mut all: Vec<_> = table.iter().collect();
@@ -125,11 +125,11 @@ impl Page<'_> {
         }
     }
 
-    fn at(&self, span: Range<usize>) -> At {
-        At::span(self.path, self.text, span)
+    fn at(&self, span: Range<usize>) -> Location {
+        Location::span(self.path, self.text, span)
     }
 
-    fn key(&mut self, key: &'static Setting, value: &Spanned<DeValue<'_>>, word: &At) {
+    fn key(&mut self, key: &'static Setting, value: &Spanned<DeValue<'_>>, word: &Location) {
         let origin = Origin::File { path: self.path.into(), line: word.line() };
         let at = self.at(value.span());
         if let Some((_, first)) = self.layer.iter().find(|x| x.0.name == key.name) {
@@ -144,7 +144,7 @@ impl Page<'_> {
     }
 
     /// All tags are one value, of which each that is wrong is told where it stands.
-    fn tags(&mut self, key: &'static Setting, all: &DeTable<'_>, value: &Spanned<DeValue<'_>>, word: &At) {
+    fn tags(&mut self, key: &'static Setting, all: &DeTable<'_>, value: &Spanned<DeValue<'_>>, word: &Location) {
         let mut texts = Vec::new();
         self.tag("", all, &mut texts);
         let origin = Origin::File { path: self.path.into(), line: word.line() };
@@ -223,7 +223,7 @@ fn is_section(name: &str) -> bool {
     SETTINGS.iter().any(|k| k.name.split_once('.').is_some_and(|x| same(x.0, name)))
 }
 
-fn unknown(word: &str, at: At) -> Fault {
+fn unknown(word: &str, at: Location) -> Fault {
     let names = || SETTINGS.iter().map(|k| k.name);
     let help = match nearest(word, names()) {
         Some(near) => format!("did you mean `{near}`?"),

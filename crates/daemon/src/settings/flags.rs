@@ -1,6 +1,6 @@
 //! Settings on the command line.
 
-use super::{At, Layer, Origin, SETTINGS, Shape, Value};
+use super::{Layer, Location, Origin, SETTINGS, Shape, Value};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ impl AgentOptions {
     pub(super) fn layer(&self) -> Layer {
         let given = SETTINGS.iter().filter_map(|setting| {
             let (flag, texts) = (setting.flag?.0, self.given.get(setting.name)?.clone());
-            let at = At::Word(format!("{flag} {}", texts.join(" ")));
+            let at = Location::Word(format!("{flag} {}", texts.join(" ")));
             Some((setting, Value { texts, origin: Origin::Flag(flag), at }))
         });
         given.collect()

@@ -1,6 +1,6 @@
 //! What may not run in the open: an agent that others reach, and one that seals, unless that is said.
 
-use super::fault::{At, Fault};
+use super::fault::{Fault, Location};
 use super::{Loaded, Origin, Setting, Settings, Value, address};
 use bruit::Encrypt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -29,7 +29,7 @@ const HELP: &str = "`bruit keys generate --out cluster.key` makes a key, `bruit 
 
 /// Without a key: an address that others reach, the wish to seal, or an agent that does.
 pub(super) fn unsealed(settings: &Settings, values: &[(&'static Setting, Value)], running: Option<&Running>) -> Option<Fault> {
-    let at = |name: &str| values.iter().find(|x| x.0.name == name).map_or(At::Word(name.into()), |x| x.1.at.clone());
+    let at = |name: &str| values.iter().find(|x| x.0.name == name).map_or(Location::Word(name.into()), |x| x.1.at.clone());
     match settings.encrypt {
         Some(Encrypt::Off) => return None,
         Some(Encrypt::Permissive | Encrypt::Require) => {
@@ -41,7 +41,7 @@ pub(super) fn unsealed(settings: &Settings, values: &[(&'static Setting, Value)]
     if running.is_some_and(|running| running.seals) {
         let message = "the agent seals, and the settings name no key any more".into();
         let help = "name its key_file again; to go on in the open, say `encrypt = \"off\"`".into();
-        return Some(Fault { message, at: At::Word("key_file".into()), help: Some(help) });
+        return Some(Fault { message, at: Location::Word("key_file".into()), help: Some(help) });
     }
     let said = settings.bind.as_ref().filter(|(host, _)| !is_loopback(host)).map(|_| {
         let bind = values.iter().find(|x| x.0.name == "bind").and_then(|x| x.1.texts.first());

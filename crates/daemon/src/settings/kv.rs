@@ -1,7 +1,7 @@
 //! `[kv]`: how much the database may hold.
 
 use super::Settings;
-use super::fault::{Wrong, wrong};
+use super::fault::{Invalid, invalid};
 use super::value::only;
 
 /// Units of a size, in small letters, as powers of 1,024. Whoever writes `MB` means `MiB`, most often.
@@ -17,11 +17,11 @@ fn size(text: &str) -> Option<u64> {
     Some((number * 1024_f64.powi(power as i32)) as u64)
 }
 
-pub(super) fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Wrong> {
+pub(super) fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let help = || Some("write it as in 256 MiB or 1 GiB".into());
-    let max = size(only(texts)).ok_or_else(|| Wrong { message: format!("`{}` is no size", only(texts)), help: help() })?;
+    let max = size(only(texts)).ok_or_else(|| Invalid { message: format!("`{}` is no size", only(texts)), help: help() })?;
     let kv = bruit::kv::Config { max, ..settings.kv.clone() };
-    kv.check().map_err(|bad| wrong(format!("`{}`: {bad}", only(texts))))?;
+    kv.check().map_err(|bad| invalid(format!("`{}`: {bad}", only(texts))))?;
     settings.kv = kv;
     Ok(())
 }

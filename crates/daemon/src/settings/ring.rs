@@ -1,6 +1,6 @@
 //! The agent's part in the ring, and the requests that it forwards.
 
-use super::fault::{At, Fault};
+use super::fault::{Fault, Location};
 use super::{Setting, Settings, Value};
 use bruit::ring::Config;
 
@@ -16,6 +16,6 @@ pub(super) fn lacking(settings: &Settings, values: &[(&'static Setting, Value)])
         (_, _, Some(_)) => (zone.as_deref()?, "shorten the tag `zone`", "tags"),
         _ => return None,
     };
-    let at = values.iter().find(|x| x.0.name == name).map_or(At::Word(name.into()), |x| x.1.at.clone());
+    let at = values.iter().find(|x| x.0.name == name).map_or(Location::Word(name.into()), |x| x.1.at.clone());
     Some(Fault { message: message.into(), at, help: Some(help.into()) })
 }

@@ -1,7 +1,7 @@
 //! `[state.schema.KEY]`: what values a key of endpoint state may take; what schemas are made of, wherever they stand.
 
 use super::Settings;
-use super::fault::{Wrong, nearest, wrong};
+use super::fault::{Invalid, invalid, nearest};
 use super::value::{digits, same};
 use bruit::{Key, Schema, Value};
 use std::collections::BTreeMap;
@@ -20,33 +20,33 @@ const TYPES: [(&str, &[&str]); 4] = [
 pub(crate) const FIELDS: [&str; 5] = ["type", "min", "max", "max_change_per_s", "values"];
 
 /// One more schema: the key as one types it, `load` or `bucket/n_val`, then its fields as `name=value`.
-pub(super) fn add(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Wrong> {
+pub(super) fn add(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let (word, schema) = of(texts)?;
     let key = key(word)?;
     settings.state.schemas.insert(key, schema);
     if settings.state.schemas.len() > MAX {
-        return Err(wrong(format!("more than {MAX} schemas; a node has no more keys than that")));
+        return Err(invalid(format!("more than {MAX} schemas; a node has no more keys than that")));
     }
     Ok(())
 }
 
 /// For what it is, and what it says.
-pub(super) fn of(texts: &[String]) -> Result<(&str, Schema), Wrong> {
-    let (word, fields) = texts.split_first().ok_or_else(|| wrong("a schema is for a key"))?;
-    let schema = read(fields).map_err(|why| Wrong { message: format!("the schema of `{word}`: {}", why.message), ..why })?;
+pub(super) fn of(texts: &[String]) -> Result<(&str, Schema), Invalid> {
+    let (word, fields) = texts.split_first().ok_or_else(|| invalid("a schema is for a key"))?;
+    let schema = read(fields).map_err(|why| Invalid { message: format!("the schema of `{word}`: {}", why.message), ..why })?;
     Ok((word, schema))
 }
 
-fn key(word: &str) -> Result<Key, Wrong> {
+fn key(word: &str) -> Result<Key, Invalid> {
     let (namespace, name) = word.split_once('/').map_or((None, word), |(namespace, name)| (Some(namespace), name));
     let fits = |part: &str| (1..=Key::MAX).contains(&part.len());
     if !fits(name) || !namespace.is_none_or(fits) {
-        return Err(wrong(format!("key and namespace have 1 to {} bytes each, `{word}` has not", Key::MAX)));
+        return Err(invalid(format!("key and namespace have 1 to {} bytes each, `{word}` has not", Key::MAX)));
     }
     Ok(namespace.map_or_else(|| Key::own(name), |namespace| Key::shared(namespace, name)))
 }
 
-fn read(fields: &[String]) -> Result<Schema, Wrong> {
+fn read(fields: &[String]) -> Result<Schema, Invalid> {
     let mut said: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, value) in fields.iter().filter_map(|field| field.split_once('=')) {
         said.entry(FIELDS.into_iter().find(|known| same(known, name)).unwrap_or(name)).or_default().push(value);
@@ -54,14 +54,14 @@ fn read(fields: &[String]) -> Result<Schema, Wrong> {
     let one = |name: &str| said.get(name).and_then(|values| values.first()).copied();
     let types = || TYPES.map(|x| format!("`{}`", x.0)).join(", ");
     let help = || Some(format!("say type = one of {}", types()));
-    let kind = one("type").ok_or_else(|| Wrong { message: "it has no type".into(), help: help() })?;
+    let kind = one("type").ok_or_else(|| Invalid { message: "it has no type".into(), help: help() })?;
     let Some((kind, known)) = TYPES.iter().find(|x| x.0.eq_ignore_ascii_case(kind)) else {
-        return Err(Wrong { message: format!("`{kind}` is no type"), help: help() });
+        return Err(Invalid { message: format!("`{kind}` is no type"), help: help() });
     };
     if let Some(unknown) = said.keys().find(|name| **name != "type" && !known.contains(name)) {
         let near = nearest(unknown, known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
         let help = near.or_else(|| Some(format!("of {kind} it is {}", known.join(", "))));
-        return Err(Wrong { message: format!("`{unknown}` is none of its fields"), help });
+        return Err(Invalid { message: format!("`{unknown}` is none of its fields"), help });
     }
     let rate = || number::<f64>("max_change_per_s", one("max_change_per_s")).map(|rate| rate.filter(|r| *r != f64::INFINITY));
     let schema = match *kind {
@@ -79,13 +79,13 @@ fn read(fields: &[String]) -> Result<Schema, Wrong> {
         _ => Schema::Enum(said.get("values").into_iter().flatten().map(|value| (*value).to_owned()).collect()),
     };
     if empty(&schema) {
-        return Err(Wrong { message: "no value fits it".into(), help: Some("min is at most max, an enum has values".into()) });
+        return Err(Invalid { message: "no value fits it".into(), help: Some("min is at most max, an enum has values".into()) });
     }
     Ok(schema)
 }
 
-fn number<T: std::str::FromStr>(name: &str, said: Option<&str>) -> Result<Option<T>, Wrong> {
-    let parse = |text: &str| digits(text).parse().map_err(|_| wrong(format!("{name} = `{text}` is no number of its type")));
+fn number<T: std::str::FromStr>(name: &str, said: Option<&str>) -> Result<Option<T>, Invalid> {
+    let parse = |text: &str| digits(text).parse().map_err(|_| invalid(format!("{name} = `{text}` is no number of its type")));
     said.map(parse).transpose()
 }
 
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     fn made(fields: &[&str]) -> Result<Schema, String> {
-        read(&fields.iter().map(|field| (*field).to_owned()).collect::<Vec<_>>()).map_err(|wrong| wrong.to_string())
+        read(&fields.iter().map(|field| (*field).to_owned()).collect::<Vec<_>>()).map_err(|invalid| invalid.to_string())
     }
 
     #[test]

@@ -1,5 +1,5 @@
 use super::Settings;
-use super::fault::Wrong;
+use super::fault::Invalid;
 
 /// How a setting is written in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) enum Shape {
 }
 
 /// Takes a value, and leaves its texts as settings write them.
-type Apply = fn(&mut Settings, &mut Vec<String>) -> Result<(), Wrong>;
+type Apply = fn(&mut Settings, &mut Vec<String>) -> Result<(), Invalid>;
 
 /// One setting.
 #[derive(Debug)]

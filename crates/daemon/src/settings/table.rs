@@ -83,7 +83,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::new("tags", Table, read::tags)
         .flag("--tag", "K=V").takes("`key = \"value\"`, together up to 512 bytes").reloads(|s, new| s.tags = new.tags.clone())
         .help("A tag that all members see, and by which events are addressed"),
-    Setting::new("events.spread", Word, |s, v| choice(v, &events::WAYS).map(|x| s.events.way = x))
+    Setting::new("events.spread", Word, |s, v| choice(v, &events::DISSEMINATIONS).map(|x| s.events.way = x))
         .flag("--events-spread", "WAY").default("backlog").takes("`backlog`, `rumor`, `mail`, `tree`")
         .help("The protocol that spreads events: backlog, rumor, mail or tree. The same on all nodes"),
     Setting::new("events.rumor_every", Text, events::rumor_every)

@@ -1,6 +1,6 @@
 //! Words, numbers and times, as people type them. Each reader leaves the text as settings write it.
 
-use super::fault::{Wrong, nearest, wrong};
+use super::fault::{Invalid, invalid, nearest};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -29,27 +29,27 @@ pub(super) fn tag_of(text: &str) -> Option<(&str, &str)> {
 }
 
 /// One of some words.
-pub(super) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Wrong> {
+pub(super) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Invalid> {
     let found = word(only(texts), choices)?;
     texts.iter_mut().take(1).for_each(|text| *text = found.0.into());
     Ok(found.1)
 }
 
-pub(super) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<(&'static str, T), Wrong> {
+pub(super) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<(&'static str, T), Invalid> {
     let said = text.trim().to_lowercase();
     let find = |word: &str| choices.iter().find(|x| x.0 == word).copied();
     let switch = || SWITCHES.iter().filter(|x| x.0.contains(&said.as_str())).find_map(|x| x.1.iter().find_map(|word| find(word)));
     find(&said).or_else(switch).ok_or_else(|| {
         let all: Vec<String> = choices.iter().map(|x| format!("`{}`", x.0)).collect();
         let help = nearest(&said, choices.iter().map(|x| x.0)).map(|near| format!("did you mean `{near}`?"));
-        Wrong { message: format!("`{text}` is none of {}", all.join(", ")), help }
+        Invalid { message: format!("`{text}` is none of {}", all.join(", ")), help }
     })
 }
 
 /// A number, also one that is written as in TOML: `1_000`, `0x2`.
-pub(super) fn number<T: FromStr>(texts: &mut [String], what: &str) -> Result<T, Wrong> {
+pub(super) fn number<T: FromStr>(texts: &mut [String], what: &str) -> Result<T, Invalid> {
     let plain = digits(only(texts));
-    let number = plain.parse().map_err(|_| wrong(format!("`{}` is not {what}", only(texts))))?;
+    let number = plain.parse().map_err(|_| invalid(format!("`{}` is not {what}", only(texts))))?;
     texts.iter_mut().take(1).for_each(|text| *text = plain.clone());
     Ok(number)
 }
@@ -63,7 +63,7 @@ pub(crate) fn digits(text: &str) -> String {
 }
 
 /// A length of time, with its unit.
-pub(crate) fn span(texts: &mut [String]) -> Result<Duration, Wrong> {
+pub(crate) fn span(texts: &mut [String]) -> Result<Duration, Invalid> {
     let said = only(texts).trim().to_owned();
     // As it stands first: of the units only `M`, a month, is told from another one by its case.
     let (span, text) = match humantime::parse_duration(&said) {
@@ -75,7 +75,7 @@ pub(crate) fn span(texts: &mut [String]) -> Result<Duration, Wrong> {
                     Ok(_) => format!("say the unit: {said}s are seconds, {said}ms thousandths of one, {said}m minutes"),
                     Err(_) => "write it as in 10s or 1m".into(),
                 };
-                return Err(Wrong { message: format!("`{said}`: {why}"), help: Some(help) });
+                return Err(Invalid { message: format!("`{said}`: {why}"), help: Some(help) });
             }
         },
     };

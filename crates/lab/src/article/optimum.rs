@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a cluster under loss costs, how often it is wrong, and how soon right.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct Measured {
     /// Packets that a member sends in a second.
     load: f64,
     /// Probes of a living member that failed, for each member and second.
@@ -27,7 +27,7 @@ struct Seen {
 }
 
 /// Nobody crashes for `quiet`; then one after the other does.
-fn watch(n: u32, quiet: Duration, crashes: u32) -> Option<Seen> {
+fn watch(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
     let mut world = joined(n)?;
     world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
     world.run(Duration::from_secs(10));
@@ -46,7 +46,7 @@ fn watch(n: u32, quiet: Duration, crashes: u32) -> Option<Seen> {
         detection.add(took.as_secs_f64());
         world.run(Duration::from_secs(10));
     }
-    Some(Seen { load, mistakes, detection: detection.mean() })
+    Some(Measured { load, mistakes, detection: detection.mean() })
 }
 
 /// What SWIM without suspicion sends over the least: e/(e-1) periods until the first ping; in each a ping and its ack and, if
@@ -56,12 +56,12 @@ fn analysis() -> f64 {
     let load = 2.0 + 4.0 * HELPERS * way(2);
     let mistake = way(2) * libm::pow(way(4), HELPERS);
     let mistakes = 1.0 - libm::exp(-mistake);
-    over_least(Seen { load, mistakes, detection: USEFUL })
+    over_least(Measured { load, mistakes, detection: USEFUL })
 }
 
 /// Gupta, Chandra, Goldszmidt 2001: who is to be heard within T, but for a probability of PM in T, at a loss of p sends m
 /// messages in T with p^m at most PM.
-fn over_least(seen: Seen) -> f64 {
+fn over_least(seen: Measured) -> f64 {
     let least = libm::log(seen.mistakes * seen.detection) / libm::log(LOSS);
     seen.load * seen.detection / least
 }
@@ -77,7 +77,7 @@ pub(super) const OPTIMUM: Claim = Claim {
         let sizes: &[u32] = effort.either(&[16, 48], &[32, 64, 128, 256]);
         let run = |i: u64| watch(sizes[i as usize], quiet, crashes);
         let seen = each(0..sizes.len() as u64, effort.threads, run, |_, _| true);
-        let verdict = |(i, seen): (u64, Option<Seen>)| {
+        let verdict = |(i, seen): (u64, Option<Measured>)| {
             let ratio = seen.map_or(f64::NAN, over_least);
             let of = seen.unwrap_or_default();
             let claim = format!(

@@ -25,7 +25,7 @@ pub(super) type Process = (u32, u32);
 
 /// An event that was said.
 #[derive(Debug)]
-struct Said {
+struct SentEvent {
     at: Duration,
     payload: Vec<u8>,
     by: Process,
@@ -41,7 +41,7 @@ struct Said {
     done: bool,
 }
 
-impl Said {
+impl SentEvent {
     /// A member of old that has not delivered it.
     fn missing(&self, members: &[(Process, Duration)]) -> Option<Process> {
         let mut old = members.iter().filter(|m| m.1 + MARGIN <= self.at || m.0 == self.by);
@@ -56,13 +56,22 @@ impl Said {
 
 /// All events of a run.
 #[derive(Debug, Default)]
-pub(super) struct Book(BTreeMap<EventId, Said>);
+pub(super) struct EventLog(BTreeMap<EventId, SentEvent>);
 
-impl Book {
+impl EventLog {
     pub(super) fn said(&mut self, id: EventId, by: Process, alone: bool, at: Duration, payload: Vec<u8>) {
         self.0.insert(
             id,
-            Said { at, payload, by, alone, ltime: None, at_processes: BTreeSet::new(), at_nodes: BTreeSet::new(), done: false },
+            SentEvent {
+                at,
+                payload,
+                by,
+                alone,
+                ltime: None,
+                at_processes: BTreeSet::new(),
+                at_nodes: BTreeSet::new(),
+                done: false,
+            },
         );
     }
 
@@ -108,7 +117,7 @@ impl Book {
     }
 
     /// Whether a whole window is ordered after it. Some of that may be older: what its origin had missed while it was away.
-    fn is_below_the_window(&self, said: &Said) -> bool {
+    fn is_below_the_window(&self, said: &SentEvent) -> bool {
         said.ltime.is_some() && self.0.values().filter(|other| other.ltime > said.ltime).count() >= WINDOW
     }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 /// What nodes acknowledged, by host. The disk of a host is its word.
 #[derive(Debug, Default)]
-pub(super) struct Asked(BTreeSet<(u32, EntryId)>);
+pub(super) struct Acknowledged(BTreeSet<(u32, EntryId)>);
 
-impl Asked {
+impl Acknowledged {
     pub(super) fn hear(&mut self, node: u32, event: &Event) {
         if let Event::Stored(id) = event {
             self.0.insert((node, *id));

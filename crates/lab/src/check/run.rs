@@ -5,8 +5,8 @@ mod overlay;
 mod ring;
 mod users;
 
-use super::events::{Book, Process, WINDOW};
-use super::history::Asked;
+use super::events::{EventLog, Process, WINDOW};
+use super::history::Acknowledged;
 use super::marks;
 use super::members::{Selves, View};
 use super::sums::{self, Sums};
@@ -37,7 +37,7 @@ const ACKNOWLEDGED: Duration = Duration::from_millis(1);
 
 /// What the run knows of the process on a host.
 #[derive(Clone, Debug)]
-struct Known {
+struct ProcessState {
     id: PeerId,
     since: Duration,
     member_since: Option<Duration>,
@@ -49,15 +49,15 @@ pub(crate) struct Run<'a> {
     pub(crate) world: World<Full>,
     /// The name of each host's next process, by the number of the host whose name it is.
     names: Rc<RefCell<Vec<u32>>>,
-    known: Vec<Option<Known>>,
+    known: Vec<Option<ProcessState>>,
     views: Vec<View>,
     /// Of whom each host's process has told that they are up.
     told_up: Vec<BTreeSet<PeerId>>,
     selves: Selves,
-    book: Book,
+    book: EventLog,
     /// Nodes that say event after event: the next moment, the last, and how.
     streams: Vec<(Duration, Duration, Act)>,
-    asked: Asked,
+    asked: Acknowledged,
     sums: Sums,
     users: Users,
     rings: Option<Rings>,
@@ -124,9 +124,9 @@ impl<'a> Run<'a> {
             views: (0..n).map(|_| View::default()).collect(),
             told_up: vec![BTreeSet::new(); n],
             selves: Selves::default(),
-            book: Book::default(),
+            book: EventLog::default(),
             streams: Vec::new(),
-            asked: Asked::default(),
+            asked: Acknowledged::default(),
             sums,
             users,
             rings: case.ring.map(Rings::new),
@@ -336,7 +336,8 @@ impl<'a> Run<'a> {
             false => (0..self.case.nodes).filter(|host| ![node, named].contains(host)).collect(),
         };
         join(&mut self.world, node, &through);
-        self.known[node as usize] = Some(Known { id: id(named), since: self.world.now(), member_since: None, leaving: false });
+        self.known[node as usize] =
+            Some(ProcessState { id: id(named), since: self.world.now(), member_since: None, leaving: false });
         self.issue();
     }
 

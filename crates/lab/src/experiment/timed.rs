@@ -9,12 +9,12 @@
 //! more [places](Experiment::places) than nodes, and where there is nobody is a 3, too.
 
 use super::population::Population;
-use super::record::Record;
+use super::recorder::Recorder;
 use super::truth::Truth;
 use super::{Experiment, Outcome, Round, Subject, Sums};
 use bruit_proto::{PeerId, Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
-use bruit_sim::{Fuse, Solo, Witness};
+use bruit_sim::{CrashMidSend, Solo, Witness};
 
 /// The byte of a place whose node crashed or left.
 pub(super) const CRASHED: u8 = 3;
@@ -69,7 +69,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
     let longest = links.longest().as_micros() as u64;
     assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
     let (n, overlay) = (experiment.places(), subject.overlay(experiment));
-    let mut watcher = Watcher { subject, truth: Truth::default(), record: Record::new(n), wasted: 0 };
+    let mut watcher = Watcher { subject, truth: Truth::default(), record: Recorder::new(n), wasted: 0 };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let fuse = experiment.fuse(subject, &overlay);
     let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
@@ -109,7 +109,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
     }
     watcher.record.delays.tell(&mut outcome);
     solo.protocols().for_each(|protocol| sums.add(subject, protocol));
-    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.fuse().map_or(0, Fuse::unsaid));
+    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.fuse().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 
@@ -122,7 +122,7 @@ fn live<P: Protocol, O: Overlay>(solo: &Solo<P, O>) -> impl Iterator<Item = (u32
 struct Watcher<'a, S> {
     subject: &'a S,
     truth: Truth,
-    record: Record,
+    record: Recorder,
     /// Messages to nodes that were off.
     wasted: u64,
 }

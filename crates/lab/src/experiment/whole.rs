@@ -3,7 +3,7 @@
 
 use super::item::{Entered, Item};
 use super::population::Population;
-use super::record::Record;
+use super::recorder::Recorder;
 use super::timed::{Course, Packet};
 use super::{Experiment, Outcome, Round, Setup};
 use crate::cluster;
@@ -140,8 +140,8 @@ fn divide(world: &mut World<Full>) {
 }
 
 /// What was seen since nodes were looked at last.
-struct Seen {
-    record: Record,
+struct Observed {
+    record: Recorder,
     messages: u64,
     copies: u64,
     /// Who brought each node a copy last.
@@ -157,7 +157,7 @@ struct Run<'a> {
     entered: Entered,
     /// When it did.
     start: Duration,
-    seen: Rc<RefCell<Seen>>,
+    seen: Rc<RefCell<Observed>>,
     /// Datagrams that nobody heard before.
     unheard: u64,
 }
@@ -170,7 +170,7 @@ impl<'a> Run<'a> {
         if experiment.is_cut(1) {
             divide(&mut world);
         }
-        let seen = Seen { record: Record::new(places), messages: 0, copies: 0, from: vec![None; places as usize] };
+        let seen = Observed { record: Recorder::new(places), messages: 0, copies: 0, from: vec![None; places as usize] };
         let seen = Rc::new(RefCell::new(seen));
         let (flights, zero) = (seen.clone(), start.as_micros() as u64);
         world.flights(move |left, arrives, from, to| {
@@ -262,7 +262,7 @@ impl<'a> Run<'a> {
     }
 }
 
-impl Seen {
+impl Observed {
     fn hear(&mut self, item: &Entered, from: u32, to: u32, packet: &[u8]) {
         let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return };
         let all = messages::<<Full as Protocol>::Message>(body);

@@ -92,7 +92,7 @@ impl Table {
 
 /// How one line of a table went, over many runs.
 #[derive(Default)]
-struct Seen {
+struct Measured {
     residue: Mean,
     traffic: Mean,
     average: Mean,
@@ -100,7 +100,7 @@ struct Seen {
     last: Mean,
 }
 
-impl Seen {
+impl Measured {
     fn add(&mut self, course: &Course) {
         self.residue.add(course.residue);
         self.traffic.add(course.traffic);
@@ -117,7 +117,7 @@ pub fn paper(table: Table, rules: Rules, share: f64, threads: usize, done: &mut 
     for row in table.rows() {
         let config = table.config(row.k, rules);
         let runs = ((row.runs as f64 * share) as u64).max(20);
-        let mut seen = Seen::default();
+        let mut seen = Measured::default();
         let run = |seed| course(&config, SITES, seed).expect("settings in their bounds");
         for (_, course) in each(0..runs, threads, run, |_, _| {
             done();
@@ -174,7 +174,7 @@ fn source(table: Table) -> &'static str {
     }
 }
 
-fn verdicts(paper: &mut Paper, table: Table, row: &Row, seen: &Seen) {
+fn verdicts(paper: &mut Paper, table: Table, row: &Row, seen: &Measured) {
     let k = row.k;
     // The paper's third table is of first arrivals.
     let average = if table == Table::Three { &seen.average } else { &seen.average_told };

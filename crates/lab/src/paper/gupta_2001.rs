@@ -58,7 +58,7 @@ impl Row {
 }
 
 /// What a quiet group did, for each member and period.
-struct Seen {
+struct Measured {
     /// Messages sent.
     load: f64,
     /// Probes that failed though nobody had.
@@ -66,7 +66,7 @@ struct Seen {
 }
 
 /// So many probes, in groups that each live for so short a time that nobody is declared dead by mistake.
-fn watch(row: &Row, n: u32, probes: u32) -> Seen {
+fn watch(row: &Row, n: u32, probes: u32) -> Measured {
     let periods = (probes / n).min(PERIODS);
     let groups = probes / n / periods;
     let (mut sent, mut failed) = (0, 0);
@@ -82,7 +82,7 @@ fn watch(row: &Row, n: u32, probes: u32) -> Seen {
         failed += mistakes(&solo) - before;
     }
     let each = f64::from(groups) * f64::from(n) * f64::from(periods);
-    Seen { load: sent as f64 / each, mistakes: failed as f64 / each }
+    Measured { load: sent as f64 / each, mistakes: failed as f64 / each }
 }
 
 /// How many runs the table takes.
@@ -97,7 +97,7 @@ pub fn paper(sizes: &[u32], probes: u32, threads: usize, done: &mut dyn FnMut())
         let n = sizes[i as usize % sizes.len()];
         watch(&ROWS[i as usize / sizes.len()], n, probes)
     };
-    let seen: Vec<Seen> = each(0..runs(sizes), threads, one, |_, _| {
+    let seen: Vec<Measured> = each(0..runs(sizes), threads, one, |_, _| {
         done();
         true
     })
@@ -115,7 +115,7 @@ pub fn paper(sizes: &[u32], probes: u32, threads: usize, done: &mut dyn FnMut())
     }
 }
 
-fn verdicts_of(row: &Row, sizes: &[u32], seen: &[Seen], probes: u32) -> Vec<Verdict> {
+fn verdicts_of(row: &Row, sizes: &[u32], seen: &[Measured], probes: u32) -> Vec<Verdict> {
     let name = format!("p={:.0} % PM={:.0e}", 100.0 * row.loss, row.mistakes);
     let mut verdicts =
         vec![Verdict::near(format!("{name}: the least, messages of a member"), row.least(), row.published, WITHIN)];

@@ -29,18 +29,18 @@ const USUAL: Protocol = Protocol::HyParView { passive: 100 };
 
 /// A failure, in percent; what was published of it, by eye from figure 2; the least and the most that must be seen. All in
 /// percent of the live nodes.
-struct Work {
+struct Scenario {
     protocol: Protocol,
     fail: u32,
     published: f64,
     bound: [f64; 2],
 }
 
-const fn work(protocol: Protocol, fail: u32, published: f64, least: f64, most: f64) -> Work {
-    Work { protocol, fail, published, bound: [least, most] }
+const fn work(protocol: Protocol, fail: u32, published: f64, least: f64, most: f64) -> Scenario {
+    Scenario { protocol, fail, published, bound: [least, most] }
 }
 
-const WORKS: [Work; 8] = [
+const WORKS: [Scenario; 8] = [
     work(SMALL, 80, 100.0, 99.0, 100.0),
     work(SMALL, 90, 100.0, 94.0, 100.0),
     work(SMALL, 95, 91.0, 78.0, 100.0),
@@ -54,7 +54,7 @@ const WORKS: [Work; 8] = [
 /// How many runs that is.
 pub const RUNS: u64 = WORKS.len() as u64;
 
-impl Work {
+impl Scenario {
     fn name(&self) -> String {
         match self.protocol {
             Protocol::HyParView { passive } | Protocol::Plumtree { passive } => format!("HyParView, {passive} in reserve"),
@@ -82,7 +82,7 @@ pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
         done();
         true
     });
-    let seen: Vec<(&Work, Outcome)> = outcomes.into_iter().map(|(i, outcome)| (&WORKS[i as usize], outcome)).collect();
+    let seen: Vec<(&Scenario, Outcome)> = outcomes.into_iter().map(|(i, outcome)| (&WORKS[i as usize], outcome)).collect();
     let mut paper = Paper {
         source: "Leitão, Pereira, Rodrigues 2007, figure 2: HyParView and Cyclon after a share of the nodes has failed",
         verdicts: seen.iter().map(|(work, outcome)| work.judge(size, outcome)).collect(),
@@ -96,7 +96,7 @@ pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
         ..Paper::default()
     };
     let curve = |protocol: Protocol, hue: usize| {
-        let of: Vec<&(&Work, Outcome)> = seen.iter().filter(|(work, _)| work.protocol == protocol).collect();
+        let of: Vec<&(&Scenario, Outcome)> = seen.iter().filter(|(work, _)| work.protocol == protocol).collect();
         let points = of.iter().map(|(work, outcome)| (f64::from(work.fail), outcome.reached() * 100.0));
         let published = of.iter().map(|(work, _)| (f64::from(work.fail), work.published));
         let name = of[0].0.name();

@@ -42,15 +42,15 @@ impl Runs {
 
 /// What came of a work: how the item went, what should have been missed, and what was before anybody repaired.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct Measured {
     outcome: Outcome,
     missed: u64,
     before: u64,
 }
 
-struct Work {
-    run: fn(u32) -> Seen,
-    judge: fn(u32, &Seen, &mut Rows),
+struct Scenario {
+    run: fn(u32) -> Measured,
+    judge: fn(u32, &Measured, &mut Rows),
 }
 
 /// The rows of one size.
@@ -69,8 +69,8 @@ impl Rows<'_> {
     }
 }
 
-const WORKS: [Work; 14] = [
-    Work {
+const WORKS: [Scenario; 14] = [
+    Scenario {
         run: |n| mailed(n, Mailing::Whole),
         judge: |n, seen, rows| {
             rows.exactly("centralized: sends of the root", seen.outcome.origin, u64::from(n) - 1);
@@ -79,25 +79,25 @@ const WORKS: [Work; 14] = [
             rows.range("centralized: time to all, s", seen.outcome.last.as_secs_f64(), due * 0.994 - 1e-3, due);
         },
     },
-    Work {
+    Scenario {
         run: |n| mailed(n, Mailing::Crash),
         judge: |_, seen, rows| {
             let due = seen.missed.max(1);
             rows.exactly("centralized: without for ever, root crashed in its loop", seen.outcome.without, due);
         },
     },
-    Work {
+    Scenario {
         run: |n| mailed(n, Mailing::Known(900_000)),
         judge: |_, seen, rows| rows.exactly("centralized: never served, root knows 90 %", seen.outcome.without, seen.missed),
     },
-    Work {
+    Scenario {
         run: |n| mailed(n, Mailing::Away(100_000)),
         judge: |_, seen, rows| rows.exactly("centralized: without, who were away", seen.outcome.without, seen.missed),
     },
-    Work {
+    Scenario {
         run: |n| {
             let (missed, before) = flood(n, FLOOD.0, FLOOD.1, 1);
-            Seen { missed, before, ..Seen::default() }
+            Measured { missed, before, ..Measured::default() }
         },
         judge: |_, seen, rows| {
             let due = u64::from(FLOOD.0) - FLOOD.1 as u64;
@@ -105,13 +105,13 @@ const WORKS: [Work; 14] = [
             rows.exactly("centralized: items that the full queue dropped", seen.missed, due);
         },
     },
-    Work {
+    Scenario {
         run: |n| mailed(n, Mailing::Acked),
         judge: |n, seen, rows| {
             rows.exactly("centralized: acknowledgements that the root hears", seen.outcome.heard, u64::from(n) - 1);
         },
     },
-    Work {
+    Scenario {
         run: |n| planted(n, Repair::None, 0, false),
         judge: |n, seen, rows| {
             rows.range("tree: most items sent by a node", seen.outcome.most as f64, 1.0, f64::from(FAN_OUT));
@@ -120,23 +120,23 @@ const WORKS: [Work; 14] = [
             rows.range("tree: time to all over log2 n, ms", per, 0.5, 0.8);
         },
     },
-    Work { run: |n| planted(n, Repair::None, 0, true), judge: |_, seen, rows| cut_off(seen, seen.missed, "no repair", rows) },
-    Work { run: |n| planted(n, Repair::ACK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "ACK", rows) },
-    Work { run: |n| planted(n, Repair::NAK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "NAK", rows) },
-    Work {
+    Scenario { run: |n| planted(n, Repair::None, 0, true), judge: |_, seen, rows| cut_off(seen, seen.missed, "no repair", rows) },
+    Scenario { run: |n| planted(n, Repair::ACK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "ACK", rows) },
+    Scenario { run: |n| planted(n, Repair::NAK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "NAK", rows) },
+    Scenario {
         run: |n| planted(n, Repair::None, LOSS, false),
         judge: |_, seen, rows| {
             rows.range("tree: without, 5 % lost, no repair", seen.outcome.without as f64, 1.0, f64::INFINITY);
         },
     },
-    Work {
+    Scenario {
         run: |n| planted(n, Repair::ACK, LOSS, false),
         judge: |_, seen, rows| {
             rows.exactly("tree: without, 5 % lost, ACK", seen.outcome.without, 0);
             rows.range("tree: control messages a node, ACK", seen.outcome.control, 0.9, 1.6);
         },
     },
-    Work {
+    Scenario {
         run: |n| planted(n, Repair::NAK, LOSS, false),
         judge: |n, seen, rows| {
             rows.exactly("tree: without, 5 % lost, NAK", seen.outcome.without, 0);
@@ -145,8 +145,8 @@ const WORKS: [Work; 14] = [
             rows.range("tree: control messages a node, NAK", seen.outcome.control, least, 10.0);
         },
     },
-    Work {
-        run: |n| of_many(n, |seed| Seen { outcome: gossip(n, LOSS, 100_000, seed), ..Seen::default() }),
+    Scenario {
+        run: |n| of_many(n, |seed| Measured { outcome: gossip(n, LOSS, 100_000, seed), ..Measured::default() }),
         judge: |_, seen, rows| {
             rows.exactly("gossip: without, 5 % lost, root and a tenth crashed", seen.outcome.without, 0);
             rows.range("gossip: items sent a node", seen.outcome.items, 0.8, 2.0);
@@ -157,22 +157,22 @@ const WORKS: [Work; 14] = [
     },
 ];
 
-fn mailed(n: u32, what: Mailing) -> Seen {
+fn mailed(n: u32, what: Mailing) -> Measured {
     let (outcome, missed) = mail(n, what, 1);
-    Seen { outcome, missed, before: 0 }
+    Measured { outcome, missed, before: 0 }
 }
 
 /// Where there is luck in it, over as many seeds as make a thousand nodes.
-fn planted(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> Seen {
+fn planted(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> Measured {
     let run = |seed| {
         let (outcome, missed, before) = tree(n, Planting { fan_out: FAN_OUT, repair, loss_ppm, fails, told: fails }, seed);
-        Seen { outcome, missed, before }
+        Measured { outcome, missed, before }
     };
     if loss_ppm == 0 { run(1) } else { of_many(n, run) }
 }
 
 /// The sum of who is without, the greatest load, the means of the rest.
-fn of_many(n: u32, run: impl Fn(u64) -> Seen) -> Seen {
+fn of_many(n: u32, run: impl Fn(u64) -> Measured) -> Measured {
     let seeds = u64::from((NODES / n).max(1));
     let mut all = run(1);
     for seed in 2..=seeds {
@@ -187,7 +187,7 @@ fn of_many(n: u32, run: impl Fn(u64) -> Seen) -> Seen {
     all
 }
 
-fn cut_off(seen: &Seen, in_the_end: u64, repair: &str, rows: &mut Rows) {
+fn cut_off(seen: &Measured, in_the_end: u64, repair: &str, rows: &mut Rows) {
     rows.exactly(&format!("tree: cut off by an inner node, {repair}"), seen.before, seen.missed.max(1));
     rows.exactly(&format!("tree: without after the tree is rebuilt, {repair}"), seen.outcome.without, in_the_end);
 }

@@ -36,13 +36,13 @@ fn unaware(contacts: u32, loss_ppm: u32, seed: u64) -> Vec<u64> {
 }
 
 /// Runs of one setting: unaware nodes after each round, on average, and rounds until there are none.
-struct Seen {
+struct Measured {
     unaware: Vec<Mean>,
     last: Mean,
 }
 
-impl Seen {
-    fn of(runs: u64, threads: usize, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Seen {
+impl Measured {
+    fn of(runs: u64, threads: usize, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
         let all = each(
             0..runs,
             threads,
@@ -53,7 +53,7 @@ impl Seen {
             },
         );
         let rounds = all.iter().map(|(_, run)| run.len()).max().unwrap_or(0);
-        let mut seen = Seen { unaware: vec![Mean::default(); rounds], last: Mean::default() };
+        let mut seen = Measured { unaware: vec![Mean::default(); rounds], last: Mean::default() };
         for (_, run) in all {
             seen.last.add((run.len() - 1) as f64);
             for (round, mean) in seen.unaware.iter_mut().enumerate() {
@@ -90,7 +90,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
     let mut paper = Paper { source, ..Paper::default() };
     let n = f64::from(NODES);
     for (b, c) in ROWS {
-        let seen = Seen::of(runs, threads, b, 0, done);
+        let seen = Measured::of(runs, threads, b, 0, done);
         let (rounds, contacts) = (libm::ceil(c * libm::log(n)) as usize, f64::from(b));
         let formula = 1.0 - libm::pow(n, 2.0 - c * contacts) / n;
         let claim = format!("b={b} c={c}: share that knows after {rounds} rounds, {formula:.6}");
@@ -108,7 +108,7 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         ));
     }
     for b in LOSSY {
-        let [lossy, half] = [(b, HALF_PPM), (b / 2, 0)].map(|(b, loss)| Seen::of(runs, threads, b, loss, done));
+        let [lossy, half] = [(b, HALF_PPM), (b / 2, 0)].map(|(b, loss)| Measured::of(runs, threads, b, loss, done));
         let claim = format!("b={b}, half of all lost: rounds until all know, less those of b={} without loss", b / 2);
         let slack = 0.5 + 4.0 * lossy.last.error();
         paper.verdicts.push(Verdict::range(claim, lossy.last.mean() - half.last.mean(), -slack, slack));
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn with_loss_it_takes_longer_than_without() {
-        let last = |loss| Seen::of(20, 2, 2, loss, &mut || ()).last.mean();
+        let last = |loss| Measured::of(20, 2, 2, loss, &mut || ()).last.mean();
         assert!(last(HALF_PPM) > last(0) + 3.0);
     }
 }

@@ -9,7 +9,7 @@ use bruit_ring::Ring;
 use bruit_sim::runner::each;
 use scheme::{Bounded, Circle, Due, Jump, Maglev, Rendezvous, Scheme};
 use std::time::Duration;
-use table::{Seen, Table};
+use table::{Measured, Table};
 
 pub(crate) use scheme::MOVED;
 
@@ -121,7 +121,7 @@ const NOTES: [&str; 3] = [
 ];
 
 /// What was seen, against what follows of the scheme.
-fn owed(scheme: &Row, n: u32, keys: u32, seen: &Seen) -> Vec<Verdict> {
+fn owed(scheme: &Row, n: u32, keys: u32, seen: &Measured) -> Vec<Verdict> {
     let share = |keys: u32| f64::from(keys) / f64::from(n);
     let due = (scheme.due)(n.into(), share(keys), share(keys / FOLLOWED));
     let row = |what: &str, seen, [low, high]: [f64; 2]| {

@@ -1,9 +1,9 @@
 //! Whoever goes from node to node while somebody watches, and ends when nobody does.
 
-use super::taken::{Tap, take};
+use super::tap::{Tap, take};
 use super::{ANSWERS, MAX_IN_ALL, MAX_RATE};
 use crate::routes::state::traced;
-use crate::{Picture, Watched, kept, lock, merge, unix_ms};
+use crate::{Observer, Watched, lock, merge, standing_queries, unix_ms};
 use bruit::capture::notes;
 use bruit::proto::Protocol;
 use bruit::{Direction, Full, Tapped, Traffic};
@@ -23,7 +23,7 @@ const HALF: u32 = SECOND / 2;
 
 /// One who goes round.
 pub(super) struct Round {
-    picture: Picture,
+    observer: Observer,
     /// By name.
     taps: BTreeMap<String, Tap>,
     before: BTreeMap<String, Traffic>,
@@ -35,8 +35,8 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn new(picture: Picture) -> Round {
-        Round { picture, taps: BTreeMap::new(), before: BTreeMap::new(), counts: (0, 0), turn: 0, exchanges: BTreeMap::new() }
+    pub(super) fn new(observer: Observer) -> Round {
+        Round { observer, taps: BTreeMap::new(), before: BTreeMap::new(), counts: (0, 0), turn: 0, exchanges: BTreeMap::new() }
     }
 
     pub(super) async fn run(mut self) {
@@ -44,7 +44,7 @@ impl Round {
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             turns.tick().await;
-            let nodes = self.picture.everyone();
+            let nodes = self.observer.everyone();
             let (all, leased) = self.wanted(nodes.len());
             let idle = all == 0 && leased.is_empty();
             let rate = |node: &Watched| if leased.contains(&node.name) { all.max(per_node(leased.len())) } else { all };
@@ -56,7 +56,7 @@ impl Round {
             }
             if all > 0 && self.turn.is_multiple_of(HALF) {
                 let at_ms = unix_ms(SystemTime::now());
-                self.pass("kept", json!({ "at_ms": at_ms, "kept": kept::told(&nodes).await }));
+                self.pass("kept", json!({ "at_ms": at_ms, "kept": standing_queries::told(&nodes).await }));
             }
             self.turn += 1;
             self.taps.retain(|name, _| nodes.iter().any(|one| one.name == *name && one.node.is_some()));
@@ -69,7 +69,7 @@ impl Round {
 
     /// Packets a second of every node, and the nodes that are sampled for their inside.
     fn wanted(&self, nodes: usize) -> (u32, Vec<String>) {
-        let mut wanted = lock(&self.picture.packets.wanted);
+        let mut wanted = lock(&self.observer.packets.wanted);
         let now = Instant::now();
         wanted.leases.retain(|_, until| *until > now);
         let most = wanted.rates.values().copied().max().unwrap_or_default();
@@ -78,7 +78,7 @@ impl Round {
 
     /// Whether still nobody watches; then whoever comes next starts another round.
     fn ends(&self) -> bool {
-        let mut wanted = lock(&self.picture.packets.wanted);
+        let mut wanted = lock(&self.observer.packets.wanted);
         wanted.runs = !(wanted.rates.is_empty() && wanted.leases.is_empty());
         !wanted.runs
     }
@@ -105,7 +105,7 @@ impl Round {
 
     /// In the demo both ends are watched, and a packet is told by the one that sends it.
     fn tell_packet(&self, name: &str, packet: &Tapped, peer: &str, at_ms: u64) {
-        if self.picture.is_demo() && packet.direction == Direction::In {
+        if self.observer.is_demo() && packet.direction == Direction::In {
             return;
         }
         let (from, to) = if packet.direction == Direction::Out { (name, peer) } else { (peer, name) };
@@ -150,7 +150,7 @@ impl Round {
     fn pass(&self, kind: &'static str, mut data: Value) {
         merge(&mut data, json!({ "kind": kind }));
         // Nobody listens: then the next turn is the last.
-        let _ = self.picture.packets.passing.send(Arc::new((kind, data.to_string())));
+        let _ = self.observer.packets.passing.send(Arc::new((kind, data.to_string())));
     }
 }
 

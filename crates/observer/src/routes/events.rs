@@ -16,7 +16,7 @@ const MAX_WAIT_MS: u64 = 55_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Say {
+struct NewEvent {
     name: String,
     payload: Option<String>,
     payload_base64: Option<String>,
@@ -31,7 +31,7 @@ struct Say {
 }
 
 pub(crate) async fn say(At(node): At, body: Body) -> Answer {
-    let say: Say = body_json(&body)?;
+    let say: NewEvent = body_json(&body)?;
     let payload = match (say.payload, say.payload_base64) {
         (Some(_), Some(_)) => return Err(Problem::bad("give `payload` or `payload_base64`, not both")),
         (text, None) => text.unwrap_or_default().into_bytes(),

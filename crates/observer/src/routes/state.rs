@@ -11,18 +11,18 @@ use serde_json::{Value, json};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct To {
+struct NewValue {
     value: String,
 }
 
 pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> Answer {
-    let To { value } = body_json(&body)?;
+    let NewValue { value } = body_json(&body)?;
     let version = node.state().set(&key, &value).await?;
     Ok(Json(crate::state_value(node.name(), &Key::own(&key), &Said { value: value.into(), version, stamp: None })))
 }
 
 pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> Answer {
-    let To { value } = body_json(&body)?;
+    let NewValue { value } = body_json(&body)?;
     let version = node.state().set_in(&namespace, &key, &value).await?;
     let value = Said { value: value.into(), version, stamp: None };
     Ok(Json(crate::state_value(node.name(), &Key::shared(&namespace, &key), &value)))

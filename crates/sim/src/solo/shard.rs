@@ -1,8 +1,8 @@
 use super::alarms::Alarms;
-use super::desk::{self, Desk, Spare, To};
+use super::effect_sink::{self, EffectSink, Spare, To};
 use super::scale::Scale;
 use super::{Common, Stalls, Witness};
-use crate::fuse::Fuse;
+use crate::crash_mid_send::CrashMidSend;
 use crate::links::Uplink;
 use crate::overlay::Overlay;
 use crate::wheel::{Entry, Wheel};
@@ -67,7 +67,7 @@ pub(super) struct Shard<P: Protocol> {
     pub(super) told: Option<Vec<(Time, u32, P::Event)>>,
     pub(super) scale: Option<Scale<P::Message>>,
     /// Of one of its nodes.
-    pub(super) fuse: Option<Fuse<P::Message>>,
+    pub(super) fuse: Option<CrashMidSend<P::Message>>,
     pub(super) events: u64,
 }
 
@@ -270,8 +270,8 @@ impl<P: Protocol> Shard<P> {
         let (time, me) = (Time(now), self.first + i);
         let Host { protocol, rng, timers, .. } = &mut self.hosts[i as usize];
         let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
-        let mut desk = Desk { now: time, acts: 0, timers, said, dials, told, me, ids };
-        let result = f(protocol, &mut Context::new(time, Wall(now / 1000), rng, &common.overlay.view(me), &mut desk));
+        let mut effects = EffectSink { now: time, acts: 0, timers, said, dials, told, me, ids };
+        let result = f(protocol, &mut Context::new(time, Wall(now / 1000), rng, &common.overlay.view(me), &mut effects));
         self.settle(common, now, (i, after), witness);
         result
     }
@@ -288,27 +288,27 @@ impl<P: Protocol> Shard<P> {
         let view = common.overlay.view(me);
         let Host { protocol, rng, timers, count, up } = &mut self.hosts[i as usize];
         let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
-        let mut desk = Desk { now: time, acts: 0, timers, said, dials, told, me, ids };
-        while let Some(refused) = desk.dials.pop() {
-            let mut cx = Context::new(time, wall, rng, &view, &mut desk);
+        let mut effects = EffectSink { now: time, acts: 0, timers, said, dials, told, me, ids };
+        while let Some(refused) = effects.dials.pop() {
+            let mut cx = Context::new(time, wall, rng, &view, &mut effects);
             protocol.on_stream(&mut cx, refused, StreamNews::Closed(Why::Refused));
         }
         let fuse = self.fuse.as_mut().filter(|fuse| fuse.node == me);
         let burnt = fuse.is_some_and(|fuse| {
-            let said = fuse.burn(desk.said.iter().map(|(_, packet)| &**packet));
-            desk.said.truncate(said);
+            let said = fuse.burn(effects.said.iter().map(|(_, packet)| &**packet));
+            effects.said.truncate(said);
             fuse.is_burnt()
         });
         let leaves = common.stalls.map_or(now, |stalls| stalls.passes(me, now));
-        if leaves > now && !desk.said.is_empty() {
+        if leaves > now && !effects.said.is_empty() {
             self.stands[i as usize] = leaves;
         }
-        while let Some((to, mut packet)) = desk.said.pop() {
+        while let Some((to, mut packet)) = effects.said.pop() {
             let (node, peer) = to.resolve(&common.index, common.overlay.len());
-            let mut sink = FillSink(&mut desk);
+            let mut sink = FillSink(&mut effects);
             let mut cx = Context::new(time, wall, rng, &view, &mut sink);
             protocol.fill(&mut cx, Outlet::Packet(peer), &mut Room::new(&mut Spare(&mut packet)));
-            let bytes = self.scale.as_mut().map_or(packet.len() * desk::MESSAGE, |scale| scale.weigh(&packet));
+            let bytes = self.scale.as_mut().map_or(packet.len() * effect_sink::MESSAGE, |scale| scale.weigh(&packet));
             let Some(to) = node else { continue };
             *count = count.wrapping_add(1);
             let (mut dice, mut none) = (common.dice(me, *count), Uplink::default());

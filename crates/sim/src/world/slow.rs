@@ -1,4 +1,4 @@
-use super::site::BATCH;
+use super::host::BATCH;
 
 /// A processor that is slow or stolen: each thing that it tells its process takes a while, one after another.
 #[derive(Clone, Copy, Debug)]

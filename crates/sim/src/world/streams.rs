@@ -66,7 +66,7 @@ impl Half {
 
 /// What a node is to be told of a stream.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum News {
+pub(crate) enum StreamEvent {
     Opened(StreamId),
     Received(StreamId, Vec<u8>),
     Sent(StreamId, usize),
@@ -103,13 +103,13 @@ impl Streams {
     }
 
     /// The node writes; how much of it went out.
-    pub(crate) fn write(&mut self, post: &mut Post<'_>, stream: StreamId, bytes: Vec<u8>) -> Option<News> {
+    pub(crate) fn write(&mut self, post: &mut Post<'_>, stream: StreamId, bytes: Vec<u8>) -> Option<StreamEvent> {
         post.traffic.stream_bytes += bytes.len() as u64;
         self.put(post, stream, Out::Bytes(bytes))
     }
 
     /// The node has said all that it has to say.
-    pub(crate) fn shut(&mut self, post: &mut Post<'_>, stream: StreamId) -> Option<News> {
+    pub(crate) fn shut(&mut self, post: &mut Post<'_>, stream: StreamId) -> Option<StreamEvent> {
         self.put(post, stream, Out::Fin)
     }
 
@@ -144,7 +144,7 @@ impl Streams {
     }
 
     /// Something came on a connection; what to tell the node. A connection that is unknown is reset.
-    pub(crate) fn receive(&mut self, post: &mut Post<'_>, from: u32, end: End, segment: Segment) -> Option<News> {
+    pub(crate) fn receive(&mut self, post: &mut Post<'_>, from: u32, end: End, segment: Segment) -> Option<StreamEvent> {
         let Some(half) = self.halves.get_mut(&end) else {
             refuse(post, from, end, &segment);
             return None;
@@ -156,34 +156,34 @@ impl Streams {
             Segment::SynAck if half.open => None,
             Segment::SynAck => {
                 (half.open, half.tries, half.retry) = (true, 0, None);
-                Some(News::Opened(stream))
+                Some(StreamEvent::Opened(stream))
             }
             Segment::Data(bytes) => {
                 post.traffic.stream_bytes_heard += bytes.len() as u64;
-                Some(News::Received(stream, bytes))
+                Some(StreamEvent::Received(stream, bytes))
             }
             Segment::Fin => {
                 half.got_fin = true;
                 self.forget_if_done(end);
-                Some(News::Ended(stream))
+                Some(StreamEvent::Ended(stream))
             }
             Segment::Rst => {
                 let why = if half.open { Why::Reset } else { Why::Refused };
                 self.remove(end);
-                Some(News::Failed(stream, why))
+                Some(StreamEvent::Failed(stream, why))
             }
         }
     }
 
     /// The retry of an instant is due; what to tell the node.
-    pub(crate) fn retry(&mut self, post: &mut Post<'_>, end: End, due: u64) -> Option<News> {
+    pub(crate) fn retry(&mut self, post: &mut Post<'_>, end: End, due: u64) -> Option<StreamEvent> {
         let half = self.halves.get_mut(&end).filter(|h| h.retry == Some(due))?;
         let stream = half.stream;
         half.retry = None;
         let (limit, why) = if half.open { (RETRIES, Why::Reset) } else { (SYN_RETRIES, Why::Late) };
         if half.tries > limit {
             self.remove(end);
-            return Some(News::Failed(stream, why));
+            return Some(StreamEvent::Failed(stream, why));
         }
         if half.open {
             return self.pump(post, end);
@@ -206,7 +206,7 @@ impl Streams {
         wait(post, end, half, SYN_TIMEOUT);
     }
 
-    fn put(&mut self, post: &mut Post<'_>, stream: StreamId, what: Out) -> Option<News> {
+    fn put(&mut self, post: &mut Post<'_>, stream: StreamId, what: Out) -> Option<StreamEvent> {
         let end = *self.ends.get(&stream)?;
         let half = self.halves.get_mut(&end)?;
         half.shut |= matches!(what, Out::Fin);
@@ -215,7 +215,7 @@ impl Streams {
     }
 
     /// Sends what waits, up to the first segment that is lost.
-    fn pump(&mut self, post: &mut Post<'_>, end: End) -> Option<News> {
+    fn pump(&mut self, post: &mut Post<'_>, end: End) -> Option<StreamEvent> {
         let half = self.halves.get_mut(&end)?;
         let peer = half.peer?;
         if !half.open || half.retry.is_some() {
@@ -241,7 +241,7 @@ impl Streams {
         }
         let stream = half.stream;
         self.forget_if_done(end);
-        (sent > 0).then_some(News::Sent(stream, sent))
+        (sent > 0).then_some(StreamEvent::Sent(stream, sent))
     }
 
     fn insert(&mut self, end: End, half: Half) {

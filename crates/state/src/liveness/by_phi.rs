@@ -4,7 +4,7 @@ use crate::event::{Disagreement, Event, Refused};
 use crate::message::Message;
 use crate::spread::Spread;
 use crate::state::State;
-use crate::table::{Asked, Entry};
+use crate::table::{EchoSent, Entry};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time};
 
 /// As in Cassandra: phi convicts, and a node is alive once it has answered an echo. Membership only finds newcomers and tells of
@@ -78,7 +78,7 @@ impl<S: Spread> State<S> {
         let Some(entry) = self.table.get_mut(node).filter(|entry| entry.endpoint.status == Status::Running) else { return };
         let due = began || entry.echo.is_none_or(|asked| asked.age(now) >= every);
         if !entry.alive && due {
-            entry.echo = Some(Asked::at(now));
+            entry.echo = Some(EchoSent::at(now));
             cx.send(node, Message::Echo(entry.endpoint.heart_beat.generation));
         }
     }

@@ -1,7 +1,7 @@
 //! Numbers of all nodes for people.
 
 use super::{shown, table, word};
-use crate::cli::AggregateOf;
+use crate::cli::AggregateCommand;
 use serde_json::Value;
 
 /// Digits that are shown of what nodes said, of an average of it, and of a percentile, which is 1 % off at most.
@@ -9,19 +9,19 @@ const SAID: i32 = 12;
 const AVERAGE: i32 = 6;
 const PERCENTILE: i32 = 3;
 
-pub(super) fn text(command: &AggregateOf, value: &Value) {
+pub(super) fn text(command: &AggregateCommand, value: &Value) {
     match command {
-        AggregateOf::Get { .. } | AggregateOf::Ls { .. } if value["of"] == 0 => println!("no member matches"),
-        AggregateOf::Get { asked, .. } if asked.figure.is_some() => println!("{}", line(value)),
-        AggregateOf::Get { .. } => {
+        AggregateCommand::Get { .. } | AggregateCommand::Ls { .. } if value["of"] == 0 => println!("no member matches"),
+        AggregateCommand::Get { asked, .. } if asked.figure.is_some() => println!("{}", line(value)),
+        AggregateCommand::Get { .. } => {
             let [first, rest @ ..] = figures(value).map(|(name, number, whose)| [name.to_owned(), number, whose]);
             table(first, rest.into_iter());
             println!("{}", coverage(value));
         }
-        AggregateOf::Watch { .. } => println!("{}", line(value)),
-        AggregateOf::Set { .. } => println!("{}={}", shown(word(&value["name"])), number(&value["value"], SAID)),
-        AggregateOf::Rm { .. } => println!("{} is removed", shown(word(&value["name"]))),
-        AggregateOf::Ls { .. } => {
+        AggregateCommand::Watch { .. } => println!("{}", line(value)),
+        AggregateCommand::Set { .. } => println!("{}={}", shown(word(&value["name"])), number(&value["value"], SAID)),
+        AggregateCommand::Rm { .. } => println!("{} is removed", shown(word(&value["name"]))),
+        AggregateCommand::Ls { .. } => {
             let rows = value["numbers"].as_array().into_iter().flatten();
             table(["NAME", "NODES"].map(str::to_owned), rows.map(|one| [shown(word(&one["name"])), one["nodes"].to_string()]));
             println!("{}", coverage(value));

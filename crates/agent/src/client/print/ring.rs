@@ -1,18 +1,18 @@
 //! The ring for people.
 
 use super::{plain, shown, table, word};
-use crate::cli::RingOf;
+use crate::cli::RingCommand;
 use serde_json::Value;
 
-pub(super) fn text(command: &RingOf, value: &Value) {
+pub(super) fn text(command: &RingCommand, value: &Value) {
     let all = |list: &'static str| value[list].as_array().into_iter().flatten();
     match command {
-        RingOf::Lookup { .. } => all("owners").for_each(|owner| println!("{}", shown(word(&owner["name"])))),
-        RingOf::Owners { .. } => {
+        RingCommand::Lookup { .. } => all("owners").for_each(|owner| println!("{}", shown(word(&owner["name"])))),
+        RingCommand::Owners { .. } => {
             let row = |owner: &Value| [shown(word(&owner["name"])), word(&owner["addresses"][0]).into(), plain(&owner["zone"])];
             table(["NAME", "ADDRESS", "ZONE"].map(str::to_owned), all("owners").map(row));
         }
-        RingOf::Ls => {
+        RingCommand::Ls => {
             let share = |member: &Value| {
                 let slots = member["slots"].as_f64().unwrap_or_default();
                 format!("{:.1} %", 100.0 * slots / value["slots"].as_f64().unwrap_or(f64::NAN))
@@ -38,11 +38,11 @@ pub(super) fn text(command: &RingOf, value: &Value) {
                 );
             }
         }
-        RingOf::Plan { .. } => {
+        RingCommand::Plan { .. } => {
             let row = |going: &Value| [plain(&going["from"]), plain(&going["to"]), going["slots"].to_string()];
             table(["FROM", "TO", "SLOTS"].map(str::to_owned), all("moves").map(row));
         }
-        RingOf::Ready | RingOf::Drain { .. } => {
+        RingCommand::Ready | RingCommand::Drain { .. } => {
             let standing = word(&value["standing"]);
             println!("{} {} {standing}", shown(word(&value["name"])), if standing == "left" { "has" } else { "is" });
         }

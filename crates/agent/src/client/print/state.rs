@@ -1,17 +1,17 @@
 //! Endpoint state for people.
 
 use super::{moment, plain, shown, table, word};
-use crate::cli::StateOf;
+use crate::cli::StateCommand;
 use serde_json::Value;
 use std::time::Duration;
 
-pub(super) fn text(command: &StateOf, value: &Value) {
+pub(super) fn text(command: &StateCommand, value: &Value) {
     match command {
-        StateOf::Set { .. } | StateOf::Watch => {
+        StateCommand::Set { .. } | StateCommand::Watch => {
             println!("{}={} at version {}", key(value), shown(word(&value["value"])), value["version"])
         }
-        StateOf::Get { .. } => println!("{}", shown(word(&value["value"]))),
-        StateOf::Rm { .. } => match &value["holds"] {
+        StateCommand::Get { .. } => println!("{}", shown(word(&value["value"]))),
+        StateCommand::Rm { .. } => match &value["holds"] {
             Value::Null => println!("{} is removed", key(value)),
             holds => {
                 let (by, what) = (shown(word(&holds["node"])), shown(word(&holds["value"])));
@@ -22,16 +22,16 @@ pub(super) fn text(command: &StateOf, value: &Value) {
                 );
             }
         },
-        StateOf::Ls { phi: true, .. } => hearts(value),
-        StateOf::Ls { .. } => value.as_array().into_iter().flatten().for_each(|node| {
+        StateCommand::Ls { phi: true, .. } => hearts(value),
+        StateCommand::Ls { .. } => value.as_array().into_iter().flatten().for_each(|node| {
             let gone = if node["alive"] == false { " unreachable" } else { "" };
             println!("{} {}:{}{gone}", shown(word(&node["node"])), node["generation"], node["version"]);
             for said in node["values"].as_array().into_iter().flatten() {
                 println!("  {}={}:{}", key(said), shown(word(&said["value"])), said["version"]);
             }
         }),
-        StateOf::Reset { .. } => rebuilt(value),
-        StateOf::Trace => {
+        StateCommand::Reset { .. } => rebuilt(value),
+        StateCommand::Trace => {
             println!("with {}", shown(word(&value["with"])));
             for step in ["syn", "ack", "ack2"] {
                 let said: Vec<&str> = value[step].as_array().into_iter().flatten().map(word).collect();

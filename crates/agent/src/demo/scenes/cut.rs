@@ -1,4 +1,4 @@
-use super::super::order::Way;
+use super::super::order::Direction;
 use super::{Outcome, Result, Stage, scene};
 use bruit::PeerId;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const LATER: Duration = Duration::from_millis(20);
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let n = stage.cluster.slots.len();
     let half = n / 2;
-    stage.cluster.cut((half..n).collect(), Way::Both).await?;
+    stage.cluster.cut((half..n).collect(), Direction::Both).await?;
     stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, VALUES[0]).await?;
     sleep(LATER).await;
     stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, VALUES[1]).await?;

@@ -10,7 +10,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let mut curve = Vec::new();
     Ok(stage
         .until(move |stage, _| {
-            let (spread, of) = (stage.cluster.picture.spread(&id), stage.cluster.running().count());
+            let (spread, of) = (stage.cluster.observer.spread(&id), stage.cluster.running().count());
             let have = spread.infective + spread.removed;
             curve.push(have);
             let drawn: String = curve.iter().take(COLUMNS).map(|have| level(*have, of)).collect();

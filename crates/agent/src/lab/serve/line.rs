@@ -1,6 +1,6 @@
 //! The lines of a run: a head, one for each cycle from 0, an end. Numbers in long lists lie flat, four for each entry.
 
-use super::asked::Wanted;
+use super::run_query::Scenario;
 use bruit_lab::experiment::Outcome;
 use bruit_lab::experiment::timed::Course;
 use serde::Serialize;
@@ -35,7 +35,7 @@ struct End<'a> {
     outcome: &'a Outcome,
 }
 
-pub(super) fn head(wanted: &Wanted) -> String {
+pub(super) fn head(wanted: &Scenario) -> String {
     let command = wanted.experiment.command(&wanted.setup);
     line(&Head { nodes: wanted.experiment.places(), command })
 }

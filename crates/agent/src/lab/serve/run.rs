@@ -1,6 +1,6 @@
 //! `/v1/lab/run`: a run, streamed as JSON lines while it goes on. A slow reader slows it down, one who leaves ends it.
 
-use super::asked::{Asked, Wanted};
+use super::run_query::{RunQuery, Scenario};
 use super::{Places, line};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 /// Cycles that wait for the reader: of 100,000 nodes some megabytes each.
 const WAITING: usize = 2;
 
-pub(super) async fn run(State(places): State<Places>, Query(asked): Query<Asked>) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn run(State(places): State<Places>, Query(asked): Query<RunQuery>) -> Result<impl IntoResponse, Problem> {
     let wanted = asked.read()?;
     let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the run broke off");
     let place = places.acquire_owned().await.map_err(|_| broken())?;
@@ -38,8 +38,8 @@ pub(super) async fn run(State(places): State<Places>, Query(asked): Query<Asked>
 }
 
 /// Runs it and tells its lines, or what is wrong with it, as long as somebody listens.
-fn go(wanted: &Wanted, lines: &mpsc::Sender<Result<String, String>>) {
-    let Wanted { setup, experiment, .. } = wanted;
+fn go(wanted: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
+    let Scenario { setup, experiment, .. } = wanted;
     let subject = match Known::new(setup, experiment) {
         Ok(subject) => subject,
         Err(wrong) => {

@@ -63,12 +63,12 @@ impl Connections {
         });
         while let Some(kept) = self.idle(to) {
             match self.ask(to, kept, request).await {
-                Err(Asked::Unsent(back)) => request = *back,
-                Err(Asked::Broken(_)) if again.is_some() => {
+                Err(RequestError::Unsent(back)) => request = *back,
+                Err(RequestError::Broken(_)) if again.is_some() => {
                     request = again.clone().expect("it was just there").map(|()| Body::empty());
                     break;
                 }
-                Err(Asked::Broken(error)) => return Err(Failed::Broken(error)),
+                Err(RequestError::Broken(error)) => return Err(Failed::Broken(error)),
                 Ok(response) => return Ok(response),
             }
         }
@@ -77,19 +77,24 @@ impl Connections {
             Err(error) => return Err(Failed::Unreached(Box::new(request), error)),
         };
         self.ask(to, fresh, request).await.map_err(|asked| match asked {
-            Asked::Unsent(back) => Failed::Unreached(back, io::ErrorKind::ConnectionReset.into()),
+            RequestError::Unsent(back) => Failed::Unreached(back, io::ErrorKind::ConnectionReset.into()),
             // A process that ends resets the connections that it had not taken yet.
-            Asked::Broken(error) => match again {
+            RequestError::Broken(error) => match again {
                 Some(again) => Failed::Unreached(Box::new(again.map(|()| Body::empty())), io::Error::other(error)),
                 None => Failed::Broken(error),
             },
         })
     }
 
-    async fn ask(&self, to: &str, mut one: SendRequest<Body>, request: Request<Body>) -> Result<Response<Incoming>, Asked> {
+    async fn ask(
+        &self,
+        to: &str,
+        mut one: SendRequest<Body>,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, RequestError> {
         let response = one.try_send_request(request).await.map_err(|mut error| match error.take_message() {
-            Some(request) => Asked::Unsent(Box::new(request)),
-            None => Asked::Broken(error.into_error()),
+            Some(request) => RequestError::Unsent(Box::new(request)),
+            None => RequestError::Broken(error.into_error()),
         })?;
         self.keep(to, one);
         Ok(response)
@@ -97,7 +102,7 @@ impl Connections {
 }
 
 /// Why a connection brings no answer.
-enum Asked {
+enum RequestError {
     /// It was closed before anything was sent.
     Unsent(Box<Request<Body>>),
     Broken(hyper::Error),

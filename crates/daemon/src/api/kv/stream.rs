@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::kv::{MAX_VALUE, Place, Seen, Watch};
 use bruit_http::{Problem, Query};
-use bruit_observer::{Names, Place as Seat};
+use bruit_observer::{Names, StreamPermit};
 use futures_util::{FutureExt, Stream, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct Wanted {
+pub(in crate::api) struct WatchQuery {
     #[serde(default)]
     prefix: String,
     from: Option<String>,
@@ -37,18 +37,18 @@ struct Reader {
     /// Whether all that there is is being told, after a gap.
     anew: bool,
     begun: bool,
-    _seat: Seat,
+    _seat: StreamPermit,
 }
 
 pub(in crate::api) async fn watch(
     State(agent): State<Arc<Agent>>,
-    Query(wanted): Query<Wanted>,
+    Query(wanted): Query<WatchQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let Wanted { prefix, from, cut } = wanted;
+    let WatchQuery { prefix, from, cut } = wanted;
     let last = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
     let from = last.or(from).map(|place| place.parse::<Place>().map_err(|why| Problem::bad(format!("{place:?}: {why}"))));
-    let seat = bruit_observer::place(&agent.picture)?;
+    let seat = bruit_observer::permit(&agent.observer)?;
     let watch = agent.node.kv().watch(&prefix, from.transpose()?).await?;
     let (place, most) = (watch.place(), cut.unwrap_or(MAX_VALUE));
     let names = Names::of(&agent.node).await?;

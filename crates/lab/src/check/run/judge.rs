@@ -1,6 +1,6 @@
 //! What is seen of a run, held against its invariants.
 
-use super::{Known, Run};
+use super::{ProcessState, Run};
 use crate::case::PACKETS_PER_S;
 use crate::check::events::Process;
 use crate::check::members::Truth;
@@ -88,7 +88,7 @@ impl Run<'_> {
                 found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))?;
             }
             Event::Member { peer, change: Change::Down } if self.case.is_gentle() => {
-                let lives = |k: &&Known| k.id == *peer && k.since + YOUNG <= told.at && !k.leaving;
+                let lives = |k: &&ProcessState| k.id == *peer && k.since + YOUNG <= told.at && !k.leaving;
                 if self.known.iter().flatten().any(|k| lives(&k)) && self.holders(*peer) == 1 {
                     return Err(self.violation(Invariant::M4, Some(node), format!("{peer:?} lives and is declared dead")));
                 }
@@ -197,9 +197,9 @@ impl Run<'_> {
 
     /// Members that were there when the faults ended, each with the moment since which it is one.
     fn old_members(&self) -> Vec<(Process, Duration)> {
-        let old = |m: &(u32, &Known)| m.1.member_since.is_some_and(|since| since < self.case.calm());
+        let old = |m: &(u32, &ProcessState)| m.1.member_since.is_some_and(|since| since < self.case.calm());
         // While two go by one name, what is for the one may come to the other.
-        let alone = |m: &(u32, &Known)| self.holders(m.1.id) == 1;
+        let alone = |m: &(u32, &ProcessState)| self.holders(m.1.id) == 1;
         self.members()
             .filter(|m| old(m) && alone(m))
             .filter_map(|(i, known)| Some((self.process(i), known.member_since?)))
@@ -258,14 +258,14 @@ impl Run<'_> {
     }
 
     /// Hosts whose node is a member for good: it runs and does not leave.
-    pub(super) fn members(&self) -> impl Iterator<Item = (u32, &Known)> {
+    pub(super) fn members(&self) -> impl Iterator<Item = (u32, &ProcessState)> {
         let hosts = self.known.iter().zip(0..);
         hosts.filter_map(|(known, i)| Some((i, known.as_ref().filter(|k| !k.leaving)?)))
     }
 
     /// M9.
     fn all_alive(&self) -> Result<(), Violation> {
-        let old = |k: &Known| k.since < self.case.calm() && !self.case.partial;
+        let old = |k: &ProcessState| k.since < self.case.calm() && !self.case.partial;
         for (i, _) in self.members().filter(|m| old(m.1)) {
             let swim = self.world.protocol(i).swim();
             for (j, known) in self.members().filter(|m| old(m.1)) {

@@ -1,6 +1,6 @@
 use super::super::tests::QUIET;
 use super::*;
-use crate::experiment::record::{FNV, PACKETS};
+use crate::experiment::recorder::{FNV, PACKETS};
 use crate::experiment::{Alone, Crash, Halves};
 
 fn courses(setup: &str, experiment: &Experiment, latency: &str) -> (Vec<Course>, Outcome) {

@@ -1,0 +1,54 @@
+//! The command line: `bruit agent` and the commands that talk to it, `bruit demo`, `bruit bench`, `bruit lab`.
+
+mod bench;
+mod cli;
+mod client;
+mod config;
+mod decode;
+mod demo;
+mod keys;
+mod lab;
+mod output;
+
+use bruit_daemon::settings::AgentOptions;
+use clap::CommandFactory;
+use cli::{Cli, Client, Command, Config, Keys};
+use std::process::ExitCode;
+
+/// Does what the command line says.
+pub fn run() -> ExitCode {
+    output::end_with_reader();
+    let cli = cli::parse();
+    let lines = cli.output.lines();
+    let done = match cli.command {
+        Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
+        Command::Client(command) => client::run(&command, cli.agent, cli.output),
+        Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
+        Command::Config(Config::Validate(options)) => config::validate(&options, lines),
+        // Settings that are given are what is asked about.
+        Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {
+            client::run(&Client::Config { origin }, cli.agent, cli.output)
+        }
+        Command::Config(Config::Show { origin, options }) => config::show(&options, origin, lines),
+        Command::Keys(Keys::Generate { out }) => keys::generate(out.as_deref(), lines),
+        Command::Keys(Keys::Ls { file: Some(file) }) => keys::list(&file, lines),
+        Command::Keys(Keys::Ls { file: None }) => client::run(&Client::Keys, cli.agent, cli.output),
+        Command::Decode(options) => decode::run(&options, lines),
+        Command::Demo(options) => demo::run(&options, lines),
+        Command::Bench(command) => bench::run(command, lines),
+        Command::Lab(command) => lab::run(command, lines),
+        Command::Version => {
+            output::version(lines);
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Completion { shell } => {
+            clap_complete::generate(shell, &mut Cli::command(), "bruit", &mut std::io::stdout());
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Man { dir } => output::manual(dir.as_deref()),
+    };
+    done.unwrap_or_else(|error| {
+        eprintln!("bruit: {error:#}");
+        ExitCode::FAILURE
+    })
+}

@@ -1,0 +1,123 @@
+//! What changes the node or the cluster.
+
+use crate::agent::{Agent, Phase};
+use crate::reload::Refused;
+use crate::settings::{listing, log_filter, seed};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use bruit::{Node, Status};
+use bruit_http::{Answer, Body, Caller, Problem, body_json};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tracing::info;
+
+/// The most seeds that one request joins through.
+const MAX_SEEDS: usize = 256;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Join {
+    addresses: Vec<String>,
+}
+
+pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+    let Join { addresses } = body_json(&body)?;
+    if addresses.is_empty() || addresses.len() > MAX_SEEDS {
+        return Err(Problem::bad(format!("give 1 to {MAX_SEEDS} addresses")));
+    }
+    let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
+    let seeds = seeds.map_err(|invalid| Problem::bad(invalid.to_string()))?;
+    agent.node.asked_by(caller.who()).join(&seeds).await?;
+    let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
+    Ok(Json(json!({ "joined": true, "live": live })))
+}
+
+/// Answers when the goodbye is said.
+pub(super) async fn leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>) -> Answer {
+    let _ = agent.leave_asked_by.set(caller.who());
+    agent.turn_to(Phase::Leaving);
+    let mut phase = agent.phase.subscribe();
+    let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
+    Ok(Json(json!({ "left": true })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ForceLeave {
+    name: String,
+    #[serde(default)]
+    prune: bool,
+    #[serde(default)]
+    force: bool,
+}
+
+/// How long one ping may take before a member is sent away, and how many there are: two of three may be lost.
+const ANSWER: (Duration, usize) = (Duration::from_millis(300), 3);
+
+/// Whether a member answers a ping in time. One that is believed to have left is not asked.
+async fn answers(node: &Node, name: &str) -> Result<bool, Problem> {
+    if node.member(name).await?.is_none_or(|member| member.status == Status::Left) {
+        return Ok(false);
+    }
+    for _ in 0..ANSWER.1 {
+        match timeout(ANSWER.0, node.ping(name)).await {
+            Ok(Ok(Some(_))) => return Ok(true),
+            // Silent, or too many are pinged to tell.
+            Ok(Ok(None)) | Err(_) => {}
+            Ok(Err(invalid)) => return Err(invalid.into()),
+        }
+    }
+    Ok(false)
+}
+
+pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+    let ForceLeave { name, prune, force } = body_json(&body)?;
+    if !force && name != agent.node.name() && answers(&agent.node, &name).await? {
+        let remedy =
+            "`bruit leave` on its own machine says goodbye; --force (\"force\": true) declares it to have left all the same";
+        return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} lives: it answers a ping. {remedy}")));
+    }
+    agent.node.asked_by(caller.who()).force_leave(&name, prune).await?;
+    Ok(Json(json!({ "name": name, "pruned": prune })))
+}
+
+/// Replaces all tags.
+pub(super) async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let tags: BTreeMap<String, String> = body_json(&body)?;
+    agent.set_tags(&tags).await?;
+    Ok(Json(json!(tags)))
+}
+
+/// A JSON merge patch (RFC 7396): a string sets a tag, null removes it, the others stay.
+pub(super) async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let patch: BTreeMap<String, Option<String>> = body_json(&body)?;
+    Ok(Json(json!(agent.patch_tags(patch).await?)))
+}
+
+pub(super) async fn reload(State(agent): State<Arc<Agent>>) -> Answer {
+    match crate::reload::reload(&agent).await {
+        Ok(outcome) => Ok(Json(json!(outcome))),
+        Err(Refused::Settings(faults)) => Err(Problem::bad_settings(faults.to_string(), listing::faults(&faults))),
+        Err(Refused::Node(error)) => Err(error.into()),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    filter: String,
+}
+
+/// Until the setting changes or the agent is restarted.
+pub(super) async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let Filter { filter } = body_json(&body)?;
+    let filter = log_filter(&filter).map_err(|invalid| Problem::bad(invalid.to_string()))?;
+    agent.log.set(filter.clone());
+    info!(target: "bruit::agent::api::change", filter = filter.text, "the log changes");
+    Ok(Json(json!({ "filter": agent.log.filter() })))
+}
