@@ -76,7 +76,7 @@ struct Fetched {
     upto: Mark,
 }
 
-/// What a talk did with its room.
+/// What a session did with its room.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Filled {
     /// Items given, long ones included.

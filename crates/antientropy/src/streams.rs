@@ -55,7 +55,7 @@ where
         Some(self.sessions.len() - 1)
     }
 
-    /// Whether there is a talk on this stream: a new one of somebody else is admitted if there is room.
+    /// Whether there is a session on this stream: a new one of somebody else is admitted if there is room.
     fn attends(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
         if self.sessions.iter().any(|session| session.stream == stream) {
             return true;

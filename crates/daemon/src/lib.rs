@@ -23,16 +23,14 @@ mod supervisor;
 pub use api::{OPENAPI, routes};
 pub use ring::become_ready;
 
-use agent::Agent;
-use agent::Phase;
+use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::ring::Standing;
 use bruit::{CoreConfig, Membership, Node, StartError};
 use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
-use settings::AgentOptions;
-use settings::{Loaded, PORT, Settings};
+use settings::{AgentOptions, Loaded, PORT, Settings};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;

@@ -29,10 +29,10 @@
 //!   contact. A count of all nodes, which neighbours share, tells an island from the own one: see `census`.
 //! * **Beside a table of all members**, while a cluster changes from the one to the other, it is lent that table: where somebody is who
 //!   is in it, the book knows already.
-//! * **The reserve** keeps 100 instead of 30, and half of it for those who have answered: see `reserve`.
+//! * **The reserve** keeps 100 instead of 30, and half of it for those who have answered: see `passive_view`.
 //!
-//! How the files divide it: `links` are the neighbours and how one becomes one; `walks` are joins and shuffles; `watch` finds
-//! failures and islands.
+//! How the files divide it: `active_view` has the neighbours and how one becomes one; `walks` are joins and shuffles;
+//! `failure_detection` finds failures and islands.
 
 mod active_view;
 mod card;

@@ -135,7 +135,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
-    let fuse = experiment.fuse(subject, &overlay);
+    let mid_send = experiment.mid_send(subject, &overlay);
     let mut cycles = Cycles::new(experiment.seed, overlay, node);
     if S::HOP_BY_HOP {
         cycles.hop_by_hop();
@@ -145,7 +145,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     }
     let mut population = Population::new(experiment);
     population.gone().for_each(|place| cycles.set_up(place, false));
-    fuse.into_iter().for_each(|fuse| cycles.arm(fuse));
+    mid_send.into_iter().for_each(|mid_send| cycles.arm(mid_send));
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     cycles.lose(experiment.loss_ppm);
     cycles.shuffle();
@@ -182,7 +182,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     }
     cycles.protocols().for_each(|protocol| sums.add(subject, protocol));
     let Tally { heard, wasted, .. } = cycles.tally();
-    sums.close(&mut outcome, experiment, [heard, wasted], cycles.fuse().map_or(0, CrashMidSend::unsaid));
+    sums.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 
@@ -264,8 +264,12 @@ impl Experiment {
         self.cut.is_some_and(|cut| (cut.from..cut.to).contains(&cycle))
     }
 
-    /// The fuse of an origin that crashes in the middle of its loop, if it does.
-    fn fuse<S: Subject>(&self, subject: &S, overlay: &S::Overlay) -> Option<CrashMidSend<<S::Protocol as Protocol>::Message>> {
+    /// How the origin crashes in the middle of its loop, if it does.
+    fn mid_send<S: Subject>(
+        &self,
+        subject: &S,
+        overlay: &S::Overlay,
+    ) -> Option<CrashMidSend<<S::Protocol as Protocol>::Message>> {
         let Some(Crash::Root { ppm }) = self.crash else { return None };
         let origin = self.origin();
         let sends = subject.sends(PeerId(u64::from(origin) + 1), &overlay.view(origin))?;

@@ -23,7 +23,7 @@ use std::time::Duration;
 /// scheduler's delay and below the shortest timeout of the slowest probe.
 pub const PAUSE: Duration = Duration::from_millis(500);
 
-/// A protocol, its desk and its book.
+/// A protocol, its effect sink and its address book.
 pub struct Node<P: Protocol> {
     pub(crate) protocol: P,
     pub(crate) effects: EffectSink<P>,

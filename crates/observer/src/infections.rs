@@ -132,18 +132,18 @@ mod tests {
 
     #[test]
     fn each_node_has_an_event_once_and_the_oldest_event_goes_first() {
-        let mut rumors = Infections::default();
+        let mut infections = Infections::default();
         for (node, at_ms) in [("n1", 7), ("n2", 9), ("n1", 30)] {
             let mut event = event(0);
             event["at_ms"] = at_ms.into();
-            rumors.delivered(node, &event);
+            infections.delivered(node, &event);
         }
-        assert_eq!(rumors.infections()["0"].as_array().map(Vec::len), Some(2));
-        rumors.quiet("n2", &json!({ "id": "0", "state": "removed" }));
-        assert_eq!(rumors.spread("0"), Coverage { infective: 1, removed: 1, hops: vec![2], between_ms: Some((7, 9)) });
-        assert_eq!(rumors.spread("0").within_ms(), Some(3));
-        (1..=KEPT).for_each(|id| rumors.delivered("n1", &event(id)));
-        assert_eq!(rumors.events().as_array().map(Vec::len), Some(KEPT));
-        assert!(rumors.infections().get("0").is_none());
+        assert_eq!(infections.infections()["0"].as_array().map(Vec::len), Some(2));
+        infections.quiet("n2", &json!({ "id": "0", "state": "removed" }));
+        assert_eq!(infections.spread("0"), Coverage { infective: 1, removed: 1, hops: vec![2], between_ms: Some((7, 9)) });
+        assert_eq!(infections.spread("0").within_ms(), Some(3));
+        (1..=KEPT).for_each(|id| infections.delivered("n1", &event(id)));
+        assert_eq!(infections.events().as_array().map(Vec::len), Some(KEPT));
+        assert!(infections.infections().get("0").is_none());
     }
 }

@@ -37,11 +37,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Semaphore;
 
-/// All that is watched, and what was seen of it. Clones are the same picture.
+/// All that is watched, and what was seen of it. Clones are the same observer.
 #[derive(Clone)]
 pub struct Observer(Arc<Observed>);
 
-/// What a [`Observer`] holds.
+/// What an [`Observer`] holds.
 pub struct Observed {
     /// What happened.
     pub journal: Journal,
@@ -53,7 +53,7 @@ pub struct Observed {
     membership: Membership,
     /// By name, in the order of [`watched::by_number`].
     watched: Mutex<BTreeMap<watched::Name, Watched>>,
-    rumors: Mutex<Infections>,
+    infections: Mutex<Infections>,
     packets: Packets,
     /// How many datagrams the demo loses, in percent.
     loss: AtomicU32,
@@ -90,7 +90,7 @@ impl Observer {
             me,
             membership,
             watched: Mutex::default(),
-            rumors: Mutex::default(),
+            infections: Mutex::default(),
             packets: Packets::default(),
             loss: AtomicU32::new(0),
             scenes: Mutex::default(),
@@ -109,8 +109,8 @@ impl Observer {
             on(&event);
             if let Some((kind, data)) = json::describe(node, &event).await {
                 match event {
-                    Event::Delivered(_) => lock(&self.rumors).delivered(node.name(), &data),
-                    Event::Quiet(_) => lock(&self.rumors).quiet(node.name(), &data),
+                    Event::Delivered(_) => lock(&self.infections).delivered(node.name(), &data),
+                    Event::Quiet(_) => lock(&self.infections).quiet(node.name(), &data),
                     _ => {}
                 }
                 self.journal.add(kind, &data);
@@ -172,7 +172,7 @@ impl Observed {
 
     /// How far this event has come.
     pub fn spread(&self, event: &str) -> Coverage {
-        lock(&self.rumors).spread(event)
+        lock(&self.infections).spread(event)
     }
 
     /// A scene of the demo was played.

@@ -83,7 +83,7 @@ pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
             seen.insert(one.name.clone(), view.values().map(|belief| (belief.name(), told(belief, &names))).collect());
         }
     }
-    let rumors = lock(&observer.rumors);
+    let infections = lock(&observer.infections);
     Ok(Json(json!({
         "demo": observer.is_demo(),
         "me": observer.me,
@@ -95,8 +95,8 @@ pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
         "loss": observer.loss.load(Ordering::Relaxed),
         "nodes": nodes(&watched, &views),
         "views": seen,
-        "events": rumors.events(),
-        "infections": rumors.infections(),
+        "events": infections.events(),
+        "infections": infections.infections(),
     })))
 }
 

@@ -67,5 +67,5 @@ pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
 /// The most things one turn may say or do, over all peers and streams: 10,000.
 ///
-/// A turn that says more has lost its bound; the desk that runs it asserts.
+/// A turn that says more has lost its bound; its sink asserts.
 pub const MAX_PER_TURN: u32 = 10_000;

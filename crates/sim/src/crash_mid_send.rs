@@ -16,7 +16,7 @@ impl<M> CrashMidSend<M> {
     }
 
     /// How many of the packets that its node said in a turn, in their order, are said before it crashes.
-    pub(crate) fn burn<'a>(&mut self, packets: impl Iterator<Item = &'a [M]>) -> usize
+    pub(crate) fn let_through<'a>(&mut self, packets: impl Iterator<Item = &'a [M]>) -> usize
     where
         M: 'a,
     {
@@ -31,7 +31,7 @@ impl<M> CrashMidSend<M> {
         said
     }
 
-    /// Another node is at the place of one, and has no fuse.
+    /// Another node is at the place of one, and does not crash.
     pub(crate) fn replaced(&mut self, node: u32) {
         if self.node == node {
             self.node = u32::MAX;
@@ -39,7 +39,7 @@ impl<M> CrashMidSend<M> {
     }
 
     /// Whether its node crashes now.
-    pub(crate) fn is_burnt(&self) -> bool {
+    pub(crate) fn has_crashed(&self) -> bool {
         self.left == 0
     }
 

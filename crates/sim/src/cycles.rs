@@ -63,7 +63,7 @@ pub struct Cycles<P: Protocol, O = Complete> {
     weighty: u64,
     tally: Tally,
     tap: Option<Tap<P::Message>>,
-    fuse: Option<CrashMidSend<P::Message>>,
+    mid_send: Option<CrashMidSend<P::Message>>,
 }
 
 /// What was said so far.
@@ -90,7 +90,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         let (order, dice, tally) = (Vec::new(), Rng::named(seed, PeerId::NONE, "order"), Tally::default());
         let (said, wave, links) = (Vec::new(), Vec::new(), Vec::new());
         let (loss_ppm, split, size, hop_by_hop, in_turn) = (0, None, None, false, false);
-        let (cycle, waves, weighty, tap, fuse) = (0, 0, 0, None, None);
+        let (cycle, waves, weighty, tap, mid_send) = (0, 0, 0, None, None);
         let mut cycles = Cycles {
             hosts,
             overlay,
@@ -111,7 +111,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             weighty,
             tally,
             tap,
-            fuse,
+            mid_send,
         };
         for i in 0..cycles.hosts.len() as u32 {
             cycles.turn(i, |p, cx| p.on_start(cx));
@@ -171,19 +171,19 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         let host = &mut self.hosts[i as usize];
         (host.timers, host.up) = (Timers::default(), true);
         let old = std::mem::replace(&mut host.protocol, protocol);
-        self.fuse.iter_mut().for_each(|fuse| fuse.replaced(i));
+        self.mid_send.iter_mut().for_each(|mid_send| mid_send.replaced(i));
         self.turn(i, |p, cx| p.on_start(cx));
         old
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub fn arm(&mut self, fuse: CrashMidSend<P::Message>) {
-        self.fuse = Some(fuse);
+    pub fn arm(&mut self, mid_send: CrashMidSend<P::Message>) {
+        self.mid_send = Some(mid_send);
     }
 
-    /// The fuse, if there is one.
-    pub fn fuse(&self) -> Option<&CrashMidSend<P::Message>> {
-        self.fuse.as_ref()
+    /// The crash that is armed, if any.
+    pub fn mid_send(&self) -> Option<&CrashMidSend<P::Message>> {
+        self.mid_send.as_ref()
     }
 
     /// Cycles so far.
@@ -370,10 +370,10 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             protocol.fill(&mut cx, Outlet::Stream(stream), &mut Room::new(&mut room));
             room.0.into_iter().for_each(|message| effects.streams.say(i, stream, message));
         }
-        if let Some(fuse) = self.fuse.as_mut().filter(|fuse| fuse.node == i) {
-            let said = fuse.burn(self.said[before..].iter().map(|said| from_ref(&said.message)));
+        if let Some(mid_send) = self.mid_send.as_mut().filter(|mid_send| mid_send.node == i) {
+            let said = mid_send.let_through(self.said[before..].iter().map(|said| from_ref(&said.message)));
             self.said.truncate(before + said);
-            *up &= !fuse.is_burnt();
+            *up &= !mid_send.has_crashed();
         }
         result
     }

@@ -209,14 +209,14 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
     }
 
     /// From now on a node crashes in the middle of what it says.
-    pub fn arm(&mut self, fuse: CrashMidSend<P::Message>) {
-        let shard = self.shard_of(fuse.node);
-        self.shards[shard].fuse = Some(fuse);
+    pub fn arm(&mut self, mid_send: CrashMidSend<P::Message>) {
+        let shard = self.shard_of(mid_send.node);
+        self.shards[shard].mid_send = Some(mid_send);
     }
 
-    /// The fuse, if there is one.
-    pub fn fuse(&self) -> Option<&CrashMidSend<P::Message>> {
-        self.shards.iter().find_map(|shard| shard.fuse.as_ref())
+    /// The crash that is armed, if any.
+    pub fn mid_send(&self) -> Option<&CrashMidSend<P::Message>> {
+        self.shards.iter().find_map(|shard| shard.mid_send.as_ref())
     }
 
     /// Makes some nodes slow from a moment on.

@@ -14,16 +14,15 @@
 //! * **Whoever is wrong about its own life is told.** An accused answers its accuser directly; one that is dead or
 //!   left to me and speaks is told so.
 //! * **Partitions heal by themselves**, whatever their length: some dead member is contacted every two periods, seeds
-//!   every minute (`care`).
+//!   every minute (`maintenance`).
 //! * **Admission.** A seed serves a bounded number of full syncs and sends the rest on (`admission`).
 //!
-//! * **A restart needs no seeds**: with a disk, those whom it knew are asked (`keep`).
+//! * **A restart needs no seeds**: with a disk, those whom it knew are asked (`persistence`).
 //!
 //! How the files divide it: `members` is the table, `member` the override order; `updates` merges what is said about
-//! members; `probe` and `suspicion` find failures; `pings` are the user's own; `news` spreads; `sync`, `join` and
-//! `admission` hold conversations; `leave` says goodbye; `busy` is what a quiet node has none of; `keep` remembers over
-//! restarts; `care` looks after the dead, the seeds and the clock; `cases` keeps why who was suspected; `dialect` lists what
-//! memberlist does otherwise.
+//! members; `probe` and `suspicion` find failures, and `suspicion_log` keeps why; `broadcast_queue` disseminates; `sync`, `join`
+//! and `admission` hold sessions; `leave` says goodbye; `active_state` is what a quiet node has none of; `maintenance` looks after
+//! the dead, the seeds and the clock; `dialect` lists what memberlist does otherwise.
 
 mod active_state;
 mod admission;

@@ -71,14 +71,14 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
     let (n, overlay) = (experiment.places(), subject.overlay(experiment));
     let mut watcher = Watcher { subject, truth: Truth::default(), record: Recorder::new(n), wasted: 0 };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
-    let fuse = experiment.fuse(subject, &overlay);
+    let mid_send = experiment.mid_send(subject, &overlay);
     let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
     let mut population = Population::new(experiment);
     for place in population.gone() {
         solo.set_up(place, false);
         watcher.record.crash(0, place);
     }
-    fuse.into_iter().for_each(|fuse| solo.arm(fuse));
+    mid_send.into_iter().for_each(|mid_send| solo.arm(mid_send));
     solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     let (mut outcome, mut heard, mut sums) = (Outcome::default(), 0, Sums::default());
     for cycle in 0.. {
@@ -109,7 +109,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
     }
     watcher.record.delays.tell(&mut outcome);
     solo.protocols().for_each(|protocol| sums.add(subject, protocol));
-    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.fuse().map_or(0, CrashMidSend::unsaid));
+    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 

@@ -67,11 +67,14 @@ impl Run<'_> {
 #[rustfmt::skip]
 pub static PAPERS: &[Entry] = &[
     entry("cassandra-wiki", Nothing,
-          "The exchange that Cassandra's architecture wiki walks through", |_| cassandra_wiki::paper()),
+          "The exchange that Cassandra's architecture wiki walks through",
+          |_| cassandra_wiki::paper()),
     entry("cassandra-round", Rounds,
-          "Whom a round of Cassandra's talks to: a live peer, an unreachable one, a seed", |run| cassandra_round::paper(run.rounds)),
+          "Whom a round of Cassandra's talks to: a live peer, an unreachable one, a seed",
+          |run| cassandra_round::paper(run.rounds)),
     entry("phi", Nothing,
-          "Accrual failure detection: how long a silence lasts until it convicts, mistakes beside detection time", |_| phi::paper()),
+          "Accrual failure detection: how long a silence lasts until it convicts, mistakes beside detection time",
+          |_| phi::paper()),
     entry("scuttlebutt", Quick, "Scuttlebutt under overload: how stale values grow, by whose news goes first", |run| {
         let (each, within) = run.or((scuttlebutt::RUNS, scuttlebutt::WITHIN), (1, 0.25));
         scuttlebutt::paper(each, within, run.threads, &mut run.counting(scuttlebutt::runs(each)))

@@ -67,7 +67,7 @@ pub(super) struct Shard<P: Protocol> {
     pub(super) told: Option<Vec<(Time, u32, P::Event)>>,
     pub(super) scale: Option<Scale<P::Message>>,
     /// Of one of its nodes.
-    pub(super) fuse: Option<CrashMidSend<P::Message>>,
+    pub(super) mid_send: Option<CrashMidSend<P::Message>>,
     pub(super) events: u64,
 }
 
@@ -90,7 +90,7 @@ impl<P: Protocol> Shard<P> {
             out: (0..shards).map(|_| Vec::new()).collect(),
             told: None,
             scale: None,
-            fuse: None,
+            mid_send: None,
             events: 0,
         };
         shard.remember(common.medium.remembers());
@@ -120,7 +120,7 @@ impl<P: Protocol> Shard<P> {
     pub(super) fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[(i - self.first) as usize];
         (host.timers, host.up) = (Timers::default(), true);
-        self.fuse.iter_mut().for_each(|fuse| fuse.replaced(i));
+        self.mid_send.iter_mut().for_each(|mid_send| mid_send.replaced(i));
         std::mem::replace(&mut host.protocol, protocol)
     }
 
@@ -293,11 +293,11 @@ impl<P: Protocol> Shard<P> {
             let mut cx = Context::new(time, wall, rng, &view, &mut effects);
             protocol.on_stream(&mut cx, refused, StreamNews::Closed(Why::Refused));
         }
-        let fuse = self.fuse.as_mut().filter(|fuse| fuse.node == me);
-        let burnt = fuse.is_some_and(|fuse| {
-            let said = fuse.burn(effects.said.iter().map(|(_, packet)| &**packet));
+        let mid_send = self.mid_send.as_mut().filter(|mid_send| mid_send.node == me);
+        let crashed = mid_send.is_some_and(|mid_send| {
+            let said = mid_send.let_through(effects.said.iter().map(|(_, packet)| &**packet));
             effects.said.truncate(said);
-            fuse.is_burnt()
+            mid_send.has_crashed()
         });
         let leaves = common.stalls.map_or(now, |stalls| stalls.passes(me, now));
         if leaves > now && !effects.said.is_empty() {
@@ -325,7 +325,7 @@ impl<P: Protocol> Shard<P> {
             }
         }
         witness.turned(time, me, after, protocol);
-        if burnt {
+        if crashed {
             *up = false;
             witness.crashed(time, me);
         }
