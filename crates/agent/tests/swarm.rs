@@ -3,6 +3,7 @@
 //! The seeds are the same in every run, so that a change that breaks something is the change that broke it; by hand,
 //! `bruit lab check --seeds 500 --seed random` looks further. A run that fails names the command that replays it.
 
+use serde_json::json;
 use std::process::Command;
 
 fn bruit(args: &[&str]) {
@@ -30,6 +31,21 @@ fn seeds_that_found_something_find_nothing() {
     for seed in ["1293", "10316", "10947", "12151", "12184", "12437", "12908", "14200", "14285", "12105753"] {
         bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
     }
+}
+
+/// A value that is taken to fit a packet, and does not once it is sealed, would never arrive (seed 13012063).
+#[test]
+fn values_of_every_size_around_a_sealed_packet_are_replicated() {
+    let starts = (0..2).map(|node| json!({ "at_ms": node, "do": "start", "node": node }));
+    let write = |i| json!({ "at_ms": 10_000 + 100 * i, "do": "write", "node": 1, "key": i, "keys": 1, "bytes": 1_090 + i });
+    let script: Vec<_> = starts.chain((0..80).map(write)).collect();
+    let case = json!({
+        "seed": 1, "nodes": 2, "seeds": [0], "links": {}, "tombstone_s": 60, "sealed": true, "kv": true,
+        "calm_ms": 20_000, "end_ms": 170_000, "script": script,
+    });
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/sizes.json");
+    std::fs::write(file, case.to_string()).expect("a file");
+    bruit(&["lab", "replay", file]);
 }
 
 #[test]
