@@ -80,7 +80,7 @@ impl Swim {
 
     /// What one that has left says of itself.
     pub(crate) fn goodbye(&self) -> Option<Update> {
-        self.active.leave.as_ref().filter(|leave| leave.goodbye).map(|_| self.notify_dead(self.me()))
+        self.active.leave.as_ref().filter(|leave| leave.goodbye).map(|_| self.tombstone(self.me()))
     }
 
     /// Somebody acknowledges what came with a goodbye.
@@ -107,11 +107,11 @@ impl Swim {
         let since = dead - (self.config.probe_every * u32::from(self.config.health_limit) + verdict);
         let mut left: Vec<_> = self.members.gone_ones().filter(|m| m.status == Status::Left && m.since >= since).collect();
         left.sort_unstable_by_key(|m| (std::cmp::Reverse(m.since), m.id()));
-        let epitaphs: Vec<Update> = left.into_iter().take(MAX_RETOLD).map(|m| self.notify_dead(m)).collect();
-        for notify_dead in epitaphs {
-            cx.send(peer, Message::Update(notify_dead.clone()));
-            if !self.tells(notify_dead.about()) {
-                self.broadcast(cx, notify_dead, Some(peer));
+        let tombstones: Vec<Update> = left.into_iter().take(MAX_RETOLD).map(|m| self.tombstone(m)).collect();
+        for tombstone in tombstones {
+            cx.send(peer, Message::Update(tombstone.clone()));
+            if !self.tells(tombstone.about()) {
+                self.broadcast(cx, tombstone, Some(peer));
             }
         }
     }
@@ -120,7 +120,7 @@ impl Swim {
     pub(crate) fn insists_on_goodbye(&self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64) -> bool {
         let held = self.members.get(peer).filter(|m| m.status == Status::Left && m.incarnation >= incarnation);
         let Some(held) = held.filter(|_| self.native()) else { return false };
-        cx.reply(from.path, Message::Update(self.notify_dead(held)));
+        cx.reply(from.path, Message::Update(self.tombstone(held)));
         true
     }
 

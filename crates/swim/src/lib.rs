@@ -341,7 +341,7 @@ impl Protocol for Swim {
             return;
         }
         self.start_probing(cx);
-        self.start_care(cx);
+        self.start_maintenance(cx);
         self.rejoin(cx);
     }
 

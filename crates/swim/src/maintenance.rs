@@ -20,8 +20,8 @@ pub(crate) struct Isolation {
     pub(crate) isolated: bool,
     /// Since when what comes is a sign of life: not what had waited while this node slept for long.
     pub(crate) awake: Time,
-    /// The last ping before this node woke, while none after it has been answered.
-    asleep: Option<u32>,
+    /// From waking until a ping of later is answered.
+    asleep: Option<Backlog>,
     pub(crate) rival: Rival,
     mismatch: Mismatch,
 }
@@ -33,6 +33,15 @@ bruit_kit::idle!(Isolation {
     rival: Rival { session: 0, words: 0 },
     mismatch: Mismatch { contacts: 0, since: Time::ZERO }
 });
+
+/// What the socket kept for a node that slept.
+#[derive(Clone, Copy)]
+struct Backlog {
+    /// This node's last ping before it woke.
+    before: u32,
+    /// Pings of others that it may still hold.
+    pings: u16,
+}
 
 /// The last process that spoke under this node's name and has the better right to it.
 pub(crate) struct Rival {
@@ -48,14 +57,16 @@ struct Mismatch {
 
 /// A view that changed this recently differs from others by nature.
 const FRESH: Duration = Duration::from_millis(400);
-/// Periods in which a node that slept is through with what its socket kept, even if nobody answers it: the agent's buffer
-/// holds 1,000 packets, so it takes 17 a second or more.
+/// Periods without a member's ping after which a node that slept is through with what its socket kept, even if nobody
+/// answers it.
 const DROWSY: u32 = 60;
+/// Packets that the agent's socket keeps.
+const MAX_BACKLOG: u16 = 1_000;
 /// A mismatch this old is one, whatever changes meanwhile.
 const OLD: Duration = Duration::from_secs(3);
 
 impl Swim {
-    pub(crate) fn start_care(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn start_maintenance(&mut self, cx: &mut Context<'_, Self>) {
         self.maintenance.at = cx.now + self.config.reconnect_every;
         self.maintenance.seeds_at = cx.now + self.config.seeds_every;
     }
@@ -67,15 +78,29 @@ impl Swim {
     /// must stay below half.
     pub(crate) fn wake(&mut self, now: Time, lost: Duration) {
         if lost >= self.config.tombstone / 8 {
-            self.active.isolation.awake = now + (self.config.probe_every * DROWSY).min(self.config.tombstone / 2);
-            self.active.isolation.asleep = Some(self.last_seq());
+            self.active.isolation.awake = now + self.drowsy_for();
+            self.active.isolation.asleep = Some(Backlog { before: self.last_seq(), pings: MAX_BACKLOG });
             self.active.news.forget_all();
+        }
+    }
+
+    fn drowsy_for(&self) -> Duration {
+        (self.config.probe_every * DROWSY).min(self.config.tombstone / 2)
+    }
+
+    /// A datagram brings a ping. While members are heard and none answers, the socket is not drained, however long that takes
+    /// a slow processor. Only the live count: they are probed, so their answer ends it.
+    pub(crate) fn pinged(&mut self, now: Time, by: PeerId) {
+        let Some(backlog) = self.active.isolation.asleep else { return };
+        if backlog.pings > 0 && self.is_drowsy(now) && self.members.status(by).is_some_and(Status::is_live) {
+            self.active.isolation.awake = now + self.drowsy_for();
+            self.active.isolation.asleep = Some(Backlog { pings: backlog.pings - 1, ..backlog });
         }
     }
 
     /// A datagram answers the ping of this number.
     pub(crate) fn answered(&mut self, now: Time, seq: u32) {
-        let Some(before) = self.active.isolation.asleep else { return };
+        let Some(Backlog { before, .. }) = self.active.isolation.asleep else { return };
         if (1..=self.last_seq().wrapping_sub(before)).contains(&seq.wrapping_sub(before)) {
             let isolation = &mut self.active.isolation;
             // What was heard at this very moment may have waited, too.
@@ -88,7 +113,7 @@ impl Swim {
         now < self.active.isolation.awake
     }
 
-    pub(crate) fn take_care(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn maintain(&mut self, cx: &mut Context<'_, Self>) {
         if cx.now < self.maintenance.at {
             return;
         }
@@ -196,8 +221,8 @@ impl Swim {
             None if self.is_settling() => {}
             None => return cx.reply(from.path, Message::Who),
             Some(status) if self.tells_the_dead(status) => {
-                let notify_dead = self.members.get(peer).map(|held| self.notify_dead(held));
-                return notify_dead.into_iter().for_each(|notify_dead| cx.reply(from.path, Message::Update(notify_dead)));
+                let tombstone = self.members.get(peer).map(|held| self.tombstone(held));
+                return tombstone.into_iter().for_each(|tombstone| cx.reply(from.path, Message::Update(tombstone)));
             }
             Some(_) => {}
         }
@@ -290,6 +315,22 @@ mod tests {
     fn who_slept_and_is_never_answered_is_drowsy_for_a_while_only() {
         let ends = |tombstone| (0..100).find(|s| !woken(tombstone, tombstone).is_drowsy(after(*s)));
         assert_eq!([MINUTE, 60 * MINUTE].map(ends), [Some(30), Some(60)]);
+    }
+
+    /// The lab's seed 13010432.
+    #[test]
+    fn pings_of_members_keep_drowsy_while_they_may_have_waited() {
+        let ends = |status| {
+            let mut swim = woken(MINUTE, MINUTE);
+            let record = Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
+            let peer = record.id();
+            swim.members.insert(Arc::new(record), 1, status, Time::ZERO);
+            (1..2_000).find(|s| {
+                swim.pinged(after(*s), peer);
+                !swim.is_drowsy(after(*s))
+            })
+        };
+        assert_eq!([Status::Alive, Status::Left].map(ends), [Some(1_030), Some(30)]);
     }
 
     #[test]

@@ -136,7 +136,7 @@ impl Swim {
             self.probe_failed(cx);
         }
         cx.set(Timer::Probe, self.health.scale(self.config.probe_every));
-        self.take_care(cx);
+        self.maintain(cx);
         self.probe_somebody(cx, false);
     }
 
@@ -298,7 +298,10 @@ impl Swim {
                 self.say_goodbye(cx, stream);
                 cx.close(stream);
             }
-            None => self.compare(cx, from, digest),
+            None => {
+                from.peer.into_iter().for_each(|peer| self.pinged(cx.now, peer));
+                self.compare(cx, from, digest);
+            }
         }
     }
 

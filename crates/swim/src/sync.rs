@@ -313,7 +313,7 @@ impl Swim {
         // One that comes back may remember them.
         let back = self.members.get(but).is_some_and(|m| m.incarnation > 0);
         let left = self.members.gone_ones().filter(|m| back && m.status == crate::Status::Left && m.id() != but);
-        let left: Vec<Outgoing> = left.map(|m| Outgoing::Message(Message::Update(self.notify_dead(m)))).collect();
+        let left: Vec<Outgoing> = left.map(|m| Outgoing::Message(Message::Update(self.tombstone(m)))).collect();
         let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
         if let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_WAITING) {
             session.out.extend(left);

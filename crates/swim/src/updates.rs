@@ -116,13 +116,13 @@ impl Swim {
         let Some(stream) = from.path.stream() else { return };
         let Some(held) = self.members.get(peer) else { return };
         if !held.is_live() && held.incarnation >= incarnation {
-            let update = self.notify_dead(held);
+            let update = self.tombstone(held);
             self.say(cx, stream, Message::Update(update));
         }
     }
 
     /// What is said of a member that is gone.
-    pub(crate) fn notify_dead(&self, member: &Member) -> Update {
+    pub(crate) fn tombstone(&self, member: &Member) -> Update {
         let (peer, incarnation) = (member.id(), member.incarnation);
         match member.status {
             Status::Left => Update::Left { peer, incarnation, clock: member.intent, prune: member.pruned },
