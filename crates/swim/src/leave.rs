@@ -5,8 +5,11 @@ use bruit_proto::{Context, Duration, Origin, PeerId, StreamId, Time};
 /// A goodbye under way.
 pub(crate) struct Leave {
     until: Time,
-    /// Who was told, and with which ping.
-    told: Vec<(PeerId, u32)>,
+    /// The number of all its pings, so that an answer counts however often it was asked for meanwhile.
+    seq: u32,
+    /// Who was pinged and has not answered.
+    told: Vec<PeerId>,
+    /// Answers. A member may give several, so that one that has just crashed does not hold up a small cluster.
     heard: u32,
     over: bool,
     /// The name goes too: not so where another process keeps it.
@@ -44,7 +47,8 @@ impl Swim {
         });
         // Neighbours of a partial view were told by whoever knows them: that and what was said last is to leave before the process ends.
         let within = if self.is_partial() { AGAIN } else { self.config.leave_within };
-        self.active.leave = Some(Leave { until: cx.now + within, told: vec![], heard: 0, over: false, goodbye });
+        let seq = self.next_seq();
+        self.active.leave = Some(Leave { until: cx.now + within, seq, told: vec![], heard: 0, over: false, goodbye });
         self.restart_probing(cx);
         for timer in [Timer::Probe, Timer::Suspicion, Timer::Join, Timer::Settle] {
             cx.cancel(timer);
@@ -53,19 +57,17 @@ impl Swim {
     }
 
     pub(crate) fn go_on_leaving(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(leave) = &self.active.leave else { return };
         let enough = if self.is_partial() { ENOUGH } else { ENOUGH.min(self.members.live_count()) };
+        let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
         if leave.over || leave.heard >= enough || cx.now >= leave.until {
             return self.gone(cx);
         }
-        let told: Vec<PeerId> = leave.told.iter().map(|t| t.0).collect();
-        let again = told.len() >= (self.members.live_count() as usize).min(MAX_TOLD);
-        for peer in pick_live(&self.members, cx.rng, ENOUGH, |p| !again && told.contains(&p)) {
-            let seq = self.next_seq();
-            cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
-            let leave = self.active.leave.as_mut().expect("a leave is under way");
-            leave.told.retain(|t| t.0 != peer);
-            leave.told.push((peer, seq));
+        let again = leave.told.len() >= (self.members.live_count() as usize).min(MAX_TOLD);
+        for peer in pick_live(&self.members, cx.rng, ENOUGH, |peer| !again && leave.told.contains(&peer)) {
+            cx.send(peer, Message::Ping { seq: leave.seq, digest: self.members.digest() });
+            if !leave.told.contains(&peer) {
+                leave.told.push(peer);
+            }
         }
         cx.set(Timer::Leave, AGAIN);
     }
@@ -85,9 +87,9 @@ impl Swim {
 
     /// Somebody acknowledges what came with a goodbye.
     pub(crate) fn left_word_arrived(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
-        let Some(leave) = self.active.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
+        let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
         let before = leave.told.len();
-        leave.told.retain(|t| *t != (peer, seq));
+        leave.told.retain(|t| (*t, leave.seq) != (peer, seq));
         if leave.told.len() < before {
             leave.heard += 1;
             if leave.heard >= ENOUGH.min(self.members.live_count()) {
@@ -125,7 +127,7 @@ impl Swim {
     }
 
     fn gone(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(leave) = self.active.get_mut().and_then(|busy| busy.leave.as_mut()) else { return };
+        let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
         cx.cancel(Timer::Leave);
         if !std::mem::replace(&mut leave.over, true) {
             cx.notify(Event::Gone);

@@ -1,6 +1,7 @@
 //! SWIM alone in the harness: no node, no codec.
 
 mod common;
+use bruit_proto::harness::Links;
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol, Record, Tags};
 use bruit_swim::{Event, Message, Status, Update};
 use common::{Cluster, secs};
@@ -81,6 +82,18 @@ fn a_leave_is_seen_as_left() {
     c.h.kill(2);
     c.h.run(secs(20));
     assert!(c.all_see(2, Status::Left));
+}
+
+/// The goodbye is said again before the first answer can be back.
+#[test]
+fn a_leave_takes_one_round_trip_on_long_links() {
+    let way = Duration::from_millis(70);
+    let mut c = Cluster::linked(3, 4, Links { delay: (way, way), ..Links::default() });
+    c.join_all();
+    c.until(secs(10), Cluster::agree).expect("all join");
+    c.h.turn(2, |s, cx| s.leave(cx));
+    c.h.run(3 * way);
+    assert!(c.h.events(2).contains(&Event::Gone));
 }
 
 #[test]

@@ -26,8 +26,11 @@ impl Cluster {
     }
 
     pub(crate) fn lossy(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
-        let names: Vec<String> = (1..=n).map(|i| format!("n{i}")).collect();
-        Cluster::build(names, seed, Links { loss_ppm, ..Links::default() }, Config::of(Profile::Lan))
+        Cluster::linked(n, seed, Links { loss_ppm, ..Links::default() })
+    }
+
+    pub(crate) fn linked(n: u32, seed: u64, links: Links) -> Cluster {
+        Cluster::build((1..=n).map(|i| format!("n{i}")).collect(), seed, links, Config::of(Profile::Lan))
     }
 
     pub(crate) fn of(n: u32, seed: u64, config: Config) -> Cluster {
