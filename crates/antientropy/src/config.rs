@@ -70,7 +70,7 @@ impl Default for Config {
             rest: 1,
             exchange: Exchange::PushPull,
             compare: Compare::Merkle,
-            packet: 1160,
+            packet: bruit_proto::MAX_MESSAGE,
             burst: 64 << 10,
             most: 32 << 20,
             leaf: 8,

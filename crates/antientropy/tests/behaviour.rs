@@ -126,7 +126,7 @@ fn peel_back_goes_as_far_back_as_what_differs() {
     };
     let (near, far, all) = (ago(10), ago(2_000), ago(20_000));
     // A version takes 10 to 12 bytes. Both may begin at once.
-    assert!(near < 2 * 1_160 + 300, "{near}");
+    assert!(near < 2 * bruit_proto::MAX_MESSAGE as u64 + 300, "{near}");
     assert!((2_000 * 10..2 * 3 * 2_000 * 12).contains(&far), "{far}");
     assert!(all > 20_000 * 10, "{all}");
 }

@@ -129,7 +129,8 @@ impl Driver {
         self
     }
 
-    /// The largest datagram, in bytes. 1,200 unless set, which survives tunnels.
+    /// The largest datagram, in bytes. 1,200 unless set, which survives tunnels. A message is never cut: one that a lower limit
+    /// does not hold travels alone, in up to 1,200 bytes.
     pub fn packet(mut self, bytes: usize) -> Driver {
         self.packet = bytes;
         self

@@ -26,8 +26,6 @@ impl Default for Config {
             every: Duration::from_secs(1),
             rest: 30,
             compare: Compare::Sketch,
-            // Of 1,200 bytes a seal takes 39 and a message's length 2. What is longer than the rest must go by stream.
-            packet: 1_150,
             ..antientropy::Config::default()
         };
         Config { max: 256 << 20, fan_out: 16, alone: Duration::from_secs(2), disk: true, repair: Arc::new(repair) }

@@ -8,7 +8,7 @@ use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::{
     Batch, Class, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Why, Wire,
 };
-use bruit_wire::{Envelope, Packer, is_sealed};
+use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_sealed};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,8 +123,19 @@ where
         match draft.packer.append(envelope, message) {
             Ok(None) => {}
             Ok(Some(full)) => self.dispatch(to, full),
-            Err(_) => self.counters.drop().too_large += 1,
+            Err(_) => self.alone(to.address, message).into_iter().for_each(|packer| self.dispatch(to, packer)),
         }
+    }
+
+    /// A packet of one message. Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would say a dropped message
+    /// again for ever, so it may exceed a limit below the default: IP cuts it into fragments.
+    fn alone(&mut self, to: SocketAddr, message: &P::Message) -> Option<Packer> {
+        let mut packer = Packer::new(&self.envelope, self.book.limit(to, self.packet.max(DEFAULT_PACKET)));
+        if packer.push(message) {
+            return Some(packer);
+        }
+        self.counters.drop().too_large += 1;
+        None
     }
 
     fn answer(&mut self, id: StreamId, message: &P::Message) {
@@ -158,10 +169,7 @@ where
         self.count();
         assert!(message.for_group(), "said to a group: {message:?}");
         let Some(group) = self.group.as_ref().map(|group| group.address) else { return };
-        let mut packer = Packer::new(&self.envelope, self.book.limit(group, self.packet));
-        if !packer.push(&message) {
-            return self.counters.drop().too_large += 1;
-        }
+        let Some(packer) = self.alone(group, &message) else { return };
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
         let bytes = self.envelope.close_group(draft);

@@ -20,7 +20,8 @@ pub struct Settings {
     pub seed: u64,
     /// Cluster label: packets of other labels are not ours.
     pub label: String,
-    /// The largest datagram, in bytes; taken between [`bruit_wire::MIN_PACKET`] and [`bruit_wire::MAX_PACKET`].
+    /// The largest datagram, in bytes; taken between [`bruit_wire::MIN_PACKET`] and [`bruit_wire::MAX_PACKET`]. A message
+    /// that it does not hold travels alone, in up to [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub packet: usize,
     /// How packets and streams are sealed; `None`: they travel in the open.
     pub seal: Option<Seal>,

@@ -65,6 +65,10 @@ pub use time::{Time, Wall};
 pub use timers::Timers;
 pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
+/// The longest message that every node sends as a datagram, sealed or not, in bytes: 1,150. What is longer needs a stream, or
+/// nodes that are set to larger packets.
+pub const MAX_MESSAGE: usize = 1_150;
+
 /// The most things one turn may say or do, over all peers and streams: 10,000.
 ///
 /// A turn that says more has lost its bound; its sink asserts.

@@ -151,7 +151,7 @@ impl Default for Config {
             every: Duration::from_secs(1),
             round: Round::CASSANDRA,
             order: Order::default(),
-            packet: 1_150,
+            packet: bruit_proto::MAX_MESSAGE,
             values: usize::MAX,
             spread: true,
             threshold: 8.0,

@@ -1,10 +1,13 @@
 use crate::envelope::Envelope;
-use crate::message::put_message;
-use bruit_proto::{Offer, PeerId, Wire};
+use crate::local_session::RESERVE;
+use crate::message::{length_size, put_message};
+use bruit_proto::{MAX_MESSAGE, Offer, PeerId, Wire};
 
 /// The packet limit unless told otherwise, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 less 40 for IPv6, 8 for
 /// UDP and 32 for a tunnel (RFC 8200, section 5).
 pub const DEFAULT_PACKET: usize = 1_200;
+
+const _: () = assert!(Envelope::HEADER + RESERVE + length_size(MAX_MESSAGE) + MAX_MESSAGE <= DEFAULT_PACKET);
 
 /// The smallest packet limit: 576 bytes that any IPv4 host takes, less 60 for the longest IPv4 header and 8 for UDP (RFC
 /// 791, section 3.2).

@@ -15,8 +15,9 @@ const GIVE: f64 = VERSION + 2.0;
 const CHECK: f64 = 10.0;
 /// Sixteen sums, and the tag and the depth of the part; half a byte more for each division.
 const SUMS: f64 = 8.0 * 16.0 + 2.0;
-/// What a list of a piece takes beside its versions: 53 bytes at most, of 1,160.
-const HEAD: f64 = 1.0 + 53.0 / (1160.0 - 55.0);
+const MESSAGE: f64 = bruit_proto::MAX_MESSAGE as f64;
+/// What a list of a piece takes beside its versions: 53 bytes at most, of a message.
+const HEAD: f64 = 1.0 + 53.0 / (MESSAGE - 55.0);
 /// How far a run may be from what is expected: where items lie is chance.
 const WITHIN_SHARE: f64 = 0.1;
 
@@ -187,10 +188,10 @@ fn recent(d: f64) -> Expected {
 /// a time doubles, up to a burst.
 fn peel(newer: f64, d: f64) -> Expected {
     let depth = newer * VERSION;
-    let over = (depth + 2.0 * 1160.0).min(65_536.0 + 1160.0);
+    let over = (depth + 2.0 * MESSAGE).min(65_536.0 + MESSAGE);
     let low = (depth + given(d)) * (1.0 - WITHIN_SHARE);
     let high = ((depth + over) * HEAD + given(d)) * (1.0 + WITHIN_SHARE) + 100.0;
-    let doublings = 1.0 + libm::log2(1.0 + depth / 1160.0).min(6.0);
+    let doublings = 1.0 + libm::log2(1.0 + depth / MESSAGE).min(6.0);
     Expected { bytes: [low, high], round_trips: [1.0, depth / 65_536.0 / 2.0 * 1.2 + doublings / 2.0 + 3.0] }
 }
 

@@ -245,6 +245,8 @@ impl Run<'_> {
             self.busiest = self.busiest.max(packets);
             let what = if total.largest > LARGEST {
                 format!("sent a packet of {} bytes", total.largest)
+            } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
+                "said what no packet holds".into()
             } else if packets > PACKETS_PER_S + copies || bytes > BYTES_PER_S + copies * EVENT + values {
                 format!("sends {packets} packets and {bytes} bytes a second")
             } else if self.world.streams(i) > STREAMS {
