@@ -31,7 +31,7 @@ async fn an_event_larger_than_a_packet_arrives() {
     let [a, b] = two().await;
     let mut events = b.events();
     a.event("large", [7; 500]).await.unwrap();
-    until(async || matches!(events.try_next(), Some(Event::User { .. }))).await;
+    until(async || matches!(events.try_next(), Some(Event::Delivered(_)))).await;
 }
 
 #[tokio::test]
