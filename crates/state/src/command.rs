@@ -91,7 +91,7 @@ impl<S: Spread> State<S> {
         if size > self.config.value {
             return Err(Refused::Value { size, limit: self.config.value });
         }
-        let fine = self.guard.check(self.me, key, value, cx.now, true);
+        let fine = self.validator.check(self.me, key, value, cx.now, true);
         fine.map_err(|breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach })
     }
 
@@ -137,7 +137,7 @@ impl<S: Spread> State<S> {
             self.table.bury(node, generation);
             self.table.grow_old(node, Quiet::from(cx.now));
         }
-        self.guard.forget(node);
+        self.validator.forget(node);
         self.spread.forget(node);
         cx.notify(Event::Removed(node));
         self.disseminate(cx, node, 0, None);

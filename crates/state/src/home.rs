@@ -89,7 +89,7 @@ impl<S: Spread> State<S> {
         }
         let Some(text) = &kept.value else { return true };
         let value = Value { value: text.clone(), version: 0, stamp: Some(kept.stamp) };
-        let fine = text.len() <= Value::MAX && self.guard.admits(kept.writer, key, &value, cx.now);
+        let fine = text.len() <= Value::MAX && self.validator.admits(kept.writer, key, &value, cx.now);
         self.counters.breaches += u64::from(!fine);
         let room = self.table.common.has_room(key);
         self.table.full += u64::from(!room);

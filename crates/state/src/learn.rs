@@ -44,11 +44,11 @@ impl<S: Spread> State<S> {
             .map_or((HeartBeat::default(), 0), |entry| (entry.endpoint.heart_beat, entry.endpoint.max_version()));
         let later = delta.generation > held.generation;
         if later && delta.above == 0 {
-            self.guard.forget(node);
+            self.validator.forget(node);
         }
-        let State { table, guard, stamps, counters, .. } = self;
+        let State { table, validator, stamps, counters, .. } = self;
         let outcome =
-            table.take(delta, cx.now, &mut |key, value| admits(guard, stamps, counters, (cx.now, cx.wall), node, key, value));
+            table.take(delta, cx.now, &mut |key, value| admits(validator, stamps, counters, (cx.now, cx.wall), node, key, value));
         if !self.heed(cx, from, delta, outcome.taken, gaps) {
             return false;
         }
@@ -115,7 +115,7 @@ impl<S: Spread> State<S> {
             Taken::Shutdown => self.dead(cx, node),
             Taken::Removed => {
                 self.live.retain(|peer| *peer != node);
-                self.guard.forget(node);
+                self.validator.forget(node);
                 self.spread.forget(node);
                 cx.notify(Event::Removed(node));
             }
@@ -171,7 +171,7 @@ impl<S: Spread> State<S> {
         for (key, value) in values.iter().filter(|x| x.0.is_shared()) {
             let newer = self.table.shown(key).is_none_or(|(_, shown)| shown.stamp < value.stamp);
             let fine = newer && value.stamp.is_some_and(|stamp| self.stamps.witness(stamp, cx.wall).is_ok());
-            if !fine || self.was_removed(key, value) || !self.guard.admits(self.me, key, value, cx.now) {
+            if !fine || self.was_removed(key, value) || !self.validator.admits(self.me, key, value, cx.now) {
                 continue;
             }
             if self.repeat(cx, key, value) {
@@ -203,7 +203,7 @@ impl<S: Spread> State<S> {
 
 /// Whether a value of another node is within its bounds: not stamped from too far ahead, and as its schema says.
 pub(crate) fn admits(
-    guard: &mut Validator,
+    validator: &mut Validator,
     stamps: &mut Hlc,
     counters: &mut Counters,
     (now, wall): (Time, Wall),
@@ -215,7 +215,7 @@ pub(crate) fn admits(
         counters.too_far += 1;
         return false;
     }
-    let fine = guard.admits(node, key, value, now);
+    let fine = validator.admits(node, key, value, now);
     counters.breaches += u64::from(!fine);
     fine
 }

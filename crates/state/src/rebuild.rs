@@ -75,14 +75,14 @@ impl<S: Spread> State<S> {
 
     /// Takes what belongs to a namespace that is being rebuilt.
     pub(crate) fn restore(&mut self, cx: &mut Context<'_, Self>, delta: &Delta) {
-        let State { table, guard, stamps, counters, rebuild, .. } = self;
+        let State { table, validator, stamps, counters, rebuild, .. } = self;
         let Some(rebuild) = rebuild else { return };
         let node = delta.node;
         let Some(version) = rebuild.left.get(&node).copied() else { return };
         if delta.above > version {
             return;
         }
-        let mut accept = |key: &_, value: &_| admits(guard, stamps, counters, (cx.now, cx.wall), node, key, value);
+        let mut accept = |key: &_, value: &_| admits(validator, stamps, counters, (cx.now, cx.wall), node, key, value);
         for (key, value) in table.restore(delta, &rebuild.namespace, &mut accept) {
             cx.notify(Event::Changed { node, key, value });
         }

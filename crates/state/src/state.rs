@@ -71,7 +71,7 @@ pub struct State<S: Spread = Relay> {
     pub(crate) said_upto: Option<Key>,
     /// The shared keys that this node removed, and when.
     pub(crate) removed: BTreeMap<Key, Hlc>,
-    pub(crate) guard: Validator,
+    pub(crate) validator: Validator,
     /// How changes travel ahead of the exchange.
     pub(crate) spread: S,
     pub(crate) seeds: Vec<PeerId>,
@@ -128,7 +128,7 @@ impl<S: Spread> State<S> {
             home: None,
             said_upto: None,
             removed: BTreeMap::new(),
-            guard: Validator::new(config.schemas.clone()),
+            validator: Validator::new(config.schemas.clone()),
             spread,
             seeds: Vec::new(),
             phase: Phase::Running,
@@ -161,7 +161,7 @@ impl<S: Spread> State<S> {
     /// Other schemas hold from now on, for what is set and for what arrives; what is held stays, until its namespace is
     /// [`reset`](State::reset) or its owner says something else.
     pub fn set_schemas(&mut self, schemas: BTreeMap<Key, Schema>) {
-        self.guard.replace(schemas);
+        self.validator.replace(schemas);
     }
 
     /// What a node says under one of its own keys.
@@ -212,7 +212,7 @@ impl<S: Spread> State<S> {
 
     /// Who said what that broke its schema, and how often.
     pub fn refusals(&self) -> impl Iterator<Item = (PeerId, &Key, u64)> {
-        self.guard.refused()
+        self.validator.refused()
     }
 
     /// The sum over all that is known: equal knowledge is an equal sum.
@@ -227,12 +227,17 @@ impl<S: Spread> State<S> {
 
     /// How many pieces are held: nodes, numbers and refusals, quarantines.
     pub fn held(&self) -> usize {
-        self.table.len() + self.guard.len() + self.quarantine.len() + self.removed.len() + self.table.common.len()
+        self.table.len() + self.validator.len() + self.quarantine.len() + self.removed.len() + self.table.common.len()
     }
 
     /// What happened so far.
     pub fn counters(&self) -> Counters {
-        Counters { full: self.table.full, unnamed: self.guard.beyond(), backlog_dropped: self.spread.dropped(), ..self.counters }
+        Counters {
+            full: self.table.full,
+            unnamed: self.validator.beyond(),
+            backlog_dropped: self.spread.dropped(),
+            ..self.counters
+        }
     }
 
     /// How many there are to tell.
@@ -335,7 +340,7 @@ impl<S: Spread> State<S> {
     /// Forgets a node, and does not hear of it until everybody has.
     fn drop_node(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         let Some(entry) = self.table.remove(node) else { return };
-        self.guard.forget(node);
+        self.validator.forget(node);
         self.spread.forget(node);
         if self.quarantine.len() < self.config.nodes {
             let until = cx.now + self.config.quarantine;

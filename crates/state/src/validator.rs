@@ -94,11 +94,11 @@ mod tests {
     #[test]
     fn a_number_moves_no_faster_than_it_may() {
         let key = Key::own("load");
-        let mut guard = Validator::new(BTreeMap::from([(key.clone(), load())]));
+        let mut validator = Validator::new(BTreeMap::from([(key.clone(), load())]));
         let mut check = |value: &str, millis: u64, own: bool| {
             let value = Value { value: value.into(), version: 1, stamp: None };
             let node = PeerId(if own { 1 } else { 2 });
-            guard.check(node, &key, &value, Time(millis * 1000), own)
+            validator.check(node, &key, &value, Time(millis * 1000), own)
         };
         assert_eq!(check("0", 0, true), Ok(()));
         assert_eq!(check("51", 1000, true), Err(Breach::Change { by: 51.0, most: 50.0 }));
@@ -111,10 +111,10 @@ mod tests {
 
     #[test]
     fn refusals_are_named_within_a_bound() {
-        let mut guard = Validator::new(BTreeMap::new());
-        (0..2).for_each(|_| guard.count(PeerId(1), &Key::own("load")));
-        (0..400).for_each(|node| guard.count(PeerId(node), &Key::own("load")));
-        assert_eq!(guard.refused().map(|x| x.2).max(), Some(3));
-        assert_eq!((guard.len(), guard.beyond()), (MAX_NAMED, 400 - 256));
+        let mut validator = Validator::new(BTreeMap::new());
+        (0..2).for_each(|_| validator.count(PeerId(1), &Key::own("load")));
+        (0..400).for_each(|node| validator.count(PeerId(node), &Key::own("load")));
+        assert_eq!(validator.refused().map(|x| x.2).max(), Some(3));
+        assert_eq!((validator.len(), validator.beyond()), (MAX_NAMED, 400 - 256));
     }
 }
