@@ -1,12 +1,8 @@
 // What happened in a run, as far as it was told.
 
 import { BASIS } from "./fnv.js";
-import { CRASHED, Moment } from "./moment.js";
+import { CRASHED, CYCLE, Moment, WIDTH } from "./moment.js";
 
-/** A cycle in microseconds. */
-export const CYCLE = 1_000_000;
-/** Numbers of one change, and of one packet. */
-export const WIDTH = 4;
 /** Cycles between key frames. */
 const EVERY = 8;
 /** Points of the curve in a cycle. */

@@ -2,7 +2,7 @@
 
 import { Plot } from "../page/plot.js";
 import { logistic } from "../page/series.js";
-import { CYCLE } from "./course.js";
+import { CYCLE } from "./moment.js";
 
 /** @import {Course} from "./course.js" */
 

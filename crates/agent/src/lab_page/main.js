@@ -4,7 +4,7 @@ import { byId, say } from "../page/dom.js";
 import { Meter } from "../page/meter.js";
 import { startTheme } from "../page/theme.js";
 import { Controls } from "./controls.js";
-import { CYCLE } from "./course.js";
+import { CYCLE } from "./moment.js";
 import { Pane } from "./pane.js";
 import { Playhead } from "./playhead.js";
 import { address, crashed, cutOff, read, write } from "./settings.js";

@@ -1,11 +1,14 @@
 // All nodes at one moment of a run. It moves forward by what happened; back, by a key frame and forward from there.
 
-import { CYCLE, WIDTH } from "./course.js";
 import { fold } from "./fnv.js";
 
 /** @import {Course} from "./course.js" */
 /** @import {Hash} from "./fnv.js" */
 
+/** A cycle in microseconds. */
+export const CYCLE = 1_000_000;
+/** Numbers of one change, and of one packet. */
+export const WIDTH = 4;
 /** What a node is, as the bytes of the hash have it. */
 export const [SUSCEPTIBLE, INFECTIVE, REMOVED, CRASHED] = [0, 1, 2, 3];
 

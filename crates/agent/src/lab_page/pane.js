@@ -1,12 +1,12 @@
 // One run: its nodes, its curve, its figures.
 
 import { h, say, set } from "../page/dom.js";
-import { CYCLE } from "./course.js";
 import { Curve } from "./curve.js";
 import { hex } from "./fnv.js";
 import { load } from "./load.js";
-import { Stage } from "./stage.js";
+import { CYCLE } from "./moment.js";
 import { title } from "./rules.js";
+import { Stage } from "./stage.js";
 
 /** @import {Meter} from "../page/meter.js" */
 /** @import {Course} from "./course.js" */

@@ -1,6 +1,6 @@
 // The time that all panes show, in microseconds of the run.
 
-import { CYCLE } from "./course.js";
+import { CYCLE } from "./moment.js";
 
 export class Playhead {
   at = 0;

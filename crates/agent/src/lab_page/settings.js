@@ -1,6 +1,6 @@
 // All that decides what is shown. It is the address of the page, and nothing else is.
 
-import { CYCLE } from "./course.js";
+import { CYCLE } from "./moment.js";
 
 /** Settings of a run, by the names of the command line. */
 const RUN = /** @type {const} */ (["setup", "nodes", "seed", "loss", "latency", "crash", "churn", "cut", "horizon"]);

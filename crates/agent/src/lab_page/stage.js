@@ -4,8 +4,7 @@
 
 import { h } from "../page/dom.js";
 import { ink, sharpen } from "../page/ink.js";
-import { CYCLE, WIDTH } from "./course.js";
-import { CRASHED, INFECTIVE, REMOVED, SUSCEPTIBLE } from "./moment.js";
+import { CRASHED, CYCLE, INFECTIVE, REMOVED, SUSCEPTIBLE, WIDTH } from "./moment.js";
 import { places } from "./places.js";
 
 /** @import {Ink} from "../page/ink.js" */

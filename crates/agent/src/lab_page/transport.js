@@ -2,7 +2,7 @@
 
 import { byId, h, say, set } from "../page/dom.js";
 import { ink, sharpen } from "../page/ink.js";
-import { CYCLE } from "./course.js";
+import { CYCLE } from "./moment.js";
 
 /** @import {Playhead} from "./playhead.js" */
 
