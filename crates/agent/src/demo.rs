@@ -60,16 +60,15 @@ async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<
     stage.begin("start", "so many nodes in one process, each with sockets of its own", Duration::from_secs(1));
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
-    let played = stage.end(0, Outcome::new(true, seen));
+    let played = stage.end(Outcome::new(true, seen));
     stage.cluster.observer.scene(json!(played));
     Ok((stage, played, shown))
 }
 
 async fn play(stage: &mut Stage, scene: &Scene) -> Result<Played> {
-    let bytes = stage.cluster.bytes();
     stage.begin(scene.step, scene.claim, scene.bound());
     let outcome = (scene.play)(stage).await?;
-    let played = stage.end(bytes, outcome);
+    let played = stage.end(outcome);
     stage.cluster.observer.scene(json!(played));
     Ok(played)
 }

@@ -1,10 +1,9 @@
 //! The nodes of the demo, and what is done to them.
 
-use super::faults::Islands;
-use super::order::Direction;
+use super::faults::{Direction, Islands};
 use anyhow::{Context, Result, bail};
 use bruit::stacks::state::Detector;
-use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StateConfig};
+use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StartError, StateConfig};
 use bruit_daemon::become_ready;
 use bruit_observer::{Observer, Runs, Watched};
 use std::net::SocketAddr;
@@ -132,10 +131,16 @@ impl Cluster {
         self.observer.turn(&self.slots[i].name, Runs::Stopped);
     }
 
-    /// Starts a new process in its place, which joins through the others.
+    /// Starts a new process in its place, which joins through the others. If somebody took its port meanwhile, it takes another.
     pub(super) async fn restart(&mut self, i: usize) -> Result<()> {
         self.kill(i).await;
-        self.run(i).await?;
+        match self.run(i).await {
+            Err(error) if matches!(error.downcast_ref(), Some(StartError::InUse { .. })) => {
+                self.slots[i].at.set_port(0);
+                self.run(i).await?;
+            }
+            started => started?,
+        }
         self.observer.turn(&self.slots[i].name, Runs::Freely);
         let others: Vec<String> = self.running().filter(|j| *j != i).map(|j| self.slots[j].at.to_string()).take(SEEDS).collect();
         let node = self.node(i)?.clone();
@@ -181,9 +186,10 @@ impl Cluster {
 
     /// Tells each node what is cut and how much is lost; one that is paused, when it goes on.
     async fn break_links(&self) -> Result<()> {
+        let addresses: Vec<SocketAddr> = self.slots.iter().map(|slot| slot.at).collect();
         for i in self.running().filter(|i| !self.is_paused(*i)) {
             let faults = self.slots[i].node()?.faults();
-            faults.cut(self.islands.around(i, &self.slots)).await?;
+            faults.cut(self.islands.around(i, &addresses)).await?;
             faults.lose(self.loss * 10_000).await?;
             self.show(i);
         }

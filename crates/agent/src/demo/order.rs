@@ -1,8 +1,8 @@
 //! What a user may do to the nodes, by key or by page.
 
 use super::cluster::Cluster;
+use super::faults::Direction;
 use anyhow::{Result, bail};
-use serde::Deserialize;
 use std::fmt;
 use tokio::sync::oneshot;
 
@@ -40,16 +40,6 @@ impl fmt::Display for Order {
             Order::Loss(percent) => write!(f, "{percent} % of all datagrams are lost"),
         }
     }
-}
-
-/// Which way nothing gets through, seen from those who are cut off.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Direction {
-    #[default]
-    Both,
-    In,
-    Out,
 }
 
 /// An order from the page, which is told whether it was done.

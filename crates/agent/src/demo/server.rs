@@ -1,6 +1,7 @@
 //! The page of the demo: the picture of all its nodes, and the controls that break them.
 
-use super::order::{Asked, Direction, Order};
+use super::faults::Direction;
+use super::order::{Asked, Order};
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;

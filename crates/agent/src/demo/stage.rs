@@ -15,6 +15,8 @@ use tokio::time::{Instant, sleep};
 pub(super) const LOOK: Duration = Duration::from_millis(20);
 /// A scene that misses its bound goes on until so many times the bound, to say how late it is.
 const PATIENCE: u32 = 3;
+/// A probe that began before a fault ended has failed by then: one period.
+const CALM: Duration = Duration::from_secs(1);
 
 /// What became of a scene.
 #[derive(Clone, Debug, Serialize)]
@@ -61,6 +63,8 @@ pub(super) struct Stage {
     start: Instant,
     bound: Duration,
     took: Duration,
+    /// Bytes that all had sent when it began.
+    sent: u64,
 }
 
 /// What each node that can be asked sees, by slot.
@@ -69,18 +73,19 @@ pub(super) type Views = Vec<Option<View>>;
 impl Stage {
     pub(super) fn new(cluster: Cluster, now: watch::Sender<Now>) -> Stage {
         let (start, none) = (Instant::now(), Duration::ZERO);
-        Stage { cluster, accused: Vec::new(), now, start, bound: none, took: none }
+        Stage { cluster, accused: Vec::new(), now, start, bound: none, took: none, sent: 0 }
     }
 
     /// The clock starts.
     pub(super) fn begin(&mut self, step: &'static str, claim: &'static str, bound: Duration) {
         (self.start, self.bound, self.took) = (Instant::now(), bound, Duration::ZERO);
+        self.sent = self.cluster.bytes();
         self.accused.clear();
         self.now.send_replace(Now { step, claim, lines: Vec::new() });
     }
 
     /// What the scene that began last came to.
-    pub(super) fn end(&self, bytes: u64, outcome: Outcome) -> Played {
+    pub(super) fn end(&self, outcome: Outcome) -> Played {
         let took = if self.took.is_zero() { self.start.elapsed() } else { self.took };
         let (step, claim) = (self.now.borrow().step, self.now.borrow().claim);
         Played {
@@ -90,7 +95,7 @@ impl Stage {
             bound: self.bound.as_millis() as u64,
             ok: outcome.done && took <= self.bound,
             ms: took.as_millis() as u64,
-            bytes: self.cluster.bytes() - bytes,
+            bytes: self.cluster.bytes() - self.sent,
         }
     }
 
@@ -115,6 +120,19 @@ impl Stage {
             }
             sleep(LOOK).await;
         }
+    }
+
+    /// Waits until what earlier scenes made nodes say of each other has died down, and starts the clock again.
+    pub(super) async fn calm(&mut self) {
+        while self.is_patient() {
+            self.accused.clear();
+            sleep(CALM).await;
+            self.listen();
+            if self.accused.is_empty() {
+                break;
+            }
+        }
+        (self.start, self.sent) = (Instant::now(), self.cluster.bytes());
     }
 
     /// What each node sees.

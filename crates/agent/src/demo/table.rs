@@ -1,7 +1,8 @@
 //! `bruit demo` on a terminal: each node as the others see it, the scene that is played, and keys to do things to a node.
 
+use super::faults::Direction;
 use super::opinions::Opinions;
-use super::order::{Asked, Direction, Order};
+use super::order::{Asked, Order};
 use super::stage::Now;
 use anyhow::Result;
 use bruit_observer::{Observer, Runs, Watched};

@@ -1,4 +1,4 @@
-use super::super::order::Direction;
+use super::super::faults::Direction;
 use super::{Outcome, Result, Stage, scene};
 use bruit::PeerId;
 use std::time::Duration;
