@@ -9,7 +9,10 @@ use bruit_daemon::settings::{self, AgentOptions, Faults, Loaded};
 use serde_json::json;
 use std::process::ExitCode;
 
-pub(crate) fn validate(options: &AgentOptions, format: Format) -> Result<ExitCode> {
+pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Format) -> Result<ExitCode> {
+    if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()) {
+        eprintln!("warning: this checks the settings of this shell, not those of {agent}: give its file with -c");
+    }
     match settings::load(options, None) {
         Ok(loaded) => {
             doubt(&loaded);

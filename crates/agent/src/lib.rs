@@ -24,7 +24,7 @@ pub fn run() -> ExitCode {
         Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
-        Command::Config(Config::Validate(options)) => config::validate(&options, lines),
+        Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),
         // Settings that are given are what is asked about.
         Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {
             client::run(&Client::Config { origin }, cli.agent, cli.output)

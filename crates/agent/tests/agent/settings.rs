@@ -133,6 +133,13 @@ fn an_agent_shows_what_it_runs_with() {
 }
 
 #[test]
+fn settings_that_are_checked_are_not_taken_for_an_agents() {
+    let out = Machine::new().bruit(&["config", "validate", "--agent", "a"]);
+    ends(&out, 0);
+    assert!(text(&out.stderr).contains("not those of a"));
+}
+
+#[test]
 fn the_remedy_for_a_key_file_fits_the_cause() {
     let machine = Machine::new();
     let told = |path: &str| {
