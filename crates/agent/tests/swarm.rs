@@ -28,7 +28,9 @@ fn seeds_of_partial_views_and_of_the_ring_find_nothing() {
 /// Each found a fault once.
 #[test]
 fn seeds_that_found_something_find_nothing() {
-    for seed in ["1293", "10316", "10947", "12151", "12184", "12437", "12908", "14200", "14285", "12105753", "13010432"] {
+    for seed in
+        ["1293", "10316", "10947", "12151", "12184", "12437", "12908", "14200", "14285", "12105753", "13010432", "13117679"]
+    {
         bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
     }
 }

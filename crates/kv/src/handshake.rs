@@ -77,6 +77,10 @@ impl Kv {
         if self.stage != Stage::Whole && !theirs.whole && !mutant("whole by one that is not") {
             return self.friends.retain(|friend| *friend != peer);
         }
+        // Somebody has said that there is something: this one was away when it was written, and is met again when it has it.
+        if self.stage != Stage::Whole && self.repair.is_fetching() && !theirs.filled {
+            return;
+        }
         if let Err(at) = self.friends.binary_search(&peer) {
             self.friends.insert(at, peer);
         }

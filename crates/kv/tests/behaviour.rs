@@ -342,6 +342,23 @@ fn who_has_only_some_of_it_makes_nobody_whole() {
     assert_eq!(cluster.h.site(3).base().len(), 100);
 }
 
+/// The lab's seed 13117679.
+#[test]
+fn who_comes_back_with_nothing_makes_nobody_whole() {
+    let mut cluster = Cluster::new(3, 14, 0);
+    cluster.h.run(millis(1_000));
+    cluster.h.kill(2);
+    cluster.h.kill(3);
+    donor_goes(&mut cluster);
+    cluster.restart(3);
+    cluster.h.run(millis(10_000));
+    assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
+    assert!(matches!(cluster.h.site(2).stage(), Stage::Filling(_)), "{:?}", cluster.h.site(2).stage());
+    cluster.restart(1);
+    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert_eq!(cluster.h.site(2).base().len(), 100);
+}
+
 /// Its next process numbers its writes anew, and a slow disk elsewhere answers the one before.
 #[test]
 fn what_was_said_to_an_earlier_process_is_no_answer() {
