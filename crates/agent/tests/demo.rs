@@ -228,22 +228,21 @@ fn each_node_says_a_load_and_all_know_the_average_of_those_that_live() {
 fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
     let demo = Demo::start(4);
     demo.until("joined", |picture| alive_to_all(picture, 4));
-    let (mut kinds, mut passing) = (Vec::new(), demo.stream("?packets=50"));
+    let (mut kinds, mut passing) = (Vec::<String>::new(), demo.stream("?packets=50"));
     let mut next = |kind: &str| loop {
         let item = passing.next().expect("it goes on");
         if item["kind"] == kind {
             return item;
         }
     };
-    for _ in 0..20 {
+    // Any few packets may all be of one protocol.
+    let start = Instant::now();
+    while !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {
+        assert!(start.elapsed() < PATIENCE, "{kinds:?}");
         let packet = next("packet");
         assert!(packet["from"] == packet["at"] && packet["bytes"].as_u64() > Some(13), "{packet}");
         kinds.extend(packet["messages"].as_array().expect("a list").iter().map(|k| k.as_str().expect("a kind").to_owned()));
     }
-    assert!(
-        kinds.iter().any(|kind| kind.starts_with("swim.")) && kinds.iter().any(|kind| kind.starts_with("state.")),
-        "{kinds:?}"
-    );
     let traffic = next("traffic");
     assert!(traffic["packets"].as_u64() > Some(0) && traffic["sampled"].as_u64() > Some(0), "{traffic}");
     let exchange = next("exchange");
@@ -253,13 +252,12 @@ fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
     let inside = loop {
         let (status, inside) = demo.ask("GET", "/v1/nodes/n2", "/v1/nodes/{name}", Value::Null);
         assert_eq!(status, 200);
-        if inside["packets"].as_array().is_some_and(|packets| packets.len() == 20) {
+        let said = inside["packets"].to_string();
+        if inside["packets"].as_array().map(Vec::len) == Some(20) && said.contains("ping ") && said.contains("SYN n") {
             break inside;
         }
         assert!(start.elapsed() < PATIENCE, "{inside}");
     };
-    let said = inside["packets"].to_string();
-    assert!(said.contains("ping ") && said.contains("SYN n"), "{said}");
     assert!(inside["timers"].as_array().is_some_and(|timers| timers.iter().any(|timer| timer["name"] == "swim.probe")));
     assert_eq!(inside["view"].as_array().map(Vec::len), Some(4));
     assert_eq!(demo.ask("GET", "/v1/nodes/n9", "/v1/nodes/{name}", Value::Null).0, 404);
