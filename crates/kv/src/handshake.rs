@@ -3,14 +3,17 @@
 use crate::kv::{Cx, Event, Kv, Stage, TICK};
 use crate::message::Message;
 use crate::origin::{Origin, Verdict};
-use bruit_proto::{Context, PeerId, Time, mutant};
+use bruit_proto::{Context, Duration, PeerId, Time, mutant};
+
+/// A node that lacks some of the database, and meets nobody for a minute who has all of it, goes on with what there is: those who
+/// had the rest may never come back.
+const ORPHANED: Duration = Duration::from_secs(60);
 
 impl Kv {
     /// Merges this database with another that was written apart, as soon as somebody is met who has one. On a node that does not
     /// have all of its own yet: what it has is all there is, for those who had the rest are gone for good.
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         if self.stage != Stage::Whole {
-            self.repair.stop_fetching();
             self.be_whole(cx);
             return self.go_on(cx);
         }
@@ -119,13 +122,32 @@ impl Kv {
         }
     }
 
+    /// No wait for a database, or for the rest of one, is without an end.
+    pub(crate) fn stop_waiting_if_late(&mut self, cx: Cx<'_, '_>) {
+        if !self.friends.is_empty() {
+            self.befriended = cx.now;
+        }
+        if !self.repair.is_fetching() {
+            self.served = cx.now;
+        }
+        let alone = cx.now.since(self.befriended);
+        match self.stage {
+            Stage::Looking if alone >= self.config.alone.min(ORPHANED) => self.be_whole(cx),
+            Stage::Filling(_) if alone >= ORPHANED => self.be_whole(cx),
+            // Who fetches is no donor, so two whose own is gone would wait for each other, and every new node for them.
+            Stage::Whole if cx.now.since(self.served) >= ORPHANED => self.repair.stop_fetching(),
+            Stage::Looking | Stage::Filling(_) | Stage::Whole => {}
+        }
+    }
+
     pub(crate) fn be_whole(&mut self, cx: Cx<'_, '_>) {
         if self.origin.id == 0 {
             self.origin.id = cx.rng.bits().max(1);
             self.born = self.millis(cx.now);
         }
         (self.stage, self.whole_since, self.lonely) = (Stage::Whole, cx.now, 0);
-        self.saver.origin_changed();
+        self.repair.stop_fetching();
+        self.saver.became_whole(self.repair.ledger());
         cx.notify(Event::Whole);
     }
 }

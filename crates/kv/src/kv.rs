@@ -28,9 +28,6 @@ pub(crate) const TICK: Duration = Duration::from_secs(1);
 const MEETINGS: usize = 64;
 /// Every how manieth second they are asked at least.
 const SELDOM: u32 = 16;
-/// A node that lacks some of the database, and meets nobody for a minute who has all of it, goes on with what there is: those who
-/// had the rest may never come back.
-const ORPHANED: Duration = Duration::from_secs(60);
 /// Others that a new node, or one with a large item, compares with at once.
 const HURRY: u32 = 3;
 /// How long after that it does so again: what came meanwhile goes with one comparison, not with one each.
@@ -111,6 +108,8 @@ pub struct Kv {
     pub(crate) joined: Option<Time>,
     /// When it last had friends.
     pub(crate) befriended: Time,
+    /// When a donor last gave something, or none was needed.
+    pub(crate) served: Time,
     /// The wall's time at the start, in milliseconds, and the node's.
     pub(crate) start: (u64, Time),
     pub(crate) saver: Saver,
@@ -161,6 +160,7 @@ impl Kv {
             whole_since: Time::ZERO,
             merges: false,
             befriended: Time::ZERO,
+            served: Time::ZERO,
             joined: None,
             start: (0, Time::ZERO),
             saver: Saver::default(),
@@ -332,10 +332,13 @@ impl Kv {
             match said {
                 antientropy::Event::News(item) => self.hurries |= item.size() > self.config.repair.packet,
                 antientropy::Event::Progress { permille, .. } => {
+                    self.served = cx.now;
                     if let Stage::Filling(share) = &mut self.stage {
                         *share = permille;
                     }
                 }
+                // Who was long away fetches, too, and is whole all the while.
+                antientropy::Event::Whole if self.stage == Stage::Whole => {}
                 antientropy::Event::Whole => self.be_whole(cx),
             }
         }
@@ -383,13 +386,7 @@ impl Kv {
     fn tick(&mut self, cx: Cx<'_, '_>) {
         self.ticked = cx.now;
         self.saver.waits = false;
-        if !self.friends.is_empty() {
-            self.befriended = cx.now;
-        }
-        let alone = cx.now.since(self.befriended);
-        if self.stage == Stage::Looking && alone >= self.config.alone || self.stage != Stage::Whole && alone >= ORPHANED {
-            self.be_whole(cx);
-        }
+        self.stop_waiting_if_late(cx);
         // Who never answers may have no database: it is asked ever more seldom.
         self.lonely += 1;
         if !self.lonely.is_power_of_two() && !self.lonely.is_multiple_of(SELDOM) {
@@ -448,7 +445,7 @@ impl Protocol for Kv {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         self.start = (cx.wall.0, cx.now);
-        (self.ticked, self.befriended, self.whole_since) = (cx.now, cx.now, cx.now);
+        (self.ticked, self.befriended, self.served, self.whole_since) = (cx.now, cx.now, cx.now, cx.now);
         let process = cx.rng.bits() as u32;
         let back = self.base_mut().begin(process, cx.wall.0);
         // With a clock that was set back the process before may have given out stamps above the one on the disk, which were lost with
@@ -550,6 +547,10 @@ impl Protocol for Kv {
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
+        // Who stood still has waited for nobody.
+        for since in [&mut self.befriended, &mut self.served] {
+            *since = cx.now.min(*since + lost);
+        }
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
         self.go_on(cx);
     }

@@ -29,6 +29,8 @@ pub(crate) struct Saver {
     clock: Hlc,
     /// All that took place up to here is safe.
     pub(crate) safe: u64,
+    /// What the node had when it became whole took place up to here: a disk that has less must not say that it has all.
+    whole: u64,
     origin_changed: bool,
     /// The disk lost the last batch that came back.
     pub(crate) failing: bool,
@@ -47,6 +49,11 @@ struct Batched {
 impl Saver {
     pub(crate) fn origin_changed(&mut self) {
         self.origin_changed = true;
+    }
+
+    /// The node has all of the database now; the disk will when it has all that changed so far.
+    pub(crate) fn became_whole(&mut self, base: &Base) {
+        (self.whole, self.origin_changed) = (base.unsaved.last(), true);
     }
 
     /// Whether nothing is on its way to the disk.
@@ -73,9 +80,11 @@ impl Saver {
             self.clock = Hlc(base.clock.0.saturating_add(AHEAD));
             batch.push((vec![CLOCK], Some(self.clock.0.to_be_bytes().to_vec())));
         }
-        if std::mem::take(&mut self.origin_changed) {
-            let mut value = Vec::new();
-            whose().encode(&mut value);
+        let (was_whole, is_whole) = (self.last() >= self.whole, upto >= self.whole);
+        if std::mem::take(&mut self.origin_changed) || was_whole != is_whole {
+            let (mut origin, mut value) = (whose(), Vec::new());
+            origin.whole &= is_whole;
+            origin.encode(&mut value);
             batch.push((vec![ORIGIN], Some(value)));
         }
         batch.push((vec![TIME], Some(base.now.to_be_bytes().to_vec())));
@@ -104,6 +113,9 @@ impl Saver {
             let names = lost.map_or(Vec::new(), |batched| batched.names);
             names.iter().for_each(|name| _ = base.unsaved.add(*name));
             base.unsaved.tie(names.iter().copied());
+            if self.safe < self.whole {
+                self.whole = base.unsaved.last();
+            }
             (self.waits, self.origin_changed, self.clock) = (true, true, Hlc::default());
         }
     }

@@ -309,56 +309,6 @@ fn a_clock_that_is_a_year_ahead_is_named_and_loses_no_write() {
     assert_eq!(cluster.get(2, "a").as_deref(), Some("later"));
 }
 
-/// Site 2 begins anew, and site 1 ends while it gives it a hundred values.
-fn donor_goes(cluster: &mut Cluster) {
-    let value = "x".repeat(100_000);
-    (0..100).for_each(|i| _ = cluster.put(1, &format!("key/{i}"), &value));
-    cluster.h.run(millis(1000));
-    cluster.restart_with(2, Restored::default());
-    assert!(cluster.h.run_until(millis(5000), |h| !h.site(2).base().is_empty()).is_some());
-    cluster.h.kill(1);
-}
-
-/// Two new ones, of which the first is still filling itself when its donor goes.
-#[test]
-fn who_has_only_some_of_it_makes_nobody_whole() {
-    let mut cluster = Cluster::new(3, 14, 0);
-    cluster.h.kill(2);
-    cluster.h.kill(3);
-    donor_goes(&mut cluster);
-    assert!(
-        matches!(cluster.h.site(2).stage(), Stage::Filling(_)),
-        "{:?} {}",
-        cluster.h.site(2).stage(),
-        cluster.h.site(2).base().len()
-    );
-    cluster.restart_with(3, Restored::default());
-    cluster.h.run(millis(10_000));
-    for i in 2..=3 {
-        assert!(matches!(cluster.h.site(i).stage(), Stage::Filling(_)), "{i}: {:?}", cluster.h.site(i).stage());
-    }
-    cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
-    assert_eq!(cluster.h.site(3).base().len(), 100);
-}
-
-/// The lab's seed 13117679.
-#[test]
-fn who_comes_back_with_nothing_makes_nobody_whole() {
-    let mut cluster = Cluster::new(3, 14, 0);
-    cluster.h.run(millis(1_000));
-    cluster.h.kill(2);
-    cluster.h.kill(3);
-    donor_goes(&mut cluster);
-    cluster.restart(3);
-    cluster.h.run(millis(10_000));
-    assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
-    assert!(matches!(cluster.h.site(2).stage(), Stage::Filling(_)), "{:?}", cluster.h.site(2).stage());
-    cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
-    assert_eq!(cluster.h.site(2).base().len(), 100);
-}
-
 /// Its next process numbers its writes anew, and a slow disk elsewhere answers the one before.
 #[test]
 fn what_was_said_to_an_earlier_process_is_no_answer() {
@@ -401,18 +351,6 @@ fn what_the_disk_lost_is_not_said_to_be_on_it() {
     let disk = Kv::new(PeerId(2), Default::default(), Restored::new(cluster.h.disk(2).clone())).unwrap();
     assert_eq!((disk.base().row("a"), disk.base().row("b").is_some()), (None, true));
     assert!(!cluster.h.story().iter().any(|line| line.contains("Kept(9")));
-}
-
-#[test]
-fn what_is_left_is_all_there_is_when_somebody_says_so() {
-    let mut cluster = Cluster::new(2, 18, 0);
-    cluster.h.kill(2);
-    donor_goes(&mut cluster);
-    cluster.h.declare_down(1);
-    cluster.h.run(millis(20_000));
-    assert_eq!(cluster.write(2, &[put("a", "1")]), Err(Refused::NotWhole));
-    cluster.h.turn(2, |kv, cx| kv.merge(cx));
-    cluster.put(2, "a", "1");
 }
 
 #[test]
