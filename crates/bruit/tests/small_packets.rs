@@ -1,12 +1,11 @@
 //! Nodes that are set to the smallest packets still tell each other all that they accept.
 #![cfg(all(feature = "state", feature = "kv"))]
 
-use bruit::{Event, Node, Profile, StateConfig, kv};
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
+#[path = "common/wait.rs"]
+mod wait;
 
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(30);
+use bruit::{Event, Node, Profile, StateConfig, kv};
+use wait::{PATIENCE, until};
 
 async fn two() -> [Node; 2] {
     let node = |name| Node::bind("127.0.0.1:0").name(name).profile(Profile::Local).packet(508);
@@ -15,15 +14,6 @@ async fn two() -> [Node; 2] {
     let b = node("b").seeds([a.local_addr().to_string()]).start().await.unwrap();
     assert!(a.kv().ready(PATIENCE).await.unwrap() && b.kv().ready(PATIENCE).await.unwrap());
     [a, b]
-}
-
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !holds().await {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(PATIENCE, wait).await.expect("it arrives");
 }
 
 #[tokio::test]

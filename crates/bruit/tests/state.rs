@@ -1,18 +1,16 @@
 //! Endpoint state on real sockets: known to all, and one value after a cut.
 #![cfg(feature = "state")]
 
+#[path = "common/wait.rs"]
+mod wait;
+
 use bruit::stacks::beside::{Beside, Event as Said};
 use bruit::stacks::{Event as Told, history};
 use bruit::{
     CallError, Core, CoreConfig, Cut, Driver, Event, Filter, Local, News, Node, NotRemoved, Profile, StartError, StateConfig,
 };
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How often is looked.
-const LOOK: Duration = Duration::from_millis(5);
+use tokio::time::timeout;
+use wait::{PATIENCE, until};
 
 /// Three nodes that know each other.
 async fn three() -> [Node; 3] {
@@ -33,15 +31,6 @@ async fn three() -> [Node; 3] {
         until(async || node.members().await.unwrap().iter().filter(|m| m.is_live()).count() == 3).await;
     }
     nodes
-}
-
-async fn until(holds: impl AsyncFn() -> bool) {
-    let wait = async {
-        while !holds().await {
-            sleep(LOOK).await;
-        }
-    };
-    timeout(PATIENCE, wait).await.expect("in time");
 }
 
 async fn own(node: &Node, of: &str, key: &str) -> Option<String> {
