@@ -28,6 +28,15 @@ struct Kept {
     disks: BTreeSet<u32>,
 }
 
+/// A write that all others had when a process began.
+#[derive(Debug)]
+struct Owed {
+    /// Its place in [`Data::kept`].
+    kept: usize,
+    /// Databases of which a node has come back without it since: that one may be the donor, and catch up before anybody looks.
+    missed_in: BTreeSet<u64>,
+}
+
 /// All that was ever written.
 #[derive(Debug, Default)]
 pub(super) struct Data {
@@ -40,8 +49,8 @@ pub(super) struct Data {
     waiting: BTreeMap<(Process, u32), Kept>,
     /// Writes that are on disks, as their users were told.
     kept: Vec<Kept>,
-    /// Of each host, which of these all others had when its process began.
-    known: BTreeMap<u32, Vec<usize>>,
+    /// What each host's process must have to be whole.
+    owed: BTreeMap<u32, Vec<Owed>>,
     /// When disks were lost, and whose.
     lost: Vec<(Duration, u32)>,
 }
@@ -172,15 +181,25 @@ impl Data {
     /// A process starts at this host, when the others that are whole have this.
     pub(super) fn begins(&mut self, host: u32, others: &[&Base]) {
         let known = |kept: &Kept| !others.is_empty() && others.iter().all(|other| kept.is_in(other));
-        let known = self.kept.iter().enumerate().filter(|kept| known(kept.1)).map(|kept| kept.0).collect();
-        self.known.insert(host, known);
+        let known = self.kept.iter().enumerate().filter(|kept| known(kept.1));
+        self.owed.insert(host, known.map(|(kept, _)| Owed { kept, missed_in: BTreeSet::new() }).collect());
+    }
+
+    /// A process starts from a disk that has all there was when the one before ended.
+    pub(super) fn comes_back(&mut self, kv: &Kv) {
+        for owed in self.owed.values_mut().flatten().filter(|owed| !self.kept[owed.kept].is_in(kv.base())) {
+            owed.missed_in.insert(kv.id());
+        }
     }
 
     /// K1: a process says that it is whole. It has what all others had who were whole when it began, and have now: one that came back
     /// meanwhile has all that there was when it went.
-    pub(super) fn is_whole(&self, host: u32, base: &Base, others: &[&Base]) -> Found {
-        let mut known = self.known.get(&host).into_iter().flatten().map(|i| &self.kept[*i]);
-        match known.find(|kept| !kept.is_in(base) && others.iter().all(|other| kept.is_in(other))) {
+    pub(super) fn is_whole(&self, host: u32, kv: &Kv, others: &[&Base]) -> Found {
+        let owed = self.owed.get(&host).into_iter().flatten().filter(|owed| !owed.missed_in.contains(&kv.id()));
+        match owed
+            .map(|owed| &self.kept[owed.kept])
+            .find(|kept| !kept.is_in(kv.base()) && others.iter().all(|other| kept.is_in(other)))
+        {
             None => Ok(()),
             Some(kept) => Err((Invariant::K1, format!("says that it is whole and lacks {:?}, which all had", kept.stamp))),
         }

@@ -197,6 +197,7 @@ impl<'a> Run<'a> {
             Some(self.case.end()),
         ];
         let until = edges.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
+        self.wait_for_donors(until - now);
         self.world.run(until - now);
         self.hear()?;
         self.look(now)?;

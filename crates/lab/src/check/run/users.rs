@@ -17,6 +17,8 @@ use std::time::Duration;
 const WAIT: Duration = Duration::from_secs(5);
 /// How often an operator looks, in the calm, whether there are several databases.
 const OPERATOR: u64 = 2_000;
+/// Who finds no donor goes on with what it has after a minute, which it counts in whole seconds of its own clock.
+const ORPHANED: Duration = Duration::from_secs(58);
 
 /// All of them.
 pub(super) struct Users {
@@ -25,6 +27,8 @@ pub(super) struct Users {
     pub(super) data: Data,
     /// One at each host.
     watchers: Vec<Watcher>,
+    /// For how long each host's process has been looking for a donor, pauses aside.
+    unserved: Vec<Duration>,
     /// Hosts whose clock was set.
     set: BTreeSet<u32>,
     /// Hosts on whose disk something flipped since their last start.
@@ -38,7 +42,7 @@ impl Users {
         let (ear, heard) = channel();
         let watchers = (0..hosts).map(|_| Watcher::default()).collect();
         let (data, set, damaged) = (Data::default(), BTreeSet::new(), BTreeSet::new());
-        Users { ear, heard, data, watchers, set, damaged, wrong: None }
+        Users { ear, heard, data, watchers, unserved: vec![Duration::ZERO; hosts as usize], set, damaged, wrong: None }
     }
 
     pub(super) fn ear(&self) -> Sender<(u32, Event)> {
@@ -124,6 +128,19 @@ impl Run<'_> {
         let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
         let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::base).collect();
         self.users.data.begins(node, &others);
+        self.users.unserved[node as usize] = Duration::ZERO;
+        if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
+            self.users.data.comes_back(kv);
+        }
+    }
+
+    /// So much time is about to pass.
+    pub(super) fn wait_for_donors(&mut self, span: Duration) {
+        for node in (0..self.case.nodes).filter(|node| self.case.kv && !self.world.is_paused(*node)) {
+            let looks = self.kv(node).is_some_and(|kv| kv.stage() != Stage::Whole && kv.friends().is_empty());
+            let unserved = &mut self.users.unserved[node as usize];
+            *unserved = if looks { *unserved + span } else { Duration::ZERO };
+        }
     }
 
     /// A node says that it is whole. Who met nobody is so by itself, with a database of its own, and may have left that for another by
@@ -134,10 +151,10 @@ impl Run<'_> {
         let others = (0..self.case.nodes).filter(|other| *other != node).filter_map(|other| self.kv(other));
         let others: Vec<_> = others.filter(is_like).map(Kv::base).collect();
         let alone = self.known[node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
-        if !alone || others.is_empty() {
+        if !alone || others.is_empty() || self.users.unserved[node as usize] >= ORPHANED {
             return Ok(());
         }
-        let found = self.users.data.is_whole(node, kv.base(), &others);
+        let found = self.users.data.is_whole(node, kv, &others);
         found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
     }
 
