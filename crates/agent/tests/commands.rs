@@ -125,6 +125,16 @@ fn a_bench_of_events_counts_what_each_agent_sent_and_heard() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_bench_of_an_agent_gathers_its_members_and_names_the_bound_that_it_misses() {
+    let out = bruit(&["bench", "agent", "--members", "20", "--idle", "100ms", "--asked", "100ms"]);
+    let said = text(&out.stdout);
+    ends(&out, said.contains("MISSED").into());
+    assert!(said.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])), "{said}");
+    assert_eq!(said.matches("MiB of an idle agent").count(), 2, "{said}");
+}
+
+#[test]
 fn a_bench_of_state_prints_its_figures() {
     let out = bruit(&["bench", "state", "--nodes", "12", "--virtual", "--detector", "phi", "--alone", "3", "-o", "json"]);
     ends(&out, 0);

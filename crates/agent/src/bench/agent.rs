@@ -3,6 +3,7 @@
 mod ask;
 mod child;
 
+use super::bound::Bound;
 use crate::cli::{BenchAgentOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, bail};
@@ -13,6 +14,7 @@ use child::Child;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -73,13 +75,18 @@ pub(crate) fn agent(options: &BenchAgentOptions, format: Format) -> Result<ExitC
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let figures = runtime.block_on(measure(options, &bar))?;
     bar.finish_and_clear();
+    let bounds = [
+        Bound::new("resident MiB of an idle agent", Some(figures.idle.rss_mib), BOUNDS_MIB.0),
+        Bound::new("anonymous MiB of an idle agent", Some(figures.idle.anonymous_mib), BOUNDS_MIB.1),
+    ];
     match format {
         Format::Json => output::json(&figures),
-        Format::Text => print(&figures)?,
+        Format::Text => {
+            print(&figures)?;
+            bounds.iter().for_each(Bound::print);
+        }
     }
-    let Idle { rss_mib, anonymous_mib, .. } = figures.idle;
-    let small = rss_mib <= BOUNDS_MIB.0 && anonymous_mib <= BOUNDS_MIB.1;
-    Ok(output::exit_code(small))
+    Ok(output::exit_code(bounds.iter().all(|bound| bound.kept)))
 }
 
 async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figures> {
@@ -96,17 +103,26 @@ fn step(bar: &ProgressBar, what: &'static str) {
 async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
     let mut nodes: Vec<Node> = Vec::new();
     while nodes.len() < usize::from(n) {
-        let seed = nodes.last().map(|node| node.local_addr().to_string());
+        let seed = nodes.last().map(Node::local_addr);
         let wave = if seed.is_some() { WAVE.min(usize::from(n) - nodes.len()) } else { 1 };
         for i in nodes.len()..nodes.len() + wave {
-            let node = Node::bind("127.0.0.1:0").profile(profile).name(format!("node-{i:04}"));
-            nodes.push(node.seeds(&seed).start().await?);
+            let node = Node::bind("127.0.0.1:0").profile(profile).name(format!("node-{i:04}")).start().await?;
+            if let Some(seed) = seed {
+                join_unrecorded(&node, seed).await?;
+            }
+            nodes.push(node);
         }
         timeout(PATIENCE, all_know_all(&nodes))
             .await
             .with_context(|| format!("{} members do not find each other", nodes.len()))??;
     }
     Ok(nodes)
+}
+
+/// Without an entry in the history: thousands that compare theirs at once need more streams than one process may have.
+async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
+    let contact = node.handle().contact(seed).await?;
+    Ok(node.handle().command(move |full, cx| full.join(cx, &[contact])).await?)
 }
 
 async fn all_know_all(nodes: &[Node]) -> Result<()> {

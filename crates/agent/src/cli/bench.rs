@@ -23,7 +23,8 @@ pub(crate) enum Bench {
     /// Measure what a change of the ring costs a node, how soon all nodes have it, and what a forward takes.
     /// Exits 1 if a figure is beyond its bound.
     Ring(RingBenchOptions),
-    /// Measure what an idle agent costs, and how fast one that knows many members answers.
+    /// Measure what an idle agent costs, and how fast one that knows many members answers. Exits 1 if the idle one takes more
+    /// memory than it may.
     Agent(BenchAgentOptions),
     /// Send events at a steady rate from all agents, and count what each sent, delivered and missed. Exits 1 if one was missed.
     Events(BenchEventsOptions),
@@ -89,7 +90,7 @@ pub(crate) struct BenchAgentOptions {
     /// How long the idle agent is watched.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     pub(crate) idle: Duration,
-    /// How many members the busy agent knows.
+    /// How many members the busy agent knows. They run in this process: 4000 take a quarter of an hour and 5 GiB.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(2..=4000))]
     pub(crate) members: u16,
     /// How long it is asked.
