@@ -236,10 +236,11 @@ fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
         }
     };
     // Any few packets may all be of one protocol.
-    let start = Instant::now();
-    while !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {
+    let (start, mut seen) = (Instant::now(), 0);
+    while seen < 20 || !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {
         assert!(start.elapsed() < PATIENCE, "{kinds:?}");
         let packet = next("packet");
+        seen += 1;
         assert!(packet["from"] == packet["at"] && packet["bytes"].as_u64() > Some(13), "{packet}");
         kinds.extend(packet["messages"].as_array().expect("a list").iter().map(|k| k.as_str().expect("a kind").to_owned()));
     }

@@ -35,10 +35,10 @@ fn seeds_that_found_something_find_nothing() {
 }
 
 /// Sealed nodes with a database, which join through node 1, keep all invariants under this script.
-fn replay(name: &str, nodes: u32, script: &[Value]) {
+fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
     let case = json!({
         "seed": 1, "nodes": nodes, "seeds": [1], "links": {}, "tombstone_s": 60, "sealed": true, "kv": true,
-        "calm_ms": 80_000, "end_ms": 230_000, "script": script,
+        "calm_ms": calm_ms, "end_ms": calm_ms + 150_000, "script": script,
     });
     let file = format!("{}/{name}.json", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&file, case.to_string()).expect("a file");
@@ -50,7 +50,7 @@ fn replay(name: &str, nodes: u32, script: &[Value]) {
 fn values_of_every_size_around_a_sealed_packet_are_replicated() {
     let starts = (0..2).map(|node| json!({ "at_ms": node, "do": "start", "node": node }));
     let write = |i| json!({ "at_ms": 10_000 + 100 * i, "do": "write", "node": 1, "key": i, "keys": 1, "bytes": 1_090 + i });
-    replay("sizes", 2, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
+    replay("sizes", 2, 20_000, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
 }
 
 /// K1 asks for no more than docs/database.md promises, at whichever millisecond of the filling it happens.
@@ -61,10 +61,10 @@ fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
     let first = [act(0, "start", 0), act(0, "start", 1), write(5_000, 0)];
     for ms in 0..20 {
         let lost = [act(6_000, "start", 2), json!({ "at_ms": 6_000 + ms, "do": "cut", "side": [2] })];
-        replay("donor-lost", 3, &[&first[..], &lost].concat());
+        replay("donor-lost", 3, 80_000, &[&first[..], &lost].concat());
         let away = [act(6_000, "kill", 1), write(7_000, 1), act(8_000, "start", 2), act(8_000, "kill", 0)];
         let back = [act(8_000, "start", 1), act(8_000, "start", 0), write(8_000 + ms, 2)];
-        replay("donor-behind", 3, &[&first[..], &away, &back].concat());
+        replay("donor-behind", 3, 80_000, &[&first[..], &away, &back].concat());
     }
 }
 
