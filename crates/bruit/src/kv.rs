@@ -3,19 +3,25 @@
 //! Each node has all of it, is read and written when it is cut off, too, and all agree once they are connected: the latest write
 //! holds. It is not linearizable, and has no locks, elections or unique names.
 
+mod watch;
+mod write;
+
+pub use self::watch::{Seen, Watch};
+pub use self::write::Write;
+
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
-use crate::handle::{Handle, Orders};
+use crate::handle::Handle;
 use bruit_proto::{Context, PeerId};
 pub use bruit_stacks::kv::{
     Ack, Config, Counters, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Place, Refused, Safe, Stage, Stamp,
 };
-use bruit_stacks::kv::{Change, Kv, Order, Row};
+use bruit_stacks::kv::{Kv, Row};
 use bruit_stacks::{Full, kv};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
 /// The most entries that come at once: a look at them takes the node a fifth of a millisecond. And their bytes, or one: 1 MiB.
 pub const PAGE: usize = 1000;
@@ -36,7 +42,7 @@ fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row
 pub(crate) struct Waiters {
     writes: Mutex<BTreeMap<u32, oneshot::Sender<(Safe, bool)>>>,
     /// Marked when something changed.
-    changed: watch::Sender<()>,
+    changed: tokio::sync::watch::Sender<()>,
 }
 
 /// The protocol's end of it: gone when the node is.
@@ -94,54 +100,6 @@ impl Entry {
             left: kv.base().left(row).map(Duration::from_millis),
             via: kv.base().via(row),
         }
-    }
-}
-
-/// Changes that are made together, or not at all: on this node; others take them one by one.
-#[derive(Clone, Debug, Default)]
-#[must_use = "it is written by `Database::write`"]
-pub struct Write {
-    orders: Vec<Order>,
-    ack: Option<Ack>,
-}
-
-impl Write {
-    /// No change yet.
-    pub fn new() -> Write {
-        Write::default()
-    }
-
-    fn order(mut self, key: impl Into<String>, value: Option<Vec<u8>>) -> Write {
-        self.orders.push(Order { key: key.into(), value, ttl: None, only_if: None });
-        self
-    }
-
-    /// A key is to have this value.
-    pub fn put(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Write {
-        self.order(key, Some(value.into()))
-    }
-
-    /// A key is to have none.
-    pub fn delete(self, key: impl Into<String>) -> Write {
-        self.order(key, None)
-    }
-
-    /// The value named last is gone after this time by itself.
-    pub fn for_only(mut self, ttl: Duration) -> Write {
-        self.orders.last_mut().into_iter().for_each(|order| order.ttl = Some(ttl));
-        self
-    }
-
-    /// Only if the key named last has this version at this node, or no value. Another node may write it at the same time.
-    pub fn only_if(mut self, expected: Expected) -> Write {
-        self.orders.last_mut().into_iter().for_each(|order| order.only_if = Some(expected));
-        self
-    }
-
-    /// Waits until it is safe at so many nodes, this one included, for so long at most.
-    pub fn at(mut self, nodes: u32, within: Duration) -> Write {
-        self.ack = Some(Ack { nodes, within });
-        self
     }
 }
 
@@ -312,8 +270,7 @@ impl Database<'_> {
             Some(place) => place,
             None => self.look(|kv| kv.base().place()).await?,
         };
-        let orders = self.handle.orders().clone();
-        Ok(Watch { orders, changed, prefix: prefix.into(), place, seen: VecDeque::new(), again: None })
+        Ok(Watch::new(self.handle.orders().clone(), changed, prefix, place))
     }
 
     /// How it is.
@@ -353,110 +310,5 @@ impl Database<'_> {
     /// Cancellation: it is said, or not.
     pub async fn merge(&self) -> Result<(), CallError> {
         self.command(Kv::merge).await
-    }
-}
-
-/// What a [`Watch`] tells.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
-    /// A key has this value now.
-    Put(Entry),
-    /// A key is gone: deleted, or expired.
-    Gone {
-        /// Which.
-        key: String,
-        /// The version under which it is gone; that of the value, if it has expired.
-        version: Stamp,
-    },
-    /// Some changes are not known any more: what follows is all that there is, as [`Seen::Put`]; what was there before and does not
-    /// come is gone.
-    Gap,
-    /// All that there is has been told, and changes follow.
-    Caught,
-}
-
-/// Changes of the database as they come: each key, deletions and expiries too. Of a key that changes faster than they are taken
-/// maybe only the last.
-#[must_use = "changes come by `next`"]
-pub struct Watch {
-    /// No [`Node`](crate::Node), which would run as long as this is held.
-    orders: Orders<Full>,
-    changed: watch::Receiver<()>,
-    prefix: String,
-    place: Place,
-    seen: VecDeque<Seen>,
-    /// After a gap: the last key of those that are told anew.
-    again: Option<String>,
-}
-
-impl std::fmt::Debug for Watch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watch({:?} from {})", self.prefix, self.place)
-    }
-}
-
-impl Watch {
-    /// Where to go on, for [`Database::watch`], once all that was told has been taken in.
-    pub fn place(&self) -> Place {
-        self.place
-    }
-
-    /// The next change; nothing when the node has stopped.
-    ///
-    /// Cancellation: nothing is lost.
-    pub async fn next(&mut self) -> Option<Seen> {
-        loop {
-            if let Some(seen) = self.seen.pop_front() {
-                return Some(seen);
-            }
-            self.changed.borrow_and_update();
-            let more = match self.again.clone() {
-                Some(after) => self.tell_all(after).await,
-                None => self.tell_changes().await,
-            };
-            if !more? && self.seen.is_empty() {
-                self.changed.changed().await.ok()?;
-            }
-        }
-    }
-
-    async fn look<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Option<R> {
-        self.orders.order(move |node, _| node.protocol().kv().map(f)).await.ok()?
-    }
-
-    async fn tell_changes(&mut self) -> Option<bool> {
-        let (place, prefix) = (self.place, self.prefix.clone());
-        let (changes, seen) = self
-            .look(move |kv| {
-                let mut changes = kv.changes(place, &prefix, PAGE);
-                let seen = std::mem::take(&mut changes.changes).into_iter().map(|change| match change {
-                    Change::Put(row) => Seen::Put(Entry::new(kv, &row)),
-                    Change::Gone(key, version) => Seen::Gone { key: key.into(), version },
-                });
-                let seen: VecDeque<Seen> = seen.collect();
-                (changes, seen)
-            })
-            .await?;
-        (self.seen, self.place) = (seen, changes.next);
-        if changes.gap {
-            self.seen.push_back(Seen::Gap);
-            self.again = Some(String::new());
-        }
-        Some(changes.more || changes.gap)
-    }
-
-    async fn tell_all(&mut self, after: String) -> Option<bool> {
-        let prefix = self.prefix.clone();
-        let after = (!after.is_empty()).then_some(after);
-        let rows = move |kv: &Kv| -> Vec<Entry> {
-            page(kv.base().scan(&prefix, after.as_deref())).map(|row| Entry::new(kv, row)).collect()
-        };
-        let rows = self.look(rows).await?;
-        self.again = rows.last().map(|row| row.key.clone());
-        self.seen = rows.into_iter().map(Seen::Put).collect();
-        if self.again.is_none() {
-            self.seen.push_back(Seen::Caught);
-        }
-        Some(true)
     }
 }
