@@ -1,6 +1,7 @@
 //! A flood of garbage, alone in its process: the memory that is measured is the whole process's.
 
 #[allow(dead_code, reason = "the driver's tests use the rest")]
+#[path = "bruit/common/mod.rs"]
 mod common;
 
 use bruit::{Driver, KeyRing, Local};

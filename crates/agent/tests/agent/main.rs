@@ -2,11 +2,15 @@
 #![cfg(unix)]
 
 mod aggregate;
-#[path = "../common/debian.rs"]
+mod browser;
+mod commands;
 mod debian;
+mod decode;
+mod demo;
 mod disk;
 mod events;
 mod forward;
+mod house;
 mod http;
 mod interface;
 mod kubernetes;
@@ -17,6 +21,7 @@ mod machine;
 mod manager;
 mod manners;
 mod metrics;
+mod pages;
 mod partial;
 mod partition;
 mod permissions;
@@ -30,4 +35,6 @@ mod slow;
 mod snapshots;
 mod state;
 mod streams;
+mod swarm;
+mod sweep;
 mod terminal;

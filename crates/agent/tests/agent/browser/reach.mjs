@@ -1,0 +1,24 @@
+// How far an event came, as the page says it: of all nodes in the demo, of itself at an agent.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { addressed, spread, watchesAll } from "../../../../observer/src/page/events.js";
+
+/** Four nodes that live, of which these are watched. */
+const world = (...watched) => {
+  const nodes = ["n1", "n2", "n3", "n4"].map((name) => [name, { name, runs: "runs", watched: watched.includes(name) }]);
+  return { moment: { nodes: new Map(nodes) }, seen: () => ({ shown: "alive" }) };
+};
+
+test("of the others an agent says nothing", () => {
+  const agent = world("n1");
+  assert.deepEqual([addressed(agent), watchesAll(agent)], [1, false]);
+  const said = spread({ got: 1, of: 1, all: false, hops: 2, took: 0, sending: 1 });
+  assert.deepEqual(said, ["came here in 2 hops", "still told here"]);
+});
+
+test("the demo watches all", () => {
+  const demo = world("n1", "n2", "n3", "n4");
+  assert.deepEqual([addressed(demo), watchesAll(demo)], [4, true]);
+  assert.equal(spread({ got: 3, of: 4, all: true, hops: 2, took: 1, sending: 0 })[0], "3 of 4 nodes");
+});

@@ -1,0 +1,7 @@
+//! Integration tests of `bruit-aggregate`.
+
+mod averaging;
+mod common;
+mod kept;
+mod laws;
+mod once;

@@ -1,0 +1,7 @@
+//! Integration tests of `bruit-antientropy`.
+
+mod behaviour;
+mod certificates;
+mod common;
+mod laws;
+mod streams;

@@ -1,0 +1,36 @@
+//! Nodes that are set to the smallest packets still tell each other all that they accept.
+#![cfg(all(feature = "state", feature = "kv"))]
+
+use crate::wait::{PATIENCE, until};
+use bruit::{Event, Node, Profile, StateConfig, kv};
+
+async fn two() -> [Node; 2] {
+    let node = |name| Node::bind("127.0.0.1:0").name(name).profile(Profile::Local).packet(508);
+    let node = |name| node(name).state(StateConfig::default()).kv(kv::Config::default());
+    let a = node("a").start().await.unwrap();
+    let b = node("b").seeds([a.local_addr().to_string()]).start().await.unwrap();
+    assert!(a.kv().ready(PATIENCE).await.unwrap() && b.kv().ready(PATIENCE).await.unwrap());
+    [a, b]
+}
+
+#[tokio::test]
+async fn an_event_larger_than_a_packet_arrives() {
+    let [a, b] = two().await;
+    let mut events = b.events();
+    a.event("large", [7; 500]).await.unwrap();
+    until(async || matches!(events.try_next(), Some(Event::Delivered(_)))).await;
+}
+
+#[tokio::test]
+async fn state_larger_than_a_packet_arrives() {
+    let [a, b] = two().await;
+    a.state().set("large", &"x".repeat(500)).await.unwrap();
+    until(async || b.state().get("a", "large").await.unwrap().is_some()).await;
+}
+
+#[tokio::test]
+async fn a_value_larger_than_a_packet_arrives() {
+    let [a, b] = two().await;
+    a.kv().put("large", "x".repeat(1_000)).await.unwrap();
+    until(async || b.kv().get("large").await.unwrap().is_some()).await;
+}

@@ -1,0 +1,120 @@
+//! Delivered once, whatever restarts in between.
+
+use crate::common::Cluster;
+use bruit_events::Config;
+use bruit_proto::Duration;
+use std::collections::BTreeMap;
+
+/// Nodes that deliver what was said before they joined, if nobody delivered it to them before.
+fn replaying(n: u32, seed: u64) -> Cluster {
+    let mut cluster = Cluster::with(n, seed, 0, Config { replay: true, ..Config::default() });
+    (1..=n).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
+    cluster.run(2);
+    cluster
+}
+
+#[test]
+fn nothing_is_delivered_again_after_a_restart() {
+    let mut cluster = replaying(5, 1);
+    (0..20).for_each(|k| cluster.say(1 + k % 5, &format!("before-{k}")));
+    cluster.run(3);
+    assert_eq!(cluster.delivered(2).len(), 20);
+    cluster.net.kill(2);
+    cluster.say(3, "meanwhile");
+    cluster.run(3);
+    cluster.restart_from_disk(2, 77);
+    cluster.run(5);
+    assert_eq!(cluster.delivered(2), ["meanwhile"]);
+    assert!(cluster.all_equal(), "it holds them all, to repair others");
+    cluster.restart(2, 78);
+    cluster.run(5);
+    assert_eq!(cluster.delivered(2).len(), 21, "without its disk it does not know what it was told");
+}
+
+/// A node that joins late, is away twice, and does not ask for what was before its time.
+#[test]
+fn what_was_said_while_a_node_was_away_is_delivered_and_nothing_older() {
+    let mut cluster = Cluster::new(5, 5, 0);
+    cluster.net.kill(2);
+    cluster.run(2);
+    (0..20).for_each(|k| cluster.say(1, &format!("before-{k}")));
+    cluster.run(20);
+    cluster.restart_with(2, 70, BTreeMap::new());
+    cluster.run(5);
+    assert!(cluster.delivered(2).is_empty(), "it has just joined");
+    cluster.say(3, "member");
+    cluster.run(2);
+    assert_eq!(cluster.delivered(2), ["member"]);
+    for (session, said) in [(71, vec![]), (72, vec!["a", "b", "c"]), (73, vec![]), (74, vec!["d"])] {
+        cluster.net.kill(2);
+        said.iter().for_each(|name| cluster.say(4, name));
+        cluster.run(30);
+        cluster.restart_from_disk(2, session);
+        cluster.run(5);
+        assert_eq!(cluster.delivered(2), said, "session {session}");
+    }
+    assert!(cluster.all_equal());
+}
+
+/// What a node said to itself does not make it a member: what a cluster said before it came is not for it.
+#[test]
+fn who_was_alone_before_a_restart_is_a_new_joiner() {
+    let mut cluster = Cluster::new(3, 6, 0);
+    cluster.isolate(3);
+    cluster.restart_with(3, 70, BTreeMap::new());
+    cluster.run(2);
+    (0..9).for_each(|k| cluster.say(1, &format!("{k}")));
+    cluster.run(20);
+    let disk = cluster.net.disk(3).clone();
+    cluster.net.heal();
+    cluster.restart_with(3, 71, disk);
+    cluster.run(5);
+    assert!(cluster.delivered(3).is_empty());
+}
+
+#[test]
+fn the_clock_survives_with_the_last_of_a_cluster() {
+    let mut cluster = replaying(1, 2);
+    (0..9).for_each(|k| cluster.say(1, &format!("{k}")));
+    let last = cluster.deliveries(1).last().expect("delivered at once").ltime;
+    cluster.run(1);
+    cluster.restart_from_disk(1, 77);
+    cluster.say(1, "next");
+    assert!(cluster.deliveries(1)[0].ltime > last);
+}
+
+#[test]
+fn the_disk_holds_as_many_as_a_window_and_a_flood_is_few_batches() {
+    let mut cluster = replaying(2, 3);
+    for k in 0..5_000 {
+        cluster.say(1, &format!("{k}"));
+        if k % 5 == 0 {
+            cluster.net.run(Duration::from_millis(3));
+        }
+    }
+    cluster.run(3);
+    assert_eq!(cluster.net.disk(1).len(), Config::MAX_WINDOW + 1, "and when it joined");
+    let before = cluster.delivered(2).len();
+    cluster.restart_from_disk(2, 77);
+    cluster.run(5);
+    assert!(before > 4_000 && cluster.delivered(2).is_empty(), "what is still passed on is among them");
+}
+
+#[test]
+fn what_the_disk_lost_is_written_again_and_what_cannot_be_read_is_counted() {
+    let mut cluster = replaying(3, 4);
+    cluster.net.break_disk(2, true);
+    cluster.say(1, "a");
+    cluster.run(1);
+    assert!(cluster.net.disk(2).len() == 1 && cluster.events(2).counters().unsaved > 0);
+    cluster.net.break_disk(2, false);
+    cluster.run(1);
+    assert_eq!(cluster.net.disk(2).len(), 2, "when it joined, and the event");
+    let mut disk = cluster.net.disk(2).clone();
+    disk.insert(vec![1, 2, 3], vec![]);
+    cluster.delivered(2);
+    cluster.restart_with(2, 77, disk);
+    assert_eq!(cluster.events(2).counters().unreadable, 1);
+    cluster.run(5);
+    assert!(cluster.delivered(2).is_empty());
+}

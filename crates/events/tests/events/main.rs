@@ -1,0 +1,11 @@
+//! Integration tests of `bruit-events`.
+
+mod behaviour;
+mod common;
+mod coverage;
+mod infection;
+mod keep;
+mod laws;
+mod repair;
+mod spread;
+mod steady;

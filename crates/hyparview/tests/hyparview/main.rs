@@ -1,0 +1,6 @@
+//! Integration tests of `bruit-hyparview`.
+
+mod common;
+mod laws;
+mod paper;
+mod views;

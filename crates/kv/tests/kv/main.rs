@@ -1,0 +1,6 @@
+//! Integration tests of `bruit-kv`.
+
+mod behaviour;
+mod common;
+mod filling;
+mod laws;

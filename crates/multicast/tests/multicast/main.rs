@@ -1,0 +1,6 @@
+//! Integration tests of `bruit-multicast`.
+
+mod common;
+mod laws;
+mod mail;
+mod tree;

@@ -1,0 +1,5 @@
+//! Integration tests of `bruit-plumtree`.
+
+mod common;
+mod laws;
+mod tree;

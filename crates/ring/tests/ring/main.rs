@@ -1,0 +1,5 @@
+//! Integration tests of `bruit-ring`.
+
+mod agreement;
+mod rule;
+mod vectors;

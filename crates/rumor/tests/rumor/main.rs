@@ -1,0 +1,5 @@
+//! Integration tests of `bruit-rumor`.
+
+mod common;
+mod epidemic;
+mod laws;

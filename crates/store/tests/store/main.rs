@@ -1,0 +1,4 @@
+//! Integration tests of `bruit-store`.
+
+mod compaction;
+mod table;

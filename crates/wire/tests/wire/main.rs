@@ -1,0 +1,6 @@
+//! Integration tests of `bruit-wire`.
+
+mod hostile;
+mod sealing;
+mod streams;
+mod vectors;
