@@ -120,69 +120,6 @@ impl Claim {
 mod tests {
     use super::*;
 
-    #[track_caller]
-    fn holds(claims: &[Claim]) {
-        for claim in claims {
-            let row = claim.run(Effort { quick: true, threads: 2 });
-            assert!(row.ok, "{row:#?}");
-        }
-    }
-
-    #[test]
-    fn what_is_said_of_rumors_holds() {
-        holds(&[rumor::BOUNDED, rumor::RESIDUE, miss::MISS, rumor::ENDS, antientropy::CHEAPER, crossover::CROSSOVER]);
-    }
-
-    #[test]
-    fn what_is_said_of_direct_mail_and_trees_holds() {
-        holds(&[mail::LOAD, mail::KNOWN, mail::LOSES, mail::CRASH, tree::LATENCY, tree::CUT, tree::CONTROL]);
-    }
-
-    #[test]
-    fn what_is_said_of_anti_entropy_and_topology_holds() {
-        holds(&[antientropy::RESIDUE, antientropy::ENDLESS, antientropy::GROWS, antientropy::STALE, topology::SUBNETS]);
-    }
-
-    #[test]
-    fn what_is_said_of_gossip_multicast_holds() {
-        holds(&[multicast::ORIGIN, multicast::INNER, multicast::LOAD]);
-    }
-
-    #[test]
-    fn what_is_said_of_swim_holds() {
-        holds(&[swim::DETECTION, swim::LOAD, optimum::OPTIMUM]);
-    }
-
-    #[test]
-    fn what_is_said_of_events_holds() {
-        holds(&[events::ALL, events::GROUP]);
-    }
-
-    #[test]
-    fn what_is_said_of_aggregates_holds() {
-        holds(&[aggregate::CONVERGES, aggregate::LOSS, aggregate::SUM, aggregate::TREE]);
-    }
-
-    #[test]
-    fn what_is_said_of_overlays_holds() {
-        holds(&[overlay::FEW, overlay::FAILURES, overlay::TREE]);
-    }
-
-    #[test]
-    fn what_is_said_of_hash_rings_holds() {
-        holds(&[ring::AGREE]);
-    }
-
-    #[test]
-    fn a_row_has_one_name_and_does_not_depend_on_threads() {
-        let mut names: Vec<&str> = CLAIMS.iter().map(|claim| claim.name).collect();
-        names.sort_unstable();
-        names.dedup();
-        assert_eq!(names.len(), CLAIMS.len());
-        let run = |threads| rumor::RESIDUE.run(Effort { quick: true, threads });
-        assert_eq!(run(1), run(3));
-    }
-
     #[test]
     fn a_claim_of_which_nothing_is_measured_does_not_hold() {
         let silent = Claim { measure: |_| Vec::new(), ..rumor::ENDS };

@@ -74,7 +74,7 @@ pub fn load(config: &Config, n: u32, rate: f64, span: u32, seed: u64) -> Load {
 }
 
 /// Cycles in which updates begin where they are looked for.
-const SPAN: u32 = 60;
+pub const SPAN: u32 = 60;
 
 /// Updates a cycle, among all `n` nodes, from which on pull takes fewer messages than push; none below 16.
 pub fn rate(n: u32, seed: u64) -> Option<f64> {
@@ -86,21 +86,4 @@ pub fn rate(n: u32, seed: u64) -> Option<f64> {
         if push_costs_more(middle) { high = middle } else { low = middle }
     }
     Some(high)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn push_is_cheaper_when_little_happens_and_pull_when_much_does() {
-        let [quiet_push, quiet_pull] = [&PUSH, &PULL].map(|rules| load(rules, 100, 0.0, SPAN, 1));
-        assert_eq!(quiet_push.messages, 0.0);
-        assert_eq!(quiet_pull.messages, 1.0, "a question each");
-        let [busy_push, busy_pull] = [&PUSH, &PULL].map(|rules| load(rules, 100, 4.0, SPAN, 1));
-        assert!(busy_push.messages > 1.1 * busy_pull.messages, "{busy_push:?} {busy_pull:?}");
-        assert!(busy_push.residue < 2e-3 && busy_pull.residue < 2e-3, "as few are left out: {busy_push:?} {busy_pull:?}");
-        let rate = rate(100, 1).expect("they cross");
-        assert!((0.05..2.0).contains(&rate), "{rate}");
-    }
 }

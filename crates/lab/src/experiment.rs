@@ -277,6 +277,3 @@ impl Experiment {
         Some(CrashMidSend::new(origin, left as u32, S::is_send))
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -10,7 +10,7 @@ pub mod compare;
 pub mod crossover;
 pub mod epidemic;
 pub mod experiment;
-mod members;
+pub mod members;
 pub mod miss;
 pub mod multicast;
 #[cfg(feature = "mutants")]
@@ -21,8 +21,6 @@ pub mod plot;
 pub mod replay;
 pub mod rounds;
 pub mod shrink;
-#[cfg(test)]
-mod solo_tests;
 pub mod swarm;
 pub mod sweep;
 

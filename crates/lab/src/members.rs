@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 /// `n` nodes in one view that they share, everybody alive in it, in the order of their ids.
-pub(crate) fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
+pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
         Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("a short name and one address"))

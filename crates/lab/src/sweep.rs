@@ -46,7 +46,7 @@ impl Cell {
     }
 
     /// What tells it from other cells.
-    fn command(&self) -> String {
+    pub fn command(&self) -> String {
         self.experiment.command(&self.setup)
     }
 }
@@ -148,6 +148,3 @@ impl Sweep {
         });
     }
 }
-
-#[cfg(test)]
-mod tests;

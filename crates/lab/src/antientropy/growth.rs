@@ -24,20 +24,3 @@ pub fn idle(compare: Compare, nodes: u32, sizes: &[u64], seed: u64) -> Result<Ve
     };
     sizes.iter().map(point).collect()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A version takes 17 bytes; a checksum ten.
-    #[test]
-    fn full_exchange_grows_with_the_data_and_checksums_do_not() {
-        let sizes = [100, 1_000, 4_000];
-        let full = idle(Compare::Full, 8, &sizes, 1).expect("in bounds");
-        for Point { items, bytes } in &full {
-            assert!((1.0..1.2).contains(&(bytes / (17.0 * (*items + 1) as f64))), "{full:?}");
-        }
-        let merkle = idle(Compare::Merkle, 8, &sizes, 1).expect("in bounds");
-        assert!(merkle.iter().all(|point| point.bytes == 10.0), "{merkle:?}");
-    }
-}

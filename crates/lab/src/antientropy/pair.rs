@@ -116,37 +116,3 @@ pub fn reconcile<const MORE: usize>(config: &Config, common: &Database<Name<MORE
         newer,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bruit_antientropy::Compare;
-
-    #[test]
-    fn every_method_finds_what_differs_and_pays_for_its_way() {
-        let common = common::<0>(4_000);
-        let cost = |compare, differ, age| {
-            let setup = Setup { items: 4_000, differ, age, seed: 3, given: true };
-            let cost = reconcile(&Config { compare, ..Config::default() }, &common, setup);
-            assert!(cost.equal, "{compare:?}, {setup:?}: {cost:?}");
-            cost
-        };
-        let recent = Compare::Recent { within: WITHIN };
-        for compare in [Compare::Full, recent, Compare::PeelBack, Compare::Merkle, Compare::Sketch] {
-            for age in [Age::Any, Age::Young] {
-                let (few, many) = (cost(compare, 2, age), cost(compare, 200, age));
-                assert!(few.bytes < many.bytes, "{compare:?}: {few:?} {many:?}");
-            }
-        }
-        let full = cost(Compare::Full, 2, Age::Any).bytes;
-        assert!(cost(recent, 2, Age::Young).bytes < full / 100 && cost(recent, 2, Age::Any).bytes > full);
-        assert!(cost(Compare::PeelBack, 2, Age::Young).bytes < full / 20);
-        assert!(cost(Compare::Merkle, 2, Age::Any).bytes < full / 50);
-        // More than a burst lists.
-        let many = 10_000;
-        let bytes = cost(recent, many, Age::Young).bytes;
-        assert!(bytes > 64 << 10 && bytes < 60 * many, "what is old is not listed: {bytes}");
-        let none = cost(Compare::Merkle, 0, Age::Any);
-        assert_eq!((none.bytes, none.round_trips), (10, 0.5), "a checksum");
-    }
-}

@@ -62,34 +62,3 @@ pub fn run(config: &Config, setup: Setup) -> Result<Course, Invalid> {
         idle_bytes: (cycles.tally().bytes - spread.bytes) as f64 / idle,
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bruit_antientropy::{Compare, Exchange};
-    use bruit_proto::Duration;
-
-    const SETUP: Setup = Setup { nodes: 64, items: 20, loss_ppm: 0, after: 5, seed: 3 };
-
-    #[test]
-    fn the_residue_is_zero_whatever_the_rules_and_the_loss() {
-        let recent = Compare::Recent { within: Duration::from_secs(60) };
-        for compare in [Compare::Full, recent, Compare::PeelBack, Compare::Merkle] {
-            for exchange in [Exchange::Push, Exchange::Pull, Exchange::PushPull] {
-                let config = Config { compare, exchange, ..Config::default() };
-                for loss_ppm in [0, 200_000] {
-                    let course = run(&config, Setup { loss_ppm, ..SETUP }).expect("settings in their bounds");
-                    assert_eq!(course.residue, 0.0, "{compare:?} {exchange:?}: {course:?}");
-                    assert!((3..60).contains(&course.last), "{compare:?} {exchange:?}: {course:?}");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn it_never_ends() {
-        let course = run(&Config::default(), SETUP).expect("settings in their bounds");
-        // Each node sends its checksum of ten bytes, and nobody has anything to say to it.
-        assert_eq!((course.idle_messages, course.idle_bytes), (1.0, 10.0));
-    }
-}

@@ -108,34 +108,3 @@ fn waste(setup: Setup, there: &[bool], has: impl Iterator<Item = bool>, tally: T
         residue: lacking as f64 / live as f64,
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bruit_antientropy::Compare;
-
-    const SETUP: Setup = Setup { nodes: 100, items: 200, gone_ppm: 200_000, churn_ppm: 10_000, cycles: 60, seed: 5 };
-
-    #[test]
-    fn stale_knowledge_costs_anti_entropy_more_than_a_rumor() {
-        let push = rumor(&rumor::Config::default(), SETUP);
-        for compare in [Compare::Full, Compare::Merkle] {
-            let seen = antientropy(&Config { compare, ..Config::default() }, SETUP);
-            assert!(seen.bytes > 2.0 * push.bytes, "{compare:?}: {seen:?} {push:?}");
-            assert!((0.08..0.4).contains(&seen.share), "a fifth are gone: {seen:?}");
-        }
-        // For ten times as long: the rumor's is what it was, anti-entropy's goes on.
-        let long = Setup { cycles: 600, ..SETUP };
-        let (push_long, seen) = (rumor(&rumor::Config::default(), long), antientropy(&Config::default(), long));
-        assert!(push_long.bytes < 0.2 * push.bytes, "{push_long:?} {push:?}");
-        assert!(seen.messages > 0.1, "{seen:?}");
-        assert!(seen.residue < 0.05 && push_long.residue > seen.residue, "who came back is served by anti-entropy alone");
-    }
-
-    #[test]
-    fn nothing_is_wasted_if_all_are_there() {
-        let all = Setup { gone_ppm: 0, churn_ppm: 0, ..SETUP };
-        let (seen, push) = (antientropy(&Config::default(), all), rumor(&rumor::Config::default(), all));
-        assert_eq!((seen.messages, seen.share, seen.residue, push.messages), (0.0, 0.0, 0.0, 0.0));
-    }
-}

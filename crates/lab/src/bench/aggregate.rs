@@ -19,7 +19,8 @@ use std::sync::Arc;
 pub const NODES: u32 = 1_000;
 /// Whose bytes are counted.
 pub const SIZES: [u32; 3] = [64, 1_000, 10_000];
-const LOSS_PPM: u32 = 200_000;
+/// The packet loss of the lossy trials.
+pub const LOSS_PPM: u32 = 200_000;
 /// The longest that is waited for an answer, or for all to know a change.
 const WAIT: Duration = Duration::from_secs(5);
 /// How often nodes are looked at meanwhile.
@@ -114,7 +115,7 @@ fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
 }
 
 /// How long a question takes, and whether its answer is the truth.
-fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
+pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
     let mut solo = solo(NODES, seed, loss_ppm);
     let answer = Rc::new(RefCell::new(None));
     let ear = Rc::clone(&answer);
@@ -134,7 +135,7 @@ fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
 }
 
 /// Bytes that each node sends in a second.
-fn kept(nodes: u32, seed: u64) -> f64 {
+pub fn kept(nodes: u32, seed: u64) -> f64 {
     let mut solo = solo(nodes, seed, 0);
     solo.command(nodes / 2, |node, cx| node.keep(cx, question())).expect("a short question");
     solo.run(SETTLE);
@@ -216,20 +217,5 @@ impl Whole {
             squares += off * off;
         }
         100.0 * (squares / f64::from(REPLACED)).sqrt()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_question_is_answered_exactly_with_loss_and_without() {
-        for seed in 0..5 {
-            let ((fast, exact), (slow, lossy)) = (once(seed, 0), once(seed, LOSS_PPM));
-            assert!(exact && lossy && fast < Duration::from_millis(40) && slow < Duration::from_secs(2), "{fast:?}, {slow:?}");
-        }
-        let bytes = kept(64, 1);
-        assert!(bytes > 0.0 && bytes <= 120.0, "{bytes}");
     }
 }

@@ -96,20 +96,3 @@ fn value(bench: &mut Bench, value: &str) -> f64 {
     };
     milliseconds(bench.until(PATIENCE, |bench| (0..bench.nodes).all(|i| knows(bench, i))))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The bounds that the figures of 64 nodes must keep.
-    #[test]
-    fn state_beside_membership_adds_little_and_is_known_at_once() {
-        let figures = measure(&StateOptions { alone: vec![1], ..StateOptions::default() }, &|_| {});
-        let [with, alone] = &figures.settings[..] else { panic!("two settings") };
-        let added = with.idle_added_bytes_per_node_s.as_ref().and_then(|added| added.median);
-        assert!(added.is_some_and(|added| added > 0.0 && added <= 20.0), "{with:?}");
-        assert!(with.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= 100.0), "{with:?}");
-        assert!(alone.set_all_ms.median > with.set_all_ms.median, "{alone:?}");
-        assert!(with.largest_packet.max.is_some_and(|bytes| bytes <= 1_200.0), "{with:?}");
-    }
-}

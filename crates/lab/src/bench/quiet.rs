@@ -31,21 +31,3 @@ impl Cluster {
         self.0.protocols().map(|swim| swim.counters().suspicions).sum()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// SWIM section 3.1, nothing being wrong: in each period a node wakes once, hears one ping and one ack. A probe that
-    /// was answered wakes nobody when its time is up.
-    #[test]
-    fn a_period_is_three_events() {
-        let (nodes, periods) = (300, 20);
-        let mut cluster = Cluster::new(nodes, 1);
-        cluster.run(Duration::from_secs(2));
-        let events = cluster.run(Duration::from_secs(periods));
-        // Of each node one message may be under way when the first second is over, or the last.
-        assert!(events.abs_diff(3 * u64::from(nodes) * periods) < u64::from(nodes), "{events}");
-        assert_eq!(cluster.suspicions(), 0);
-    }
-}

@@ -64,16 +64,3 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
 fn stand(world: &mut World<Full>, i: u32, standing: Standing) {
     world.command(i, |full, cx| full.stand(cx, standing, &Config::default())).expect("it runs");
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn all_have_another_ring_within_the_time_of_an_event() {
-        for (loss_ppm, most) in [(0, 50.0), (50_000, 500.0)] {
-            let spread = switches(&Options { nodes: 64, switches: 9, loss_ppm, seed: 1 }, &mut || ());
-            assert!(spread.max.is_some_and(|slowest| slowest <= most), "{spread:?} with {loss_ppm} ppm lost");
-        }
-    }
-}

@@ -175,22 +175,3 @@ pub(crate) fn until(solo: &mut Solo<State>, look: Duration, holds: impl Fn(&Solo
     }
     Some(passed)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The bounds that the figures of 64 nodes must keep, by three trials of each setting.
-    #[test]
-    fn sixty_four_nodes_cost_little_and_agree_soon() {
-        let figures = measure(&Options { trials: 3, ..Options::default() }, &|_| {});
-        let bounds = [(1, true, 150.0), (1, false, 6_000.0), (2, false, 3_500.0), (3, false, 2_500.0)];
-        for (setting, (live, spread, bound)) in figures.settings.iter().zip(bounds) {
-            assert_eq!((setting.live, setting.spread), (live, spread));
-            assert!(setting.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= bound), "{setting:?}");
-            assert!(setting.largest_packet.max.is_some_and(|bytes| bytes > 500.0 && bytes <= 1_200.0), "{setting:?}");
-            let idle = setting.idle_bytes_per_node_s.max.expect("it is finite");
-            assert!(idle > 100.0 && idle <= 2_000.0 * f64::from(live), "{setting:?}");
-        }
-    }
-}

@@ -65,30 +65,3 @@ impl Subject for Adding {
         node.counters().sent
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::QUIET;
-    use super::super::{Outcome, run};
-    use super::*;
-
-    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
-    }
-
-    #[test]
-    fn all_know_the_average_after_a_round_and_exactly() {
-        let lossless = outcome("aggregate:accuracy=0.0001%", &QUIET);
-        assert!(lossless.over && lossless.cycles <= 3 && lossless.error < Some(1e-9), "{lossless:?}");
-        let lossy = outcome("aggregate", &Experiment { loss_ppm: 200_000, ..QUIET });
-        assert!(lossy.over && lossy.error < Some(0.01), "{lossy:?}");
-    }
-
-    /// Nobody says that they are dead, but who is silent is passed over: the average is that of the rest.
-    #[test]
-    fn who_crashed_is_in_no_sum() {
-        let crash = Some("20%@5".parse().expect("a crash"));
-        let outcome = outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..QUIET });
-        assert!(outcome.over && outcome.error < Some(1e-9), "{outcome:?}");
-    }
-}

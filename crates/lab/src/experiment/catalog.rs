@@ -10,7 +10,7 @@ pub struct Entry {
     /// What a run of it shows.
     pub about: &'static str,
     /// The name and the settings that it stands for.
-    pub(super) stands_for: (&'static str, &'static str),
+    pub stands_for: (&'static str, &'static str),
     /// Its settings.
     pub settings: &'static [Setting],
 }
@@ -264,76 +264,4 @@ pub(super) fn spell<'n>(name: &'n str, setting: impl Fn(&str) -> Option<&'n str>
         (of == name && said.is_none_or(|(key, value)| setting(key) == Some(value))).then_some((entry.name, said.map(|x| x.0)))
     };
     CATALOG.iter().find_map(says).unwrap_or((name, None))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::experiment::{Experiment, Known, Setup};
-
-    const EXPERIMENT: Experiment =
-        Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
-
-    /// Of each setting a value, and what it needs beside it.
-    fn example(key: &str, name: &str) -> &'static str {
-        match (key, name) {
-            ("exchange", _) => "exchange=push",
-            ("copies" | "hops", _) => "exchange=push-then-pull,copies=2,hops=2",
-            ("stop", _) => "stop=coin",
-            ("miss", _) => "miss=0.01",
-            ("redistribute", _) => "sync-every=5,redistribute=false",
-            ("compare" | "within", _) => "compare=recent,within=5",
-            ("known", _) => "known=90%",
-            ("repair" | "every", _) => "repair=ack,every=3",
-            ("session" | "sessions", _) => "repair=nak,session=3,sessions=2",
-            ("feedback", _) => "feedback=false",
-            ("reset", _) => "reset=false",
-            ("minimize", _) => "exchange=push-pull,minimize=true",
-            ("gossip", _) => "gossip=false",
-            ("spread", "events") => "spread=tree",
-            ("spread", _) => "spread=false",
-            ("k", _) => "k=2",
-            ("rumor-every", _) => "rumor-every=2",
-            ("sync-every", _) => "sync-every=2",
-            ("contacts", _) => "contacts=2",
-            ("connections", _) => "connections=2",
-            ("hunt", _) => "connections=2,hunt=2",
-            ("burst", _) => "burst=2",
-            ("fan-out", _) => "fan-out=2",
-            ("live", _) => "live=2",
-            ("accuracy", _) => "accuracy=0.1%",
-            other => panic!("no example of {other:?}"),
-        }
-    }
-
-    #[test]
-    fn each_setting_that_is_explained_is_one() {
-        for entry in CATALOG {
-            let read = |text: String| Known::new(&text.parse::<Setup>()?, &EXPERIMENT).map(drop);
-            assert_eq!(read(entry.name.to_owned()), Ok(()));
-            assert!(entry.alias.is_none_or(|alias| alias == entry.stands_for.0), "{}", entry.name);
-            for setting in entry.settings {
-                // `push` and its like have said their exchange.
-                let said = entry.stands_for.1.split('=').next().filter(|key| !key.is_empty());
-                let given: Vec<&str> = example(setting.key, entry.name)
-                    .split(',')
-                    .filter(|part| said.is_none_or(|key| !part.starts_with(key)))
-                    .collect();
-                let text = format!("{}:{}", entry.name, given.join(","));
-                assert!(given.iter().any(|part| part.starts_with(setting.key)), "{text}");
-                assert_eq!(read(text.clone()), Ok(()), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn whatever_can_be_run_is_in_the_catalog() {
-        let named: Vec<&str> = CATALOG.iter().map(|entry| entry.stands_for.0).collect();
-        assert!(Known::names().iter().all(|name| named.contains(name)));
-        for (typed, is) in [("push:k=2", "rumor:exchange=push,k=2"), ("gossip", "rumor"), ("direct-mail:burst=2", "mail:burst=2")]
-        {
-            let setup: Setup = typed.parse().expect("a set-up");
-            assert_eq!((setup.to_string().as_str(), setup.spelled().as_str()), (is, typed));
-        }
-    }
 }

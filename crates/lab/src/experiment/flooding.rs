@@ -50,26 +50,3 @@ impl Subject for Flooding {
         node.spread.sent().items
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::super::tests::QUIET;
-    use super::super::{Outcome, run};
-    use super::*;
-
-    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
-    }
-
-    /// The share r that is missed is exp(-f (1 - r)) with fan-out f, as each copy goes to a random node (Kermarrec, Massoulié,
-    /// Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
-    #[test]
-    fn a_flood_misses_whom_nobody_picked() {
-        let world = Experiment { nodes: 10_000, ..QUIET };
-        for (fan_out, least, most) in [(2, 0.17, 0.23), (4, 0.014, 0.026), (8, 0.0, 0.001)] {
-            let outcome = outcome(&format!("flood:fan-out={fan_out}"), &world);
-            assert!(outcome.over && (least..most).contains(&outcome.residue), "{fan_out}: {outcome:?}");
-            assert!((outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1, "{outcome:?}");
-        }
-    }
-}

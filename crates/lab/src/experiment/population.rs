@@ -87,8 +87,10 @@ impl Population {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::QUIET;
     use super::*;
+
+    const QUIET: Experiment =
+        Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
     use std::collections::BTreeMap;
 
     #[test]

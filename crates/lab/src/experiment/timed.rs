@@ -17,7 +17,7 @@ use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{CrashMidSend, Solo, Witness};
 
 /// The byte of a place whose node crashed or left.
-pub(super) const CRASHED: u8 = 3;
+pub const CRASHED: u8 = 3;
 
 /// A node became something else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,6 +158,3 @@ impl<S: Subject> Witness<S::Protocol> for Watcher<'_, S> {
         self.record.packet(Packet { sent_us: at.0, arrives_us: arrives.map(|at| at.0), from, to });
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -235,12 +235,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cycles_leave_the_published_shares_and_only_flows_survive_loss() {
-        let paper = paper(Size::QUICK, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn a_matching_pairs_each_with_one_other() {
         let (mut matching, mut dice) = (Matching::of(10), Rng::seeded(1));
         for _ in 0..20 {

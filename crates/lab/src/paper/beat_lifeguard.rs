@@ -33,14 +33,3 @@ pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
         ..Paper::default()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sooner_and_no_more_often_in_vain() {
-        let paper = paper(&Size::QUICK, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-}

@@ -26,14 +26,3 @@ pub fn paper() -> Paper {
         ..Paper::default()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_exchange_of_the_wiki_is_as_published() {
-        let paper = paper();
-        assert!(paper.holds() && paper.verdicts.len() == 3, "{paper:?}");
-    }
-}

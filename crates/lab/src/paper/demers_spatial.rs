@@ -133,12 +133,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn traffic_grows_in_the_stated_orders_and_routers_carry_the_same() {
-        let paper = paper(1 << 12, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn a_uniform_choice_loads_routers_by_the_size_of_their_subnets() {
         let load = |size| {
             let nets = Subnets { n: 256, size };

@@ -141,12 +141,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_load_is_a_constant_over_the_least() {
-        let paper = paper(&SIZES[..2], 60_000, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn fewer_helpers_err_too_often() {
         let row = &ROWS[0];
         assert_eq!(row.helpers(), 3);

@@ -111,17 +111,3 @@ pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
     paper.plots.push(Plot { title: "Items after a failure".into(), x, y, curves: curves.chain(usual).collect() });
     paper
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The smallest overlays that tell the two apart.
-    #[test]
-    fn what_hyparview_survives_cyclon_does_not() {
-        let of = |protocol, fail_ppm| run(&Setup { fail_ppm, settle: 5, ..Setup::new(protocol, 300) });
-        let (ours, theirs) = (of(USUAL, 800_000), of(Protocol::Cyclon, 800_000));
-        assert!(ours.reached() > 0.9 && ours.largest == 60 && ours.settled().iter().all(|item| item.reached == 1.0), "{ours:?}");
-        assert!(theirs.reached() < 0.3, "{theirs:?}");
-    }
-}

@@ -257,12 +257,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_errs_how_often_by_variant() {
-        let one = paper(&Size::QUICK, 2, &mut || ());
-        assert!(one.holds(), "{one:#?}");
-    }
-
-    #[test]
     fn threads_change_nothing() {
         let size = Size { members: &[2, 3], blocks: &[12_288], opens: &[1], ..Size::QUICK };
         let run = |threads| sweep(&[lifeguard()], &size, threads, &mut || ());

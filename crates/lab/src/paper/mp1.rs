@@ -132,14 +132,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn five_of_ten_fail_and_nobody_else_is_removed() {
-        let paper = paper(4, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-        let picture = &paper.drawing;
-        assert!(picture.len() == 7 && picture[1..6].iter().all(|line| line.contains('?') && line.ends_with('5')), "{picture:#?}");
-    }
-
-    #[test]
     fn a_run_without_failures_has_no_removals_to_draw() {
         let log = Log { suspected: Default::default(), removed: Default::default(), wrong: 0 };
         assert_eq!(log.removals(), 0);

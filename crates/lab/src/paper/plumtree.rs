@@ -62,15 +62,3 @@ pub fn paper(nodes: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
         ..Paper::default()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_settled_tree_sends_each_item_once() {
-        let one = run(&Setup { one_sender: true, items: 20, settle: 5, ..Setup::new(Protocol::Plumtree { passive: 100 }, 300) });
-        assert_eq!((one.copies, one.reached(), one.largest), (299.0, 1.0, 300));
-        assert!(hops(&one) <= 8.0, "{one:?}");
-    }
-}

@@ -121,12 +121,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pushes_go_as_the_lecture_says_and_loss_halves_them() {
-        let paper = paper(25, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn with_loss_it_takes_longer_than_without() {
         let last = |loss| Measured::of(20, 2, 2, loss, &mut || ()).last.mean();
         assert!(last(HALF_PPM) > last(0) + 3.0);

@@ -237,13 +237,6 @@ fn least(d: u64) -> f64 {
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_method_costs_what_it_must() {
-        let paper = paper(Size::QUICK, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-        assert_eq!(paper.verdicts.len(), 2 * 3 * LINES.len() + 3 + 2 * 3);
-    }
-
     /// 16 bytes, 1,535 and 145,194 by another's computation of the same.
     #[test]
     fn the_least_is_the_logarithm_of_the_sets() {

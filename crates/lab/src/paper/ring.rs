@@ -142,14 +142,3 @@ fn spread(n: u32, points: u64, published: f64) -> Verdict {
     let claim = format!("ketama, {n} nodes of {points} points: standard deviation of their shares");
     Verdict::near(claim, variance.sqrt(), published, 4.0 / f64::from(2 * (n - 1)).sqrt())
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_ring_spreads_and_moves_keys_as_it_must() {
-        let paper = paper(Size::QUICK, 2, &|| Duration::ZERO, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-}

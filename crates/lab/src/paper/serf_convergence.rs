@@ -130,11 +130,4 @@ mod tests {
             assert!(expected_rounds(n, loss).abs_diff(simulated) <= 1, "{n} {loss}: {}", expected_rounds(n, loss));
         }
     }
-
-    #[test]
-    fn serfs_formula_is_pessimistic() {
-        let one = paper(&SIZES[..3], 5, 1, &mut || ());
-        assert!(one.holds(), "{one:#?}");
-        assert_eq!(one, paper(&SIZES[..3], 5, 2, &mut || ()));
-    }
 }

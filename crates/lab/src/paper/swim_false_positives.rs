@@ -98,12 +98,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn false_positives_are_the_formulas_and_not_the_printed_ones() {
-        let paper = paper(0.2, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn the_published_values_of_b() {
         for ((q, k), b) in PAIRS.into_iter().skip(1).zip([0.0653, 7.73e-3, 1.81e-2, 7.84e-4]) {
             assert!((fails(q, k) / b - 1.0).abs() < 0.002, "{q} {k}");

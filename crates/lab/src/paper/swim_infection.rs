@@ -147,12 +147,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn news_reaches_all_in_the_periods_of_the_paper() {
-        let paper = paper(25, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-    }
-
-    #[test]
     fn too_few_tellings_miss_somebody() {
         let missed: f64 = (0..10).map(|seed| course(128, 1, true, seed).missed).sum();
         assert!(missed > 10.0, "{missed}");

@@ -1,5 +1,8 @@
-use super::report::report;
-use super::*;
+//! Sweeps over the settings of experiments.
+
+use bruit_lab::experiment::{Experiment, Setup};
+use bruit_lab::sweep::report::report;
+use bruit_lab::sweep::*;
 
 const WORLD: Experiment =
     Experiment { nodes: 60, seed: 5, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
@@ -32,7 +35,7 @@ fn cells_are_the_product_and_each_run_is_that_of_its_command() {
     for row in &rows {
         let Cell { setup, experiment } = row.cell().expect("as it was written");
         assert_eq!(experiment.command(&setup), row.replay);
-        assert_eq!(crate::experiment::run(&setup, &experiment, |_| {}), Ok(row.outcome()), "{}", row.replay);
+        assert_eq!(bruit_lab::experiment::run(&setup, &experiment, |_| {}), Ok(row.outcome()), "{}", row.replay);
     }
 }
 

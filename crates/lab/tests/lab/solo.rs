@@ -1,6 +1,6 @@
 //! The engine [`Solo`], tested with real protocols.
 
-use crate::epidemic::One;
+use bruit_lab::epidemic::One;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::Complete;
 use bruit_sim::{Bandwidth, Burst, Delay, Links, Order, Solo, Stalls};
@@ -111,7 +111,7 @@ fn who_is_off_is_silent_and_goes_on_when_it_is_on_again() {
 #[test]
 fn a_process_stands_at_what_it_sends_and_finds_its_deadlines_passed() {
     for noticed in [false, true] {
-        let mut solo = crate::members::solo(8, 3, bruit_swim::Config::memberlist(bruit_swim::Profile::Lan));
+        let mut solo = bruit_lab::members::solo(8, 3, bruit_swim::Config::memberlist(bruit_swim::Profile::Lan));
         solo.run(Duration::from_secs(2));
         let second = Duration::from_secs(1);
         solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, noticed });

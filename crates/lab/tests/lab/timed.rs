@@ -1,13 +1,21 @@
-use super::super::tests::QUIET;
-use super::*;
-use crate::experiment::recorder::{FNV, PACKETS};
-use crate::experiment::{Alone, Crash, Halves};
+//! Experiments in timed events.
+
+use crate::experiment::QUIET;
+use bruit_lab::experiment::timed::*;
+use bruit_lab::experiment::{Crash, Halves, Known};
+use bruit_lab::experiment::{Experiment, Outcome, Round};
+use bruit_sim::cycles::Overlay;
+
+/// The offset basis and the prime of FNV-1a.
+const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);
+/// The packets of one cycle that are recorded before sampling begins.
+const PACKETS: usize = 2_000;
 
 fn courses(setup: &str, experiment: &Experiment, latency: &str) -> (Vec<Course>, Outcome) {
     let mut courses = Vec::new();
     let (setup, latency) = (setup.parse().expect("well formed"), latency.parse().expect("a latency"));
-    let subject = Alone::new(&setup, experiment).expect("a set-up in its bounds");
-    let outcome = subject.subject().timed(&Experiment { latency: Some(latency), ..*experiment }, &mut |course| {
+    let subject = Known::new(&setup, experiment).expect("a set-up in its bounds");
+    let outcome = subject.watch_timed(&Experiment { latency: Some(latency), ..*experiment }, |course| {
         courses.push(course.clone());
         true
     });
@@ -109,8 +117,8 @@ fn of_many_packets_each_of_so_many_is_told() {
 #[test]
 fn whoever_has_seen_enough_ends_it() {
     let mut seen = 0;
-    let subject = Alone::new(&"rumor".parse().expect("well formed"), &QUIET).expect("in its bounds");
-    let outcome = subject.subject().timed(&QUIET, &mut |_| {
+    let subject = Known::new(&"rumor".parse().expect("well formed"), &QUIET).expect("in its bounds");
+    let outcome = subject.watch_timed(&QUIET, |_| {
         seen += 1;
         seen < 3
     });

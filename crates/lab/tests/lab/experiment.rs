@@ -1,7 +1,10 @@
-use super::*;
-use crate::antientropy::spread;
-use crate::epidemic::course;
+//! Experiments with one protocol under faults.
+
+use bruit_lab::antientropy::spread;
+use bruit_lab::epidemic::course;
+use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
+use bruit_sim::cycles::Overlay;
 
 pub(super) const QUIET: Experiment =
     Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
@@ -319,4 +322,194 @@ fn whole_nodes_are_bounded_and_have_no_loop_to_crash_in() {
     let many = wrong(&Experiment { nodes: 2_001, ..QUIET });
     assert_eq!(many, "events runs in whole nodes, each of which knows all others: give at most 2000 nodes");
     assert!(wrong(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..FEW }).contains("events has no loop"));
+}
+
+mod adding {
+    use super::QUIET;
+
+    use bruit_lab::experiment::Experiment;
+    use bruit_lab::experiment::{Outcome, run};
+
+    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
+        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
+    }
+
+    #[test]
+    fn all_know_the_average_after_a_round_and_exactly() {
+        let lossless = outcome("aggregate:accuracy=0.0001%", &QUIET);
+        assert!(lossless.over && lossless.cycles <= 3 && lossless.error < Some(1e-9), "{lossless:?}");
+        let lossy = outcome("aggregate", &Experiment { loss_ppm: 200_000, ..QUIET });
+        assert!(lossy.over && lossy.error < Some(0.01), "{lossy:?}");
+    }
+
+    /// Nobody says that they are dead, but who is silent is passed over: the average is that of the rest.
+    #[test]
+    fn who_crashed_is_in_no_sum() {
+        let crash = Some("20%@5".parse().expect("a crash"));
+        let outcome = outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..QUIET });
+        assert!(outcome.over && outcome.error < Some(1e-9), "{outcome:?}");
+    }
+}
+
+mod averaging {
+    use super::QUIET;
+    use bruit_aggregate::averaging::Method;
+
+    use bruit_lab::experiment::Experiment;
+    use bruit_lab::experiment::{Halves, Latency, Outcome, Round, run};
+
+    const ALL: [&str; 3] = ["push-sum", "push-pull-averaging", "flow-updating"];
+
+    fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
+        let mut rounds = Vec::new();
+        let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
+        (rounds, outcome.expect("a set-up in its bounds"))
+    }
+
+    /// Of 300 values from 0 to 100 the estimates are off by 58 % at first, and by a constant share less after each cycle.
+    #[test]
+    fn it_is_over_when_all_are_near_the_average() {
+        for latency in [None, Some(Latency::default())] {
+            for name in ALL {
+                let (rounds, outcome) = rounds(name, &Experiment { latency, ..QUIET });
+                assert!(outcome.over && outcome.residue == 0.0 && (8..=20).contains(&outcome.cycles), "{name}: {outcome:?}");
+                assert!(outcome.last > outcome.cycles as f64 - 1.0 && outcome.t99.is_some(), "{name}: {outcome:?}");
+                let errors: Vec<f64> = rounds.iter().filter_map(|round| round.error).collect();
+                assert!(errors.windows(2).all(|pair| pair[1] < pair[0]) && errors[0] < 0.58, "{name}: {errors:?}");
+                assert!(outcome.error == errors.last().copied() && outcome.error < Some(0.01), "{name}: {outcome:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn loss_keeps_estimates_off_for_ever_but_for_flows() {
+        let lossy = Experiment { loss_ppm: 200_000, horizon: 300, ..QUIET };
+        let ends = ALL.map(|name| rounds(&format!("{name}:accuracy=0.01%"), &lossy).1);
+        assert_eq!(ends.map(|outcome| outcome.over), [false, false, true], "{ends:?}");
+    }
+
+    /// The average is that of the nodes that are left.
+    #[test]
+    fn only_flows_forget_who_crashed() {
+        let crash = Some("50%@5".parse().expect("a crash"));
+        for latency in [None, Some(Latency::default())] {
+            let world = Experiment { crash, latency, horizon: 300, ..QUIET };
+            let ends = ALL.map(|name| rounds(&format!("{name}:accuracy=0.1%"), &world).1);
+            assert_eq!(ends.map(|outcome| outcome.over), [false, false, true], "{ends:?}");
+        }
+    }
+
+    #[test]
+    fn halves_that_were_cut_off_find_the_average_of_both() {
+        let cut = Some(Halves { from: 1, to: 31 });
+        for name in ["push-pull-averaging", "flow-updating"] {
+            let (rounds, outcome) = rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..QUIET });
+            assert!(rounds[29].know() == 0 && outcome.over, "{name}: {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn while_nodes_come_and_go_it_lasts_to_its_horizon() {
+        for latency in [None, Some(Latency::default())] {
+            for name in ALL {
+                let (rounds, outcome) = rounds(name, &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..QUIET });
+                assert!(rounds.len() == 60 && rounds.iter().all(|round| round.live() == 300), "{name}: {outcome:?}");
+                assert!(outcome.error > Some(0.01) && outcome.error < Some(0.5), "{name}: {outcome:?}");
+            }
+        }
+    }
+}
+
+mod flooding {
+    use super::QUIET;
+
+    use bruit_lab::experiment::Experiment;
+    use bruit_lab::experiment::{Outcome, run};
+
+    fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
+        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
+    }
+
+    /// The share r that is missed is exp(-f (1 - r)) with fan-out f, as each copy goes to a random node (Kermarrec, Massoulié,
+    /// Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
+    #[test]
+    fn a_flood_misses_whom_nobody_picked() {
+        let world = Experiment { nodes: 10_000, ..QUIET };
+        for (fan_out, least, most) in [(2, 0.17, 0.23), (4, 0.014, 0.026), (8, 0.0, 0.001)] {
+            let outcome = outcome(&format!("flood:fan-out={fan_out}"), &world);
+            assert!(outcome.over && (least..most).contains(&outcome.residue), "{fan_out}: {outcome:?}");
+            assert!((outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1, "{outcome:?}");
+        }
+    }
+}
+
+mod catalog {
+    use bruit_lab::experiment::*;
+    use bruit_lab::experiment::{Experiment, Known, Setup};
+
+    const EXPERIMENT: Experiment =
+        Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
+
+    /// Of each setting a value, and what it needs beside it.
+    fn example(key: &str, name: &str) -> &'static str {
+        match (key, name) {
+            ("exchange", _) => "exchange=push",
+            ("copies" | "hops", _) => "exchange=push-then-pull,copies=2,hops=2",
+            ("stop", _) => "stop=coin",
+            ("miss", _) => "miss=0.01",
+            ("redistribute", _) => "sync-every=5,redistribute=false",
+            ("compare" | "within", _) => "compare=recent,within=5",
+            ("known", _) => "known=90%",
+            ("repair" | "every", _) => "repair=ack,every=3",
+            ("session" | "sessions", _) => "repair=nak,session=3,sessions=2",
+            ("feedback", _) => "feedback=false",
+            ("reset", _) => "reset=false",
+            ("minimize", _) => "exchange=push-pull,minimize=true",
+            ("gossip", _) => "gossip=false",
+            ("spread", "events") => "spread=tree",
+            ("spread", _) => "spread=false",
+            ("k", _) => "k=2",
+            ("rumor-every", _) => "rumor-every=2",
+            ("sync-every", _) => "sync-every=2",
+            ("contacts", _) => "contacts=2",
+            ("connections", _) => "connections=2",
+            ("hunt", _) => "connections=2,hunt=2",
+            ("burst", _) => "burst=2",
+            ("fan-out", _) => "fan-out=2",
+            ("live", _) => "live=2",
+            ("accuracy", _) => "accuracy=0.1%",
+            other => panic!("no example of {other:?}"),
+        }
+    }
+
+    #[test]
+    fn each_setting_that_is_explained_is_one() {
+        for entry in CATALOG {
+            let read = |text: String| Known::new(&text.parse::<Setup>()?, &EXPERIMENT).map(drop);
+            assert_eq!(read(entry.name.to_owned()), Ok(()));
+            assert!(entry.alias.is_none_or(|alias| alias == entry.stands_for.0), "{}", entry.name);
+            for setting in entry.settings {
+                // `push` and its like have said their exchange.
+                let said = entry.stands_for.1.split('=').next().filter(|key| !key.is_empty());
+                let given: Vec<&str> = example(setting.key, entry.name)
+                    .split(',')
+                    .filter(|part| said.is_none_or(|key| !part.starts_with(key)))
+                    .collect();
+                let text = format!("{}:{}", entry.name, given.join(","));
+                assert!(given.iter().any(|part| part.starts_with(setting.key)), "{text}");
+                assert_eq!(read(text.clone()), Ok(()), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn whatever_can_be_run_is_in_the_catalog() {
+        let named: Vec<&str> = CATALOG.iter().map(|entry| entry.stands_for.0).collect();
+        assert!(Known::names().iter().all(|name| named.contains(name)));
+        for (typed, is) in [("push:k=2", "rumor:exchange=push,k=2"), ("gossip", "rumor"), ("direct-mail:burst=2", "mail:burst=2")]
+        {
+            let setup: Setup = typed.parse().expect("a set-up");
+            assert_eq!((setup.to_string().as_str(), setup.spelled().as_str()), (is, typed));
+        }
+    }
 }

@@ -1,0 +1,85 @@
+//! Benchmarks in virtual time keep their bounds.
+
+mod aggregate {
+
+    use bruit_lab::bench::aggregate::*;
+    use bruit_proto::Duration;
+
+    #[test]
+    fn a_question_is_answered_exactly_with_loss_and_without() {
+        for seed in 0..5 {
+            let ((fast, exact), (slow, lossy)) = (once(seed, 0), once(seed, LOSS_PPM));
+            assert!(exact && lossy && fast < Duration::from_millis(40) && slow < Duration::from_secs(2), "{fast:?}, {slow:?}");
+        }
+        let bytes = kept(64, 1);
+        assert!(bytes > 0.0 && bytes <= 120.0, "{bytes}");
+    }
+}
+
+mod beside {
+    use bruit_lab::bench::beside::*;
+    use bruit_lab::bench::state::Options as StateOptions;
+
+    /// The bounds that the figures of 64 nodes must keep.
+    #[test]
+    fn state_beside_membership_adds_little_and_is_known_at_once() {
+        let figures = measure(&StateOptions { alone: vec![1], ..StateOptions::default() }, &|_| {});
+        let [with, alone] = &figures.settings[..] else { panic!("two settings") };
+        let added = with.idle_added_bytes_per_node_s.as_ref().and_then(|added| added.median);
+        assert!(added.is_some_and(|added| added > 0.0 && added <= 20.0), "{with:?}");
+        assert!(with.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= 100.0), "{with:?}");
+        assert!(alone.set_all_ms.median > with.set_all_ms.median, "{alone:?}");
+        assert!(with.largest_packet.max.is_some_and(|bytes| bytes <= 1_200.0), "{with:?}");
+    }
+}
+
+mod quiet {
+    use bruit_lab::bench::quiet::*;
+
+    use std::time::Duration;
+
+    /// SWIM section 3.1, nothing being wrong: in each period a node wakes once, hears one ping and one ack. A probe that
+    /// was answered wakes nobody when its time is up.
+    #[test]
+    fn a_period_is_three_events() {
+        let (nodes, periods) = (300, 20);
+        let mut cluster = Cluster::new(nodes, 1);
+        cluster.run(Duration::from_secs(2));
+        let events = cluster.run(Duration::from_secs(periods));
+        // Of each node one message may be under way when the first second is over, or the last.
+        assert!(events.abs_diff(3 * u64::from(nodes) * periods) < u64::from(nodes), "{events}");
+        assert_eq!(cluster.suspicions(), 0);
+    }
+}
+
+mod ring {
+
+    use bruit_lab::bench::ring::*;
+
+    #[test]
+    fn all_have_another_ring_within_the_time_of_an_event() {
+        for (loss_ppm, most) in [(0, 50.0), (50_000, 500.0)] {
+            let spread = switches(&Options { nodes: 64, switches: 9, loss_ppm, seed: 1 }, &mut || ());
+            assert!(spread.max.is_some_and(|slowest| slowest <= most), "{spread:?} with {loss_ppm} ppm lost");
+        }
+    }
+}
+
+mod state {
+
+    use bruit_lab::bench::state::*;
+
+    /// The bounds that the figures of 64 nodes must keep, by three trials of each setting.
+    #[test]
+    fn sixty_four_nodes_cost_little_and_agree_soon() {
+        let figures = measure(&Options { trials: 3, ..Options::default() }, &|_| {});
+        let bounds = [(1, true, 150.0), (1, false, 6_000.0), (2, false, 3_500.0), (3, false, 2_500.0)];
+        for (setting, (live, spread, bound)) in figures.settings.iter().zip(bounds) {
+            assert_eq!((setting.live, setting.spread), (live, spread));
+            assert!(setting.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= bound), "{setting:?}");
+            assert!(setting.largest_packet.max.is_some_and(|bytes| bytes > 500.0 && bytes <= 1_200.0), "{setting:?}");
+            let idle = setting.idle_bytes_per_node_s.max.expect("it is finite");
+            assert!(idle > 100.0 && idle <= 2_000.0 * f64::from(live), "{setting:?}");
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! A failing case shrinks to a small one that fails in the same way.
+#![cfg(feature = "mutants")]
+
+use bruit_lab::case::Case;
+use bruit_lab::check::Invariant;
+use bruit_lab::check::verify;
+use bruit_lab::shrink::*;
+use bruit_lab::swarm;
+
+/// What is left of some hundred lines is two nodes that start and an event between them, or little more.
+#[test]
+fn a_failing_case_becomes_small_and_fails_alike() {
+    let drawn = Case { mutant: "event delivered twice".into(), ..swarm::draw(1) };
+    let found = verify(&drawn).violation.expect("it is caught");
+    let (small, violation) = smallest(drawn, found, 300);
+    assert_eq!(violation.invariant, Invariant::D2);
+    assert!(small.script.len() <= 6 && small.nodes <= 36, "{}", small.text());
+    let replayed = Case::parse(&small.text()).expect("it is a file");
+    assert_eq!(verify(&replayed).violation, Some(violation));
+}
