@@ -2,6 +2,7 @@
 
 use crate::case::Case;
 use crate::check::{Run, Violation};
+use bruit_sim::sort_by_key;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Opt
         let more = run.step();
         let mut lines = run.story.as_mut().map(std::mem::take).unwrap_or_default();
         lines.extend(run.world.story());
-        lines.sort_by_key(|line| line.0);
+        sort_by_key(&mut lines, |line| line.0);
         for (at, line) in lines.iter().filter(|l| l.0 >= options.from && options.until.is_none_or(|until| l.0 <= until)) {
             writeln!(out, "{:>11.6} {line}", at.as_secs_f64())?;
         }

@@ -5,6 +5,7 @@ mod database;
 
 use crate::case::{Act, Carry, Case, Entry, KEEPS_PACE_US, Slots};
 use bruit_proto::Rng;
+use bruit_sim::sort_by_key;
 use bruit_sim::{Bandwidth, Burst, Delay, Links};
 use std::time::Duration;
 
@@ -89,7 +90,7 @@ pub fn draw(seed: u64) -> Case {
         swarm.database();
     }
     let mut script = swarm.script;
-    script.sort_by_key(|e| e.at_ms);
+    sort_by_key(&mut script, |e| e.at_ms);
     let seeds = (0..nodes.min(3)).collect();
     // One host more, for whoever mistakes its name.
     let mut case = Case {
@@ -145,7 +146,7 @@ pub fn draw_ring(seed: u64) -> Case {
         more.extend((0..8).map(|ms| Entry { at_ms: at_ms + ms / 2, act: Act::Request { node: client, key: dice.below(1_000) } }));
     }
     case.script.extend(more);
-    case.script.sort_by_key(|entry| entry.at_ms);
+    sort_by_key(&mut case.script, |entry| entry.at_ms);
     case
 }
 

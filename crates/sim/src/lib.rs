@@ -13,11 +13,14 @@ mod links;
 mod overlay;
 pub mod runner;
 mod solo;
+mod sort;
 mod wheel;
 mod world;
 
 pub use crash_mid_send::CrashMidSend;
 pub use links::{Bandwidth, Burst, Delay, Links, Medium, Uplink};
 pub use solo::{Order, Solo, Stalls, Weight, Witness};
+#[doc(hidden)]
+pub use sort::sort_by_key;
 pub use wheel::{Entry, Wheel};
 pub use world::{Birth, Disk, Told, Traffic, World, id, name};

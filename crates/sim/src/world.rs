@@ -15,6 +15,7 @@ mod tests;
 mod traffic;
 
 use crate::links::{GROUP, HostStatus, Links, Medium, Network, PORT};
+use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bruit_node::{Node, Now};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Wire, mix};
@@ -403,7 +404,7 @@ where
     /// All that nodes told since the last call, by time, then by node.
     pub fn told(&mut self) -> Vec<Told<P::Event>> {
         let mut told = std::mem::take(&mut self.shared.told);
-        told.sort_by_key(|t| (t.at, t.node));
+        sort_by_key(&mut told, |t| (t.at, t.node));
         told
     }
 
@@ -443,7 +444,7 @@ where
         if let Some(start) = start {
             if self.reversed {
                 // Node by node from the last, each node's own entries still in order.
-                bucket.sort_by_key(|e| std::cmp::Reverse(e.to));
+                sort_by_key(&mut bucket, |e| std::cmp::Reverse(e.to));
             }
             let mut entries = bucket.drain(..).peekable();
             while let Some(to) = entries.peek().map(|e| e.to) {

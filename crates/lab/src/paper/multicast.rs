@@ -5,6 +5,7 @@ use super::{Paper, Verdict};
 use crate::multicast::{Mailing, Outcome, Planting, flood, gossip, mail, requests, tree};
 use bruit_multicast::Repair;
 use bruit_sim::runner::each;
+use bruit_sim::sort_by_key;
 
 /// Children of a node.
 const FAN_OUT: u32 = 4;
@@ -206,7 +207,7 @@ pub fn paper(runs: &Runs, threads: usize, done: &mut dyn FnMut()) -> Paper {
         true
     });
     // A claim beside itself, size by size.
-    seen.sort_by_key(|(number, _)| (number % works, number / works));
+    sort_by_key(&mut seen, |(number, _)| (number % works, number / works));
     for (number, seen) in &seen {
         let n = size(*number);
         (WORKS[(number % works) as usize].judge)(n, seen, &mut Rows { n, verdicts: &mut paper.verdicts });

@@ -1,5 +1,6 @@
 use super::report::{Figure, Summary};
 use crate::plot::{Axis, Curve, Look, Picture, Plot, Point};
+use bruit_sim::sort_by_key;
 use std::collections::BTreeSet;
 
 /// From so great a factor on an axis goes by factors.
@@ -66,7 +67,7 @@ fn varied(cells: &[Summary]) -> Vec<String> {
         }
     }
     // A setting that the first cell leaves as it is comes late.
-    keys.sort_by_key(|key| Summary::WORLD.contains(&key.as_str()));
+    sort_by_key(&mut keys, |key| Summary::WORLD.contains(&key.as_str()));
     keys
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Row, Sweep};
 use crate::paper::Mean;
+use bruit_sim::sort_by_key;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -160,7 +161,7 @@ impl Summary {
 /// # Errors
 /// Says what rows are of another sweep, there twice or missing.
 pub fn report(mut rows: Vec<Row>) -> Result<Vec<Summary>, String> {
-    rows.sort_by_key(|row| row.run);
+    sort_by_key(&mut rows, |row| row.run);
     let Some(first) = rows.first() else { return Err("there is no run in it".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
         return Err(format!("rows of two sweeps: one has\n  {}\nand another\n  {}", first.replay, other.replay));

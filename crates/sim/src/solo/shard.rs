@@ -5,6 +5,7 @@ use super::{Common, Stalls, Witness};
 use crate::crash_mid_send::CrashMidSend;
 use crate::links::Uplink;
 use crate::overlay::Overlay;
+use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
 use bruit_kit::Few;
 use bruit_proto::{Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamId, StreamNews, Time, Timers, Wall, Why};
@@ -155,8 +156,8 @@ impl<P: Protocol> Shard<P> {
         self.wheel.take(edge, &mut bucket);
         match common.order {
             Order::Nodes => {}
-            Order::NodesReversed => bucket.sort_by_cached_key(|entry| u64::from(!entry.to)),
-            Order::Time => bucket.sort_by_cached_key(|entry| entry.at),
+            Order::NodesReversed => sort_by_key(&mut bucket, |entry| u64::from(!entry.to)),
+            Order::Time => sort_by_key(&mut bucket, |entry| entry.at),
         }
         let mut packets = bucket.drain(..);
         while !packets.as_slice().is_empty() {
