@@ -23,6 +23,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
+    if cfg!(debug_assertions) {
+        eprintln!("bruit: warning: this build is not optimised, so its times are not representative; build with --release");
+    }
     match command {
         Bench::Cluster(options) => cluster(&options, format),
         Bench::Agent(options) => agent::agent(&options, format),
