@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 
 /// How often a scene looks whether it is done.
 pub(super) const LOOK: Duration = Duration::from_millis(20);
-/// A scene that misses its bound goes on until so many times the bound, to say how late it is.
-const PATIENCE: u32 = 3;
+/// A scene that misses its bound goes on for this much longer, to tell a slow machine from a failure.
+const OVERTIME: Duration = Duration::from_secs(60);
 /// A probe that began before a fault ended has failed by then: one period.
 const CALM: Duration = Duration::from_secs(1);
 
@@ -26,6 +26,9 @@ pub(super) struct Played {
     pub(super) seen: String,
     /// Milliseconds that it may take.
     pub(super) bound: u64,
+    /// Whether it reached its goal, however late.
+    pub(super) done: bool,
+    /// Whether it reached its goal within the bound.
     pub(super) ok: bool,
     /// Milliseconds that it took.
     pub(super) ms: u64,
@@ -93,7 +96,8 @@ impl Stage {
             claim,
             seen: outcome.seen,
             bound: self.bound.as_millis() as u64,
-            ok: outcome.done && took <= self.bound,
+            done: outcome.done,
+            ok: outcome.done && took.as_millis() <= self.bound.as_millis(),
             ms: took.as_millis() as u64,
             bytes: self.cluster.bytes() - self.sent,
         }
@@ -115,7 +119,7 @@ impl Stage {
             let views = self.views().await;
             let (done, seen) = check(self, &views);
             self.took = self.start.elapsed();
-            if done || self.took > self.bound * PATIENCE {
+            if done || self.took > self.bound + OVERTIME {
                 return Outcome { done, seen };
             }
             sleep(LOOK).await;
@@ -171,7 +175,7 @@ impl Stage {
 
     /// Whether a scene that is late is still waited for.
     pub(super) fn is_patient(&self) -> bool {
-        self.start.elapsed() <= self.bound * PATIENCE
+        self.start.elapsed() <= self.bound + OVERTIME
     }
 
     /// What the running nodes hold of a shared key: each value once.
@@ -219,8 +223,12 @@ impl Stage {
 
 impl fmt::Display for Played {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Played { step, seen, bound, ok, ms, bytes, .. } = self;
-        let verdict = if *ok { "ok" } else { "LATE" };
+        let Played { step, seen, bound, done, ok, ms, bytes, .. } = self;
+        let verdict = match (ok, done) {
+            (true, _) => "ok",
+            (false, true) => "LATE",
+            (false, false) => "FAIL",
+        };
         write!(f, "{step:<8} {verdict:<4} {ms:>6} of {bound:>6} ms {bytes:>9} B  {seen}")
     }
 }
