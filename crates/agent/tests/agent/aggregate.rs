@@ -2,13 +2,10 @@
 
 use crate::http::get;
 use crate::machine::{Agent, Machine, ends, text, three_with};
+use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
-use std::time::{Duration, Instant};
-
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Three agents with `x` 1, 2 and 3, that know of each other's.
 fn counting(machine: &Machine, more: &[&str]) -> [Agent; 3] {
@@ -25,14 +22,14 @@ fn counting(machine: &Machine, more: &[&str]) -> [Agent; 3] {
 /// What this agent finds of `x`, until it is right: some may be missing meanwhile.
 #[track_caller]
 fn until(machine: &Machine, agent: &str, more: &[&str], right: impl Fn(&Value) -> bool) -> Value {
-    let start = Instant::now();
+    let deadline = Deadline::new();
     loop {
         let out = machine.bruit(&[&["agg", "get", "x", "-o", "json", "--agent", agent], more].concat());
         let answer: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
         if right(&answer) {
             return answer;
         }
-        assert!(start.elapsed() < PATIENCE, "{answer} {}", text(&out.stderr));
+        deadline.pause(format_args!("{answer} {}", text(&out.stderr)));
     }
 }
 
@@ -127,9 +124,10 @@ fn what_cannot_be_added_up_is_refused() {
 #[test]
 fn the_paused_and_the_killed() {
     let machine = Machine::new();
-    let [_a, b, c] = counting(&machine, &[]);
+    // In this profile the paused agent stays a member for longer than the query waits.
+    let [_a, b, c] = counting(&machine, &["--profile", "wan"]);
     c.signal("-STOP");
-    let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "300ms", "--agent", "a"]);
+    let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "4s", "--agent", "a"]);
     c.signal("-CONT");
     ends(&out, 5);
     assert_eq!(text(&out.stdout), "3  (2 of 3 answered; missing: c)\n");
@@ -156,13 +154,13 @@ impl Watching {
     /// Reads on until a line is as it should be.
     #[track_caller]
     fn until(&mut self, right: impl Fn(&str) -> bool) {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let line = self.lines.next().expect("it goes on").expect("text");
             if right(&line) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "{line}");
+            deadline.check(line);
         }
     }
 }
@@ -203,13 +201,13 @@ fn what_is_kept_is_in_the_metrics() {
     std::fs::write(&config, "[aggregate]\nkeep = [\"x\"]\n").expect("a file");
     let [_a, b, c] = counting(&machine, &["-c", &config]);
     let shows = |lines: &[&str]| {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let page = get(&machine, "/metrics").1;
             if lines.iter().all(|line| page.contains(&format!("\n{line}\n"))) {
                 return page;
             }
-            assert!(start.elapsed() < PATIENCE, "{page}");
+            deadline.pause(format_args!("{page}"));
         }
     };
     let stat = |stat: &str, value: u32| format!("bruit_aggregate{{name=\"x\",stat=\"{stat}\"}} {value}");

@@ -1,13 +1,14 @@
 //! The page, in Debian's Chromium, driven by Playwright; its types, by TypeScript.
 //!
-//! What they need is installed by the first run: Chromium and Node by apt, the rest by npm, as the lock file says, into
-//! `target/page`. Screenshots lie there, too. `UPDATE_PAGE=1` renews the pictures in `docs/`.
+//! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked npm packages into
+//! `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` renews the pictures in `docs/`.
 
 mod tools;
 
+use crate::share::port;
 use std::path::Path;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Condvar, Mutex};
 
 /// Where this file lies, and the checks.
 const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/browser");
@@ -15,6 +16,30 @@ const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/browser");
 const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
 const SHOWN: [&str; 2] = ["page.png", "lab-page.png"];
 const PICTURE_BYTES: u64 = 300_000;
+/// Ports that are reserved for the agents of one file of checks.
+const PORTS: usize = 16;
+
+/// Browsers that run at the same time. Each keeps a core busy while it draws.
+const BROWSERS: usize = 3;
+static RUNNING: Mutex<usize> = Mutex::new(0);
+static FINISHED: Condvar = Condvar::new();
+
+/// The right to run one of the [`BROWSERS`].
+struct Slot;
+
+impl Slot {
+    fn take() -> Slot {
+        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == BROWSERS).unwrap() += 1;
+        Slot
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        *RUNNING.lock().unwrap() -= 1;
+        FINISHED.notify_one();
+    }
+}
 
 /// Runs one program of the installed; all that it says is in the failure.
 #[track_caller]
@@ -28,12 +53,11 @@ fn passes(command: &mut Command) {
 /// The checks in one file, each a test with a name.
 #[track_caller]
 fn checks(file: &str) {
-    // One browser and one demo at a time: some checks wait for what a demo does in time.
-    static ALONE: Mutex<()> = Mutex::new(());
     let Some(installed) = tools::installed() else { return };
-    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let _slot = Slot::take();
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(HERE).join(file));
+    node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
     passes(node.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("PAGE", &installed).env("PICTURES", PICTURES));
 }
 

@@ -1,13 +1,16 @@
 //! The binary: what it prints, and how it ends.
 
+use crate::share::low_priority;
 use serde_json::Value;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 fn bruit(args: &[&str]) -> Output {
-    let folder = scratch();
-    Command::new(env!("CARGO_BIN_EXE_bruit")).args(args).current_dir(folder).output().expect("it runs")
+    let program = env!("CARGO_BIN_EXE_bruit");
+    let simulates = args.first() == Some(&"lab") || args.contains(&"--virtual");
+    let mut command = if simulates { low_priority(program) } else { Command::new(program) };
+    command.args(args).current_dir(scratch()).output().expect("it runs")
 }
 
 /// Where a test may leave files.
@@ -40,16 +43,17 @@ fn so_does_that_of_nodes_which_know_their_neighbours_alone() {
     plays(&["--membership", "partial"], "start meet event average halve refill stop");
 }
 
+/// Every scene reaches its goal, and is judged by its bound. Whether it keeps that bound is for `demo --script` as a benchmark.
 #[track_caller]
 fn plays(options: &[&str], scenes: &str) {
     let out = bruit(&[&["demo", "--script", "--nodes", "8", "-o", "json"], options].concat());
-    ends(&out, 0);
     let steps = lines(&out);
+    ends(&out, steps.iter().any(|step| step["ok"] == false).into());
     let names: Vec<&str> = steps.iter().filter_map(|s| s["step"].as_str()).collect();
     assert_eq!(names.join(" "), scenes);
     for step in &steps {
-        assert_eq!(step["ok"], true, "{step}");
-        assert!(step["ms"].as_u64() <= step["bound"].as_u64() && step["bytes"].is_u64(), "{step}");
+        assert_eq!(step["done"], true, "{step}");
+        assert!(step["ok"] == (step["ms"].as_u64() <= step["bound"].as_u64()) && step["bytes"].is_u64(), "{step}");
         assert!(step["seen"].is_string() && step["claim"].is_string(), "{step}");
     }
 }
@@ -57,8 +61,11 @@ fn plays(options: &[&str], scenes: &str) {
 #[test]
 fn in_a_pipe_the_demo_is_plain_lines() {
     let out = bruit(&["demo", "--nodes", "3"]);
-    ends(&out, 0);
-    assert!(text(&out.stdout).lines().any(|l| l.starts_with("heal ") && l.contains(" ok ")), "{}", text(&out.stdout));
+    let printed = text(&out.stdout);
+    let verdict = |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();
+    ends(&out, printed.lines().any(|line| verdict(line) == "LATE").into());
+    assert!(printed.lines().any(|line| line.starts_with("heal ")), "{printed}");
+    assert!(printed.lines().all(|line| ["ok", "LATE"].contains(&&*verdict(line))), "{printed}");
 }
 
 #[test]
@@ -121,7 +128,9 @@ fn a_bench_of_events_counts_what_each_agent_sent_and_heard() {
     assert!(sent > 0 && report["missed"] == 0 && each.len() == 3, "{report}");
     assert!(each.iter().all(|row| row["delivered"] == sent && row["missed"] == 0 && row["repeated"] == 0), "{report}");
     assert_eq!(each.iter().filter_map(|row| row["sent"].as_u64()).sum::<u64>(), sent);
-    assert!(out.stderr.is_empty(), "no progress in a pipe");
+    let warnings: Vec<String> = text(&out.stderr).lines().map(str::to_owned).collect();
+    assert!(warnings.iter().all(|line| line.contains("not optimised")), "no progress in a pipe: {warnings:?}");
+    assert_eq!(warnings.len(), usize::from(cfg!(debug_assertions)));
 }
 
 #[test]

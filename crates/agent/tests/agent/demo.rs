@@ -1,14 +1,12 @@
 //! The demo's page and what it lets one do, as a page would ask for it.
 
+use crate::wait::{Deadline, TIMEOUT};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant};
 
 const DOCUMENT: &str = bruit_daemon::OPENAPI;
-/// Longer than anything here takes; whoever waits so long has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A demo of a few nodes that play no scenes.
 struct Demo {
@@ -41,7 +39,7 @@ impl Demo {
 
     fn open(&self, head: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.at).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let origin = format!("Host: {0}\r\nOrigin: http://{0}", self.at);
         write!(stream, "{head} HTTP/1.1\r\n{origin}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len())
             .expect("sent");
@@ -88,13 +86,13 @@ impl Demo {
 
     /// Looks until the picture is so.
     fn until(&self, what: &str, is: impl Fn(&Value) -> bool) -> Value {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let picture = self.picture();
             if is(&picture) {
                 return picture;
             }
-            assert!(start.elapsed() < PATIENCE, "{what}: {picture}");
+            deadline.pause(format_args!("{what}: {picture}"));
         }
     }
 
@@ -176,7 +174,7 @@ fn nodes_are_paused_cut_off_and_healed_and_packets_are_lost() {
     assert_eq!(demo.post("loss", json!({ "percent": 7 })), 200);
     assert_eq!(demo.picture()["loss"], 7);
     let (status, scenes) = demo.ask("GET", "/v1/scenes", "/v1/scenes", Value::Null);
-    assert_eq!((status, &scenes[0]["step"], &scenes[0]["ok"]), (200, &"start".into(), &true.into()));
+    assert_eq!((status, &scenes[0]["step"], &scenes[0]["done"]), (200, &"start".into(), &true.into()));
     assert_eq!(demo.ask("POST", "/v1/leave?at=n3", "/v1/leave", Value::Null).0, 200);
     demo.until("left", |picture| picture["views"]["n1"]["n3"]["status"] == "left" && runs(picture, "n3") == "stopped");
 }
@@ -206,7 +204,7 @@ fn each_node_says_a_load_and_all_know_the_average_of_those_that_live() {
     let demo = Demo::start(5);
     let mut told = demo.stream("?packets=1").filter(|item| item["kind"] == "kept");
     let mut agree = |nodes: usize| {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let item = told.next().expect("it goes on");
             let said: Vec<&Value> = item["kept"][0]["nodes"].as_object().into_iter().flat_map(|nodes| nodes.values()).collect();
@@ -216,7 +214,7 @@ fn each_node_says_a_load_and_all_know_the_average_of_those_that_live() {
             if loads.len() == nodes && said.iter().all(knows) {
                 return assert_eq!(item["kept"][0]["number"], "load");
             }
-            assert!(start.elapsed() < PATIENCE, "{nodes}: {item}");
+            deadline.check(format_args!("{nodes}: {item}"));
         }
     };
     agree(5);
@@ -236,9 +234,9 @@ fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
         }
     };
     // Any few packets may all be of one protocol.
-    let (start, mut seen) = (Instant::now(), 0);
+    let (deadline, mut seen) = (Deadline::new(), 0);
     while seen < 20 || !["swim.", "state."].iter().all(|protocol| kinds.iter().any(|kind| kind.starts_with(protocol))) {
-        assert!(start.elapsed() < PATIENCE, "{kinds:?}");
+        deadline.check(format_args!("{kinds:?}"));
         let packet = next("packet");
         seen += 1;
         assert!(packet["from"] == packet["at"] && packet["bytes"].as_u64() > Some(13), "{packet}");
@@ -249,7 +247,7 @@ fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
     let exchange = next("exchange");
     let trace = demo.ask("GET", &format!("/v1/trace?at={}", exchange["at"].as_str().expect("a name")), "/v1/trace", Value::Null);
     assert!(trace.0 == 200 && trace.1["bytes"][0].as_u64() > Some(0), "{trace:?}");
-    let start = Instant::now();
+    let deadline = Deadline::new();
     let inside = loop {
         let (status, inside) = demo.ask("GET", "/v1/nodes/n2", "/v1/nodes/{name}", Value::Null);
         assert_eq!(status, 200);
@@ -257,7 +255,7 @@ fn packets_are_told_to_whoever_asks_and_a_node_is_looked_into() {
         if inside["packets"].as_array().map(Vec::len) == Some(20) && said.contains("ping ") && said.contains("SYN n") {
             break inside;
         }
-        assert!(start.elapsed() < PATIENCE, "{inside}");
+        deadline.pause(format_args!("{inside}"));
     };
     assert!(inside["timers"].as_array().is_some_and(|timers| timers.iter().any(|timer| timer["name"] == "swim.probe")));
     assert_eq!(inside["view"].as_array().map(Vec::len), Some(4));

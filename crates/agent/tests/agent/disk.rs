@@ -1,7 +1,9 @@
 //! Disks that are full, lack something, or hold what a later version wrote.
 
+use crate::debian::{have, run};
 use crate::http::get;
 use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::wait::{self, Deadline};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
@@ -14,25 +16,28 @@ fn limit(agent: &Agent, bytes: &str) -> bool {
 
 #[test]
 fn an_agent_that_cannot_write_says_so_and_when_it_can_again() {
+    if let Err(why) = have(&[("util-linux", "prlimit")]) {
+        return skipped("a full disk", &why);
+    }
     let machine = Machine::new();
     let dir = machine.path("data");
     // The system would end it for writing beyond the limit.
     let mut command = Command::new("sh");
-    let run = "trap '' XFSZ; exec \"$0\" agent --node a --bind 127.0.0.1:0 --data-dir \"$1\"";
-    command.args(["-c", run, env!("CARGO_BIN_EXE_bruit"), &dir]).env("XDG_RUNTIME_DIR", &machine.0);
+    let script = "trap '' XFSZ; exec \"$0\" agent --node a --bind 127.0.0.1:0 --data-dir \"$1\"";
+    command.args(["-c", script, env!("CARGO_BIN_EXE_bruit"), &dir]).env("XDG_RUNTIME_DIR", &machine.0);
     let agent = Agent::of(&mut command);
     ends(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
     assert_eq!(machine.until(&["health"], |health| health["ok"] == true)["disk"], Value::Null);
-    if !limit(&agent, "0") {
-        return skipped("a full disk", "prlimit(1) is not installed");
-    }
+    assert!(limit(&agent, "0"));
     ends(&machine.bruit(&["state", "set", "shared/other", "1"]), 0);
     // It exits 1 when it is not well.
+    let deadline = Deadline::new();
     let health = loop {
         let out = machine.bruit(&["health", "-o", "json"]);
         if out.status.code() == Some(1) {
             break serde_json::from_slice::<Value>(&out.stdout).expect("JSON");
         }
+        deadline.pause("the agent stays healthy");
     };
     assert!(health["disk"].as_str().is_some_and(|why| why.contains("File too large")), "{health}");
     assert_eq!((&health["checks"]["stored"], &health["ready"]), (&false.into(), &true.into()));
@@ -43,7 +48,7 @@ fn an_agent_that_cannot_write_says_so_and_when_it_can_again() {
     let page = get(&machine, "/metrics").1;
     assert!(page.contains("\nbruit_storage_failing 1\n") && !page.contains("\nbruit_storage_lost_total 0\n"), "{page}");
     assert!(limit(&agent, "unlimited"));
-    while machine.bruit(&["health"]).status.code() != Some(0) || put() != Some(0) {}
+    wait::until("writes succeed again", || machine.bruit(&["health"]).status.success() && put() == Some(0));
     assert!(get(&machine, "/metrics").1.contains("\nbruit_storage_failing 0\n"));
     agent.signal("-TERM");
     let log = agent.end().1;
@@ -69,17 +74,18 @@ fn a_directory_of_a_later_version_is_refused_and_left_as_it_is() {
 
 /// VirtualBox's shared folders are so: fsync(2) of a directory is EINVAL.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_first_start_needs_no_fsync_of_directories() {
+    if let Err(why) = have(&[("gcc", "cc")]) {
+        return skipped("directories without fsync", &why);
+    }
     let machine = Machine::new();
     let (source, shim) = (machine.path("fsync.c"), machine.path("fsync.so"));
     let program = "#define _GNU_SOURCE\n#include <errno.h>\n#include <sys/stat.h>\n#include <sys/syscall.h>\n#include <unistd.h>\n\
         int fsync(int fd) { struct stat s; if (!fstat(fd, &s) && S_ISDIR(s.st_mode)) { errno = EINVAL; return -1; }\n\
         return syscall(SYS_fsync, fd); }\n";
     fs::write(&source, program).expect("a file");
-    let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &shim, &source]).status();
-    if !cfg!(target_os = "linux") || !built.is_ok_and(|status| status.success()) {
-        return skipped("directories without fsync", "this needs Linux and a C compiler");
-    }
+    run(Command::new("cc").args(["-shared", "-fPIC", "-o", &shim, &source])).expect("the shim compiles");
     let dir = machine.path("above/data");
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
     let agent = Agent::of(command.env("LD_PRELOAD", &shim));

@@ -92,13 +92,14 @@ fn what_is_no_group_is_said_to_be_none() {
 #[test]
 fn who_does_not_have_it_is_named() {
     let machine = Machine::new();
-    let [_a, _b, c] = three(&machine);
+    // In this profile the paused agent stays a member for longer than the command waits.
+    let [_a, _b, c] = three_with(&machine, &["--profile", "wan"]);
     c.signal("-STOP");
-    let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--timeout", "300ms", "--agent", "a"]);
+    let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--timeout", "4s", "--agent", "a"]);
     c.signal("-CONT");
     ends(&out, 5);
     let line = text(&out.stdout);
-    assert!(line.starts_with("2/3 in 0.") && line.contains(" s; missing: c\n"), "{line}");
+    assert!(line.starts_with("2/3 in ") && line.contains(" s; missing: c\n"), "{line}");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Agents that bring requests to the owners of their keys.
 
 use crate::machine::{Agent, Machine, ends, text};
+use crate::share::address;
+use crate::wait::{self, SetOnDrop, TIMEOUT};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
@@ -9,9 +11,6 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The keys of all requests that came to a program.
 static SEEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -62,7 +61,7 @@ fn ask(to: &str, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u1
 }
 
 fn ask_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     let key = key.map_or_else(String::new, |key| format!("Ring-Key: {key}\r\n"));
     let length = body.len();
     write!(stream, "{method} /rooms?x=1 HTTP/1.1\r\nHost: x\r\n{key}Connection: close\r\nContent-Length: {length}\r\n\r\n")?;
@@ -71,11 +70,6 @@ fn ask_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8]) -
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
     Ok((head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?, body.to_owned()))
-}
-
-/// A port that nobody has, for an agent that comes back to it.
-fn port() -> String {
-    TcpListener::bind("127.0.0.1:0").and_then(|at| at.local_addr()).expect("a free port").to_string()
 }
 
 struct Sidecar {
@@ -87,7 +81,7 @@ struct Sidecar {
 
 impl Sidecar {
     fn start(machine: &Machine, name: &'static str, join: &[String]) -> Sidecar {
-        Sidecar::at(machine, name, join, port(), program(name).to_string())
+        Sidecar::at(machine, name, join, address(), program(name).to_string())
     }
 
     fn at(machine: &Machine, name: &'static str, join: &[String], forward: String, upstream: String) -> Sidecar {
@@ -148,7 +142,7 @@ fn a_request_through_any_agent_is_served_by_its_owner() {
 #[test]
 fn a_program_that_is_gone_is_named() {
     let machine = Machine::new();
-    let alone = Sidecar::at(&machine, "a", &[], port(), port());
+    let alone = Sidecar::at(&machine, "a", &[], address(), address());
     all_ready(&machine, &["a"]);
     let (status, problem) = ask(&alone.forward, "GET", Some("x"), b"").expect("an answer");
     assert!(status == 502 && problem.contains(&format!("a at {}", alone.upstream)), "{status} {problem}");
@@ -164,7 +158,7 @@ fn who_was_let_in_before_the_end_is_answered_even_by_a_slow_program() {
     all_ready(&machine, &["a"]);
     let stream = TcpStream::connect(&alone.forward).expect("it listens");
     alone.agent.signal("-TERM");
-    while ask(&alone.forward, "GET", Some("x"), b"").is_ok() {}
+    wait::until("the port closes", || ask(&alone.forward, "GET", Some("x"), b"").is_err());
     assert_eq!(ask_on(stream, "POST", Some("x"), b"slow").expect("an answer").0, 200);
 }
 
@@ -201,6 +195,7 @@ fn no_request_is_lost_while_agents_are_restarted() {
     let begun = Instant::now();
     let lost: Vec<String> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|i| scope.spawn(move || client(i))).collect();
+        let stop = SetOnDrop(&over);
         for i in 0..all.len() {
             let others = [all[(i + 1) % 3].bound(&machine)];
             let Sidecar { name, agent, forward, upstream } = all.remove(i);
@@ -209,11 +204,8 @@ fn no_request_is_lost_while_agents_are_restarted() {
             all.insert(i, Sidecar::at(&machine, name, &others, forward, upstream));
             all_ready(&machine, &["a", "b", "c"]);
         }
-        let end = Instant::now() + PATIENCE;
-        while asked.load(Ordering::Relaxed) < 1_000 && Instant::now() < end {
-            thread::yield_now();
-        }
-        over.store(true, Ordering::Relaxed);
+        wait::until("1,000 requests", || asked.load(Ordering::Relaxed) >= 1_000);
+        drop(stop);
         clients.into_iter().flat_map(|client| client.join().expect("it ends")).collect()
     });
     println!("{:.0} requests a second", f64::from(asked.load(Ordering::Relaxed)) / begun.elapsed().as_secs_f64());

@@ -1,9 +1,9 @@
 //! HTTP by hand, as programs that are not ours would speak it.
 
 use crate::machine::Machine;
+use crate::wait::TIMEOUT;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 
 /// One request, written by hand: status and body.
 pub(crate) fn http(machine: &Machine, agent: &str, request: &str) -> (u16, String) {
@@ -27,7 +27,7 @@ pub(crate) fn connect(machine: &Machine, agent: &str) -> UnixStream {
 
 fn open(machine: &Machine, agent: &str) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(machine.0.join(format!("bruit/{agent}.sock")))?;
-    stream.set_read_timeout(Some(Duration::from_secs(30)))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 

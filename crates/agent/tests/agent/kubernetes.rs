@@ -3,15 +3,13 @@
 #![cfg(target_os = "linux")]
 
 use crate::machine::{Agent, Machine, live, skipped, text};
+use crate::wait::Deadline;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{Duration, Instant};
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Begins a program with names of its own: the files that hold them, then the program.
 const NAMED: &str = r#"mount --bind "$1" /etc/hosts && mount --bind "$2" /etc/nsswitch.conf && shift 2 && exec "$@""#;
 
@@ -86,14 +84,14 @@ impl Set<'_> {
     /// Lists who is ready until this one is.
     #[track_caller]
     fn until_ready(&self, i: u8) {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let ready: Vec<u8> = self.pods.keys().copied().filter(|i| self.is_ready(*i)).collect();
             self.leads_to(&ready);
             if ready.contains(&i) {
                 return;
             }
-            assert!(start.elapsed() < PATIENCE, "{i}: {}", text(&self.machine.bruit(&["health"]).stdout));
+            deadline.pause(format_args!("{i}: {}", text(&self.machine.bruit(&["health"]).stdout)));
         }
     }
 }

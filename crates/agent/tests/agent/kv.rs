@@ -2,24 +2,21 @@
 
 use crate::http::http;
 use crate::machine::{Agent, Machine, ends, text, three, three_with};
+use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
-
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Asks for a key until it is as it should be.
 #[track_caller]
 fn until(machine: &Machine, agent: &str, key: &str, right: impl Fn(&Output) -> bool) -> Output {
-    let start = Instant::now();
+    let deadline = Deadline::new();
     loop {
         let out = machine.bruit(&["kv", "get", key, "--agent", agent]);
         if right(&out) {
             return out;
         }
-        assert!(start.elapsed() < PATIENCE, "{}{}", text(&out.stdout), text(&out.stderr));
+        deadline.pause(format_args!("{}{}", text(&out.stdout), text(&out.stderr)));
     }
 }
 
@@ -188,7 +185,7 @@ fn a_watch_tells_each_change() {
     assert_eq!(lines.next().as_deref(), Some("put app/old  1"));
     assert!(lines.next().is_some_and(|line| line.starts_with("caught up")));
     ends(&machine.bruit(&["kv", "put", "other", "1"]), 0);
-    ends(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "200ms"]), 0);
+    ends(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
     assert_eq!((lines.next().as_deref(), lines.next().as_deref()), (Some("put app/new  2"), Some("gone app/new")));
     let (mut second, mut told) = watch(&["--from", "0-0", "-o", "jsonl"]);
     let last: Value = told

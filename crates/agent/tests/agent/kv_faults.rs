@@ -8,6 +8,8 @@ use crate::http::ask;
 use crate::kv::{has, lacks, request};
 use crate::machine::{Agent, Machine, ends, skipped, text};
 use crate::partition::Hosts;
+use crate::share::address;
+use crate::wait::{self, Deadline, SetOnDrop};
 use bruit::kv::Stamp;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,10 +19,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
-use std::time::{Duration, Instant};
 
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(60);
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Waits until an agent shares the database with so many others.
@@ -49,7 +48,7 @@ impl<'a> Cluster<'a> {
         let mut args = vec!["--data-dir", &dir];
         let others = self.at.iter().enumerate().filter(|(j, at)| *j != i && !at.is_empty());
         args.extend(others.flat_map(|(_, at)| ["--join", at]));
-        let bind = if self.at[i].is_empty() { "127.0.0.1:0" } else { &self.at[i] };
+        let bind = &if self.at[i].is_empty() { address() } else { self.at[i].clone() };
         let (agent, at) = self.machine.named_at(NAMES[i], bind, &args);
         (self.agents[i], self.at[i]) = (Some(agent), at);
     }
@@ -100,12 +99,12 @@ fn writes(machine: &Machine, agents: &[&str], writer: usize, many: usize) -> Vec
 /// Waits until all have the same, and holds it against what was written.
 #[track_caller]
 fn check(machine: &Machine, written: &[Written]) {
-    let start = Instant::now();
+    let deadline = Deadline::new();
     let of = |name: &str| machine.json(&["kv", "status", "--agent", name]);
     while let [a, b, c] = NAMES.map(of)
         && !(a["sum"] == b["sum"] && b["sum"] == c["sum"] && [a, b, c].iter().all(|status| status["stage"] == "whole"))
     {
-        assert!(start.elapsed() < PATIENCE, "they do not agree: {:#?}", NAMES.map(of));
+        deadline.pause(format_args!("they do not agree: {:#?}", NAMES.map(of)));
     }
     let all = NAMES.map(|name| {
         let Value::Array(all) = machine.json(&["kv", "ls", "--agent", name]) else { panic!("a list") };
@@ -135,15 +134,6 @@ fn check(machine: &Machine, written: &[Written]) {
     }
 }
 
-/// Says that it is over, also when a test fails.
-struct Over<'a>(&'a AtomicBool);
-
-impl Drop for Over<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
-}
-
 #[test]
 fn nothing_acknowledged_is_lost_by_kill_9() {
     let machine = Machine::new();
@@ -160,13 +150,10 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
             written
         };
         let writers = [0, 1, 2].map(|writer| scope.spawn(move || load(writer)));
-        let end = Over(&over);
+        let end = SetOnDrop(&over);
         for killed in [&[0][..], &[1], &[2], &[0, 1, 2], &[0, 2]] {
-            let (start, before) = (Instant::now(), acknowledged.load(Relaxed));
-            while acknowledged.load(Relaxed) < before + 100 {
-                assert!(start.elapsed() < PATIENCE, "nobody takes writes");
-                thread::yield_now();
-            }
+            let before = acknowledged.load(Relaxed);
+            wait::until("100 more writes are acknowledged", || acknowledged.load(Relaxed) >= before + 100);
             killed.iter().for_each(|i| cluster.kill(*i));
             killed.iter().for_each(|i| cluster.start(*i));
         }
@@ -263,7 +250,8 @@ fn faketime() -> Result<String, String> {
 
 /// An agent whose clock is wrong by so much, as faketime(1) writes it.
 fn wrong(machine: &Machine, name: &str, by: &str, library: &str, more: &[&str]) -> Agent {
-    let args = [&["agent", "--node", name, "--bind", "127.0.0.1:0", "--profile", "local"], more].concat();
+    let bind = address();
+    let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], more].concat();
     let mut command = machine.command(&args);
     Agent::of(command.env("LD_PRELOAD", library).env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
 }
@@ -291,7 +279,7 @@ fn clocks_a_year_apart_lose_no_write() {
     ends(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
     NAMES.iter().for_each(|name| lacks(&machine, name, "k"));
     // A value with an end lasts as long everywhere, also on a disk whose node has the right time from now on.
-    ends(&machine.bruit(&["kv", "put", "ends", "1", "--ttl", "3s", "--agent", "b"]), 0);
+    ends(&machine.bruit(&["kv", "put", "ends", "1", "--ttl", "15s", "--agent", "b"]), 0);
     has(&machine, "c", "ends", b"1");
     drop(c);
     let _c = machine.named("c", &more);
@@ -351,10 +339,7 @@ fn a_full_disk_takes_no_value_and_deletes_go_on() {
         NAMES[..2].iter().for_each(|name| lacks(&machine, name, key));
     }
     fs::remove_file(&filler).expect("it was there");
-    let start = Instant::now();
-    while machine.bruit(&["kv", "put", "second", "2", "--agent", "a"]).status.code() != Some(0) {
-        assert!(start.elapsed() < PATIENCE, "there is room again");
-    }
+    wait::until("there is room again", || machine.bruit(&["kv", "put", "second", "2", "--agent", "a"]).status.success());
     has(&machine, "b", "second", b"2");
     machine.until(&["kv", "status", "--agent", "a"], |status| status["unsaved"] == 0 && status["failing"] == false);
 }

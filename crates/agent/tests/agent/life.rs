@@ -2,6 +2,7 @@
 
 use crate::http::http;
 use crate::machine::{Machine, ends, live, text, three};
+use crate::wait;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
@@ -71,7 +72,8 @@ fn an_event_and_tags_reach_a_monitor() {
     let mut lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
     // The monitor's own stream is one of those that the agent counts.
     let listens = |page: &str| page.contains("bruit_control_streams 1\n");
-    while !listens(&http(&machine, "c", "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").1) {}
+    let metrics = || http(&machine, "c", "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").1;
+    wait::until("the monitor subscribes", || listens(&metrics()));
     let mut next = |kind: &str| loop {
         let line = lines.next().expect("it goes on").expect("text");
         let event: Value = serde_json::from_str(&line).expect("JSON");

@@ -1,15 +1,14 @@
 //! A machine with agents on it: a runtime folder of its own, and processes that end with it.
 
+pub(crate) use crate::debian::skipped;
+use crate::share;
+use crate::wait::Deadline;
 use serde_json::Value;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
-
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Machine(pub(crate) PathBuf);
 
@@ -64,13 +63,14 @@ impl Machine {
         Agent::of(&mut self.command(&[&["agent"], args].concat()))
     }
 
-    /// An agent of this name on a free port; its address.
+    /// An agent of this name on a free port; its address. Its profile is `local` unless `more` names one.
     pub(crate) fn named(&self, name: &str, more: &[&str]) -> (Agent, String) {
-        self.named_at(name, "127.0.0.1:0", more)
+        self.named_at(name, &share::address(), more)
     }
 
     pub(crate) fn named_at(&self, name: &str, bind: &str, more: &[&str]) -> (Agent, String) {
-        let agent = self.agent(&[&["--node", name, "--bind", bind, "--profile", "local"], more].concat());
+        let profile: &[&str] = if more.contains(&"--profile") { &[] } else { &["--profile", "local"] };
+        let agent = self.agent(&[&["--node", name, "--bind", bind], profile, more].concat());
         let at = self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned();
         (agent, at)
     }
@@ -78,13 +78,13 @@ impl Machine {
     /// Asks until the answer is right.
     #[track_caller]
     pub(crate) fn until(&self, args: &[&str], right: impl Fn(&Value) -> bool) -> Value {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             let answer = self.json(args);
             if right(&answer) {
                 return answer;
             }
-            assert!(start.elapsed() < PATIENCE, "{args:?}: {answer}");
+            deadline.pause(format_args!("{args:?}: {answer}"));
         }
     }
 
@@ -141,11 +141,6 @@ impl Drop for Agent {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Says loudly that a test did not run, past the harness, which swallows what passing tests print.
-pub(crate) fn skipped(what: &str, why: &str) {
-    let _ = writeln!(std::io::stderr(), "\nskipped: {what}: {why}\n");
 }
 
 pub(crate) fn text(bytes: &[u8]) -> String {

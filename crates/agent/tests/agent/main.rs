@@ -1,4 +1,6 @@
-//! Agents as people run them: processes, signals, the command line, the control socket.
+//! The binary as people run it: agents, signals, the command line, the pages and the manual.
+//!
+//! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`] the external programs.
 #![cfg(unix)]
 
 mod aggregate;
@@ -21,16 +23,20 @@ mod machine;
 mod manager;
 mod manners;
 mod metrics;
+mod namespaces;
 mod pages;
 mod partial;
 mod partition;
 mod permissions;
 mod phi;
+#[path = "../../../bruit/tests/bruit/programs.rs"]
+mod programs;
 mod reload;
 mod restart;
 mod ring;
 mod sealed;
 mod settings;
+mod share;
 mod slow;
 mod snapshots;
 mod state;
@@ -38,3 +44,4 @@ mod streams;
 mod swarm;
 mod sweep;
 mod terminal;
+mod wait;

@@ -1,9 +1,10 @@
 //! The service manager: what it is told, and the unit for it.
 
+use crate::debian::have;
 use crate::machine::{Agent, Machine, skipped};
+use crate::wait::TIMEOUT;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
-use std::time::Duration;
 
 /// A service manager that listens.
 struct Manager(UnixDatagram);
@@ -11,7 +12,7 @@ struct Manager(UnixDatagram);
 impl Manager {
     fn listen(machine: &Machine) -> Manager {
         let socket = UnixDatagram::bind(machine.0.join("notify")).expect("a socket");
-        socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+        socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         Manager(socket)
     }
 
@@ -71,9 +72,8 @@ fn the_unit_hands_over_the_key() {
 
 #[test]
 fn the_unit_is_sound() {
-    let version = Command::new("systemd-analyze").arg("--version").output();
-    if !version.is_ok_and(|out| out.status.success()) {
-        return skipped("systemd-analyze verify", "systemd is not installed");
+    if let Err(why) = have(&[("systemd", "systemd-analyze")]) {
+        return skipped("systemd-analyze verify", &why);
     }
     let machine = Machine::new();
     let text = std::fs::read_to_string(UNIT).expect("the unit");

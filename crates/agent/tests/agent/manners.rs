@@ -1,24 +1,22 @@
 //! Signals, and what the silent and the leaving answer.
 
-use crate::machine::{Machine, ends, text, three};
-use std::time::{Duration, Instant};
+use crate::machine::{Machine, ends, text, three, three_with};
+use crate::wait;
 
-/// Sooner than the ten seconds that a goodbye takes which nobody acknowledges.
-const SOON: Duration = Duration::from_secs(8);
+/// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more signals.
+const SLOW_LEAVE: [&str; 2] = ["--profile", "wan"];
 
 #[test]
 fn signals_that_come_again_do_not_abort_a_leave() {
     let machine = Machine::new();
-    let [a, b, c] = three(&machine);
+    let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
     // Nobody acknowledges the goodbye, so that it takes its time.
     b.signal("-STOP");
     c.signal("-STOP");
     a.signal("-TERM");
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
-    let start = Instant::now();
-    while machine.bruit(&["tags", "--set", "late=yes", "--agent", "a"]).status.code() != Some(7) {
-        assert!(start.elapsed() < SOON, "who leaves changes nothing more");
-    }
+    let set_tag = || machine.bruit(&["tags", "--set", "late=yes", "--agent", "a"]).status.code();
+    wait::until("a leaving agent refuses changes", || set_tag() == Some(7));
     a.signal("-INT");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
@@ -28,7 +26,7 @@ fn signals_that_come_again_do_not_abort_a_leave() {
 #[test]
 fn the_third_signal_forces() {
     let machine = Machine::new();
-    let [a, b, c] = three(&machine);
+    let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
     b.signal("-STOP");
     c.signal("-STOP");
     // One after the other: of signals of one kind that wait together, one is heard.
@@ -36,25 +34,23 @@ fn the_third_signal_forces() {
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
     a.signal("-INT");
     a.signal("-TERM");
-    let start = Instant::now();
     let (status, log) = a.end();
     // The kernel may deliver the last two in either order, and both are heard.
     assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("forced to end") && start.elapsed() < SOON, "{log}");
+    assert!(log.contains("forced to end") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
 }
 
 #[test]
 fn a_leave_that_nobody_hears_has_a_deadline() {
     let machine = Machine::new();
-    let (a, at) = machine.named("a", &["--leave-within", "300ms"]);
+    let (a, at) = machine.named("a", &["--leave-within", "300ms", "--profile", "wan"]);
     let (b, _) = machine.named("b", &["--join", &at]);
     machine.until(&["members", "--agent", "a"], |all| crate::machine::live(all) == 2);
     b.signal("-STOP");
-    let start = Instant::now();
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("not acknowledged in time") && start.elapsed() < SOON, "{log}");
+    assert!(log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")), "{log}");
 }
 
 #[test]

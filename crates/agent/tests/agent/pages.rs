@@ -8,12 +8,14 @@
 //! Each page has a folder and a loopback address of its own, so it meets no other agent.
 #![cfg(target_os = "linux")]
 
+use crate::debian::{have, skipped};
+use crate::share::low_priority;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// A page takes some seconds; one that takes so long hangs.
-const PATIENCE_S: &str = "120";
+/// A page takes some seconds on an idle machine. This only turns a hang into a failure.
+const TIMEOUT_S: &str = "600";
 const LOOPBACK: &str = "127.0.0.1";
 /// Set, it writes what commands print into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
@@ -49,8 +51,8 @@ impl Place {
     fn bash(&self, script: &str) -> Command {
         let binary = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a folder");
         let path = std::env::var("PATH").unwrap_or_default();
-        let mut command = Command::new("timeout");
-        command.args([PATIENCE_S, "bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
+        let mut command = if script.contains("bruit agent") { Command::new("timeout") } else { low_priority("timeout") };
+        command.args([TIMEOUT_S, "bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
         command.current_dir(&self.folder);
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("BRUIT_")) {
             command.env_remove(name);
@@ -86,6 +88,11 @@ fn page(name: &str, number: u32) {
     let mut text = std::fs::read_to_string(&file).expect(name);
     let place = Place::new(number);
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
+    if script.iter().any(|block| block.contains("curl "))
+        && let Err(why) = have(&[("curl", "curl")])
+    {
+        return skipped(name, &why);
+    }
     if !script.is_empty() {
         let (fine, log) = place.run(&format!("set -x\n{}", script.concat()));
         assert!(fine, "{name}: a command failed or took too long:\n{log}");

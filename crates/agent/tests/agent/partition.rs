@@ -1,10 +1,9 @@
 //! What the network does not carry: two hosts, as namespaces, and the cable between them.
 #![cfg(target_os = "linux")]
 
-use crate::debian::run;
+use crate::debian::{have, run};
 use crate::machine::{Agent, Machine, live, said, skipped};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 fn ip(line: &str) -> Result<(), String> {
     run(Command::new("ip").args(line.split(' '))).map(drop)
@@ -15,6 +14,7 @@ pub(crate) struct Hosts(u32, u32);
 
 impl Hosts {
     pub(crate) fn up(which: u32) -> Result<Hosts, String> {
+        have(&[("iproute2", "ip")])?;
         let hosts = Hosts(std::process::id(), which);
         let (one, two) = (hosts.name(1), hosts.name(2));
         ip(&format!("netns add {one}"))?;
@@ -75,11 +75,11 @@ fn sigterm_while_partitioned_ends_in_time_and_is_no_failure() {
         machine.until(&["members", "--agent", name], |all| live(all) == 3);
     }
     hosts.cable("down");
-    let start = Instant::now();
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(start.elapsed() < Duration::from_secs(11), "{log}");
+    // The protocol gave up by itself, before the agent's own limit of ten seconds.
+    assert!(log.contains("left") && !log.contains("not acknowledged in time"), "{log}");
     // It said so to nobody, so the others find out.
     for name in ["b", "c"] {
         machine.sees(name, "a", "dead");

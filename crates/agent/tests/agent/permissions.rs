@@ -1,5 +1,6 @@
 //! Who may ask: processes by their credentials, the network by its address.
 
+use crate::debian::run;
 use crate::machine::{Agent, Machine, ends, skipped, text};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
@@ -11,7 +12,8 @@ const NOBODY: &str = "65534";
 /// A copy of the binary, which may lie where others cannot go.
 fn for_all(machine: &Machine) -> PathBuf {
     let bruit = machine.0.join("bruit-copy");
-    std::fs::copy(env!("CARGO_BIN_EXE_bruit"), &bruit).expect("copied");
+    // Written by this process, it would be open for writing in any child that another test spawns, and could not be executed.
+    run(Command::new("cp").arg(env!("CARGO_BIN_EXE_bruit")).arg(&bruit)).expect("copied");
     bruit
 }
 

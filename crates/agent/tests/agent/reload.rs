@@ -1,6 +1,7 @@
 //! `bruit reload` and SIGHUP: all or nothing.
 
 use crate::machine::{Agent, Machine, ends, text};
+use crate::wait;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -64,7 +65,7 @@ fn the_log_changes_at_run_time() {
     let machine = Machine::new();
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--log", "off"]);
     let mut agent = Agent::silent(&mut command);
-    while machine.bruit(&["info"]).status.code() != Some(0) {}
+    wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
     assert_eq!(machine.json(&["log", "info"]), json!({ "filter": "info" }));
     ends(&machine.bruit(&["log", "loud"]), 2);
     ends(&machine.bruit(&["tags", "--set", "k=v"]), 0);

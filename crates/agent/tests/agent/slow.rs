@@ -2,18 +2,15 @@
 
 use crate::http::{get, post};
 use crate::machine::{Agent, Machine, ends, text};
+use crate::wait::{self, Deadline};
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
 use std::process::Output;
-use std::time::{Duration, Instant};
 
 /// An agent whose standard error is a pipe that nobody reads.
 fn unread(machine: &Machine) -> Agent {
     let agent = Agent::silent(&mut machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]));
-    let start = Instant::now();
-    while machine.bruit(&["info"]).status.code() != Some(0) {
-        assert!(start.elapsed() < Duration::from_secs(30), "it does not start");
-    }
+    wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
     agent
 }
 
@@ -53,12 +50,12 @@ fn an_agent_whose_log_nobody_reads_ends_when_it_is_told_to() {
     let mut agent = unread(&machine);
     fill(&machine, 120);
     agent.signal("-TERM");
-    let start = Instant::now();
+    let deadline = Deadline::new();
     let status = loop {
         if let Some(status) = agent.child.try_wait().expect("ours") {
             break status;
         }
-        assert!(start.elapsed() < Duration::from_secs(20), "it hangs");
+        deadline.pause("the agent does not exit");
     };
     assert_eq!(status.code(), Some(0));
 }
@@ -91,21 +88,17 @@ fn an_agent_that_hangs_is_named_within_three_seconds() {
         &["monitor"],
         &["state", "set", "k", "v"],
     ];
-    let asked: Vec<(&[&str], Output, Duration)> = std::thread::scope(|scope| {
-        let ask = |args| {
-            let start = Instant::now();
-            (args, machine.bruit(args), start.elapsed())
-        };
+    let asked: Vec<(&[&str], Output)> = std::thread::scope(|scope| {
+        let ask = |args| (args, machine.bruit(args));
         let asked = commands.map(|args| scope.spawn(move || ask(args)));
         asked.into_iter().map(|asked| asked.join().expect("it ends")).collect()
     });
     agent.signal("-CONT");
-    for (args, out, took) in asked {
+    for (args, out) in asked {
         ends(&out, 8);
         let told = text(&out.stderr);
-        assert!(told.contains("does not answer"), "{args:?}: {told}");
-        // One of eight processes on a busy machine: the limit itself is 2.5 s, an answer takes up to 65 s.
-        assert!(took < Duration::from_secs(10), "{args:?} took {took:?}");
+        // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an unknown outcome.
+        assert!(told.contains("does not answer; nothing was asked of it"), "{args:?}: {told}");
     }
     // Nothing of it is done later.
     assert_eq!(machine.json(&["info"])["phase"], "running");

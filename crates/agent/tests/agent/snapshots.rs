@@ -1,6 +1,7 @@
 //! Every command, as text and as JSON: what it prints and how it ends.
 
 use crate::machine::{Machine, live, text};
+use crate::wait;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
@@ -80,7 +81,7 @@ fn every_command_in_every_format() {
     machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
     machine.until(&["members", "--agent", "b"], |all| live(all) == 2);
     machine.until(&["history", "--agent", "a"], |all| all.as_array().is_some_and(|all| all.len() == 1));
-    while machine.bruit(&["agg", "ls", "--agent", "a"]).status.code() != Some(0) {}
+    wait::until("all members answer", || machine.bruit(&["agg", "ls", "--agent", "a"]).status.success());
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
     let settings = settings(&machine);
     let mut session = Session { machine, story: String::new() };
@@ -168,7 +169,7 @@ fn what_a_monitor_prints() {
         (monitor, lines)
     };
     let monitors = ["text", "json", "jsonl"].map(open);
-    while !crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 3\n") {}
+    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 3\n"));
     let (b, _) = machine.named("b", &["--join", &at, "--tag", "role=web"]);
     machine.sees("a", "b", "alive");
     let said = machine.bruit(&["event", "deploy", "v2\u{1b}[2J", "--agent", "a"]);

@@ -2,6 +2,7 @@
 
 use crate::http::get;
 use crate::machine::{Agent, Machine, ends, live, said, text, three};
+use crate::wait;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::process::{Output, Stdio};
@@ -13,7 +14,7 @@ fn what_one_says_all_print() {
     let _agents = three(&machine);
     let mut watch = machine.command(&["state", "watch", "--agent", "a"]).stdout(Stdio::piped()).spawn().expect("it runs");
     let mut seen = BufReader::new(watch.stdout.take().expect("piped")).lines().map(|line| line.expect("text"));
-    while !crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1\n") {}
+    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1\n"));
     ends(&machine.bruit(&["state", "set", "load", "0.7", "--agent", "a"]), 0);
     while seen.next().expect("it is told") != "state a load=0.7" {}
     ends(&machine.bruit(&["state", "set", "bucket/n_val", "3", "--agent", "b"]), 0);
@@ -46,7 +47,7 @@ fn what_is_removed_is_gone_for_all() {
     machine.until(&["state", "get", "bucket/w", "--agent", "a"], |said| said["value"] == "2");
     machine.until(&["state", "get", "bucket/w", "--agent", "c"], |said| said["value"] == "2");
     ends(&machine.bruit(&["state", "rm", "bucket/w", "--agent", "c"]), 0);
-    while machine.bruit(&["state", "get", "bucket/w", "--agent", "a"]).status.code() != Some(6) {}
+    wait::until("the key is removed", || machine.bruit(&["state", "get", "bucket/w", "--agent", "a"]).status.code() == Some(6));
     ends(&machine.bruit(&["kv", "get", "state/bucket/w", "--agent", "c"]), 6);
     // One that is not there does not spare the others.
     ends(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
@@ -95,7 +96,7 @@ fn says(all: &Value, value: &str) -> bool {
 
 /// Reads the metrics of `a` until a line is there.
 fn until_metric(machine: &Machine, line: &str) {
-    while !get(machine, "/metrics").1.contains(&format!("\n{line}\n")) {}
+    wait::until(line, || get(machine, "/metrics").1.contains(&format!("\n{line}\n")));
 }
 
 /// Mission row S6: server state spreads, and one bad value cannot poison it.

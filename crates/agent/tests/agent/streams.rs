@@ -1,11 +1,12 @@
 //! `/v1/stream`, and clients that are slow or say nothing.
 
-use crate::http::{connect, post};
+use crate::http::connect;
 use crate::machine::{Machine, ends};
+use crate::wait;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The next block of a stream, whose fields these are.
 fn block(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> Vec<String> {
@@ -94,21 +95,26 @@ fn of_a_thousand_subscribers_half_never_read() {
     let deaf: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
-            let streams: Vec<_> = (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
+            let mut streams: Vec<_> = (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
             std::thread::spawn(move || {
-                for mut lines in streams {
-                    let last = format!("\"e{}\"", EVENTS - 1);
-                    assert!(lines.any(|line| line.expect("it goes on").contains(&last)));
+                // A line from each in turn, so that none is left unread until the server closes it.
+                let last = format!("\"e{}\"", EVENTS - 1);
+                while !streams.is_empty() {
+                    streams.retain_mut(|lines| !lines.next().expect("the stream stays open").expect("text").contains(&last));
                 }
             })
         })
         .collect();
-    while !crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1000\n") {}
+    wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1000\n"));
     let payload = "x".repeat(500);
     for i in 0..EVENTS {
-        let start = Instant::now();
-        assert_eq!(post(&machine, "POST", "/v1/events", &format!("{{\"name\":\"e{i}\",\"payload\":\"{payload}\"}}")).0, 200);
-        assert!(start.elapsed() < Duration::from_secs(5), "who asks waits for nobody who does not read");
+        let body = format!("{{\"name\":\"e{i}\",\"payload\":\"{payload}\"}}");
+        let mut stream = connect(&machine, "a");
+        // A request that waited for a subscriber would be answered only when the agent drops that one, after 30 s.
+        stream.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout");
+        write!(stream, "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
+        let status = BufReader::new(stream).lines().next().expect("a response").expect("it waits for no subscriber");
+        assert_eq!(status, "HTTP/1.1 200 OK");
     }
     readers.into_iter().for_each(|reader| reader.join().expect("each of those who read has the last event"));
     assert_eq!(machine.json(&["health"])["checks"]["connected"], true);
@@ -131,9 +137,7 @@ fn thousands_of_idle_connections_keep_nobody_out() {
             stream
         })
         .collect();
-    let start = Instant::now();
+    // The command gives up after 2.5 s, long before the ten seconds after which idle connections are closed anyway.
     ends(&machine.bruit(&["event", "e"]), 0);
-    // Sooner than the ten seconds after which idle ones are closed anyway.
-    assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     assert!(stream.any(|line| line.expect("a stream is no idle connection").contains("\"e\"")));
 }

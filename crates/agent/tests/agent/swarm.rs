@@ -2,24 +2,35 @@
 //!
 //! The seeds are the same in every run, so that a change that breaks something is the change that broke it; by hand,
 //! `bruit lab check --seeds 500 --seed random` looks further. A run that fails names the command that replays it.
+//!
+//! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/run` runs it with `--ignored`.
 
+use crate::share::low_priority;
 use serde_json::{Value, json};
-use std::process::Command;
 
 fn bruit(args: &[&str]) {
     let (program, folder) = (env!("CARGO_BIN_EXE_bruit"), env!("CARGO_TARGET_TMPDIR"));
-    let out = Command::new(program).args(args).current_dir(folder).output().expect("the binary runs");
+    let out = low_priority(program).args(args).current_dir(folder).output().expect("the binary runs");
     let text = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).join("\n");
     println!("bruit {}\n{text}", args.join(" "));
     assert!(out.status.success(), "bruit {}: {}", args.join(" "), out.status);
 }
 
 #[test]
+fn a_short_campaign_finds_nothing() {
+    bruit(&["lab", "check", "--seeds", "16", "--seed", "1"]);
+    bruit(&["lab", "check", "--seeds", "1", "--partial"]);
+    bruit(&["lab", "check", "--seeds", "2", "--ring"]);
+}
+
+#[test]
+#[ignore = "part of the full campaign"]
 fn seeds_find_nothing() {
     bruit(&["lab", "check", "--seeds", "240", "--seed", "1"]);
 }
 
 #[test]
+#[ignore = "part of the full campaign"]
 fn seeds_of_partial_views_and_of_the_ring_find_nothing() {
     bruit(&["lab", "check", "--seeds", "8", "--partial"]);
     bruit(&["lab", "check", "--seeds", "12", "--ring"]);
@@ -69,6 +80,7 @@ fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
 }
 
 #[test]
+#[ignore = "part of the full campaign"]
 #[cfg(feature = "mutants")]
 fn every_planted_fault_is_caught() {
     bruit(&["lab", "check", "--mutants"]);

@@ -3,10 +3,11 @@
 mod kubernetes;
 mod slurm;
 
+use crate::share::low_priority;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// A folder of its own, gone at the end.
@@ -23,7 +24,7 @@ impl Folder {
 
     /// Runs `bruit lab` in it.
     fn lab(&self, words: &str) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
+        let mut command = low_priority(env!("CARGO_BIN_EXE_bruit"));
         command.arg("lab").args(words.split_whitespace()).current_dir(&self.0).output().expect("it runs")
     }
 

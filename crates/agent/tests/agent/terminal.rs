@@ -1,5 +1,6 @@
 //! On a terminal: what is coloured and drawn, and where not.
 
+use crate::debian::have;
 use crate::machine::{Machine, ends, skipped, text};
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
@@ -17,8 +18,8 @@ fn on_terminal(machine: &Machine, words: &str, (term, no_color): (&str, &str)) -
 
 #[test]
 fn a_log_is_coloured_only_where_that_is_wanted() {
-    if Command::new("script").arg("--version").output().is_err() {
-        return skipped("a terminal", "script(1) is not installed");
+    if let Err(why) = have(&[("bsdutils", "script")]) {
+        return skipped("a terminal", &why);
     }
     for (how, coloured) in [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)] {
         let machine = Machine::new();
@@ -37,8 +38,8 @@ fn a_log_is_coloured_only_where_that_is_wanted() {
 
 #[test]
 fn the_demo_draws_nothing_on_a_dumb_terminal() {
-    if Command::new("script").arg("--version").output().is_err() {
-        return skipped("a terminal", "script(1) is not installed");
+    if let Err(why) = have(&[("bsdutils", "script")]) {
+        return skipped("a terminal", &why);
     }
     let machine = Machine::new();
     let mut child = on_terminal(&machine, "demo --nodes 3", ("dumb", ""));

@@ -1,14 +1,15 @@
 //! Numbers of nodes on real sockets, added up.
 #![cfg(feature = "aggregate")]
 
-use bruit::{AggregateConfig, CallError, Filter, Node, Question};
-use std::time::{Duration, Instant};
+use crate::wait::{TIMEOUT, until};
+use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Question};
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
-
-const WAIT: Duration = Duration::from_secs(2);
 
 async fn start(name: &str, load: Option<f64>) -> Node {
     let builder = Node::bind("127.0.0.1:0").name(name).tag("zone", &name[..1]);
+    // A stopped node then stays a member for longer than a query waits.
+    let builder = builder.profile(Profile::Wan);
     let builder = if load.is_some() { builder.aggregate(AggregateConfig::default()) } else { builder };
     let node = builder.start().await.unwrap();
     if let Some(load) = load {
@@ -26,15 +27,16 @@ async fn cluster(names: &[&str]) -> Vec<Node> {
     for node in &nodes[1..] {
         node.join([nodes[0].local_addr().to_string()]).await.unwrap();
     }
-    all_know(&nodes, names.len()).await;
+    for node in &nodes {
+        let answered = async || node.aggregate().ask(load(), Duration::from_secs(2)).await.unwrap().answered;
+        until(async || answered().await as usize == names.len()).await;
+    }
     nodes
 }
 
 async fn all_know(nodes: &[Node], n: usize) {
     for node in nodes {
-        while node.members().await.unwrap().iter().filter(|m| m.is_live()).count() < n {
-            sleep(Duration::from_millis(5)).await;
-        }
+        until(async || node.members().await.unwrap().iter().filter(|m| m.is_live()).count() >= n).await;
     }
 }
 
@@ -45,16 +47,16 @@ fn load() -> Question {
 #[tokio::test]
 async fn one_asks_and_all_answer() {
     let nodes = cluster(&["a1", "a2", "b3", "b4", "b5"]).await;
-    let all = nodes[3].aggregate().ask(load().with_quantiles().with_top(2).unwrap(), WAIT).await.unwrap();
+    let all = nodes[3].aggregate().ask(load().with_quantiles().with_top(2).unwrap(), TIMEOUT).await.unwrap();
     assert_eq!((all.count, all.sum, all.average, all.answered, all.of()), (5, 15.0, Some(3.0), 5, 5));
     let who = |owned: Option<bruit::Owned>| owned.map(|held| (held.value, held.node.to_string()));
     assert_eq!((who(all.min), who(all.max)), (Some((1.0, "a1".into())), Some((5.0, "b5".into()))));
     assert_eq!(all.top.iter().map(|held| &*held.node).collect::<Vec<_>>(), ["b5", "b4"]);
     assert!((all.sketch.quantile(0.5).unwrap() - 3.0).abs() < 0.031);
     let zone = load().within(Filter::parse(["zone=b"]).unwrap());
-    let some = nodes[0].aggregate().ask(zone, WAIT).await.unwrap();
+    let some = nodes[0].aggregate().ask(zone, TIMEOUT).await.unwrap();
     assert_eq!((some.sum, some.of()), (12.0, 3));
-    let unknown = nodes[0].aggregate().ask(Question::of("lod").unwrap(), WAIT).await;
+    let unknown = nodes[0].aggregate().ask(Question::of("lod").unwrap(), TIMEOUT).await;
     assert_eq!(unknown.unwrap_err().to_string(), "nobody has a number \"lod\"; there are: load");
 }
 
@@ -66,25 +68,22 @@ async fn who_is_silent_or_has_no_such_part_is_missing() {
     all_know(&nodes, 4).await;
     assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
     nodes.pop().unwrap().stop().await;
-    let begun = Instant::now();
-    let mut all = nodes[0].aggregate().ask(load(), Duration::from_millis(700)).await.unwrap();
+    let mut all = timeout(TIMEOUT, nodes[0].aggregate().ask(load(), Duration::from_secs(4))).await.unwrap().unwrap();
     all.missing.sort();
     assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into(), "c4".into()][..]));
-    assert!(begun.elapsed() < WAIT);
 }
 
 #[tokio::test]
 async fn what_is_watched_is_known_to_all() {
     let nodes = cluster(&["a1", "a2", "b3"]).await;
     let mut watch = nodes[2].aggregate().watch(load()).await.unwrap();
-    let first = timeout(WAIT, watch.next()).await.unwrap().unwrap();
+    let first = timeout(TIMEOUT, watch.next()).await.unwrap().unwrap();
     assert_eq!((first.sum, first.of()), (6.0, 3));
     nodes[0].aggregate().set("load", 10.0).await.unwrap();
     let changed = async { while watch.next().await.unwrap().sum != 15.0 {} };
-    timeout(2 * WAIT, changed).await.unwrap();
-    let known = nodes[1].aggregate().kept().await.unwrap();
-    assert_eq!(known.len(), 1);
-    assert!(known[0].age < Duration::from_secs(5));
+    timeout(TIMEOUT, changed).await.unwrap();
+    let is_fresh = async || matches!(&nodes[1].aggregate().kept().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
+    until(is_fresh).await;
     drop(watch);
     // Ten seconds later nobody asks any more.
     let over = async {
@@ -99,5 +98,5 @@ async fn what_is_watched_is_known_to_all() {
             sleep(Duration::from_millis(200)).await;
         }
     };
-    timeout(Duration::from_secs(20), over).await.unwrap();
+    timeout(TIMEOUT, over).await.unwrap();
 }

@@ -1,11 +1,9 @@
 //! The default stack on real sockets: what a user of the library relies on.
 
+use crate::wait::TIMEOUT;
 use bruit::{CallError, Event, Events, Filter, JoinError, Member, Node, Share, StartError, Status};
 use std::time::Duration;
 use tokio::time::timeout;
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 async fn start(name: &str) -> Node {
     Node::bind("127.0.0.1:0").name(name).start().await.expect("it starts")
@@ -25,7 +23,7 @@ async fn wait<R>(events: &mut Events<Event>, mut is: impl FnMut(&Event) -> Optio
             }
         }
     };
-    timeout(PATIENCE, found).await.expect("in time")
+    timeout(TIMEOUT, found).await.expect("in time")
 }
 
 fn is(name: &str, member: &Member) -> Option<Member> {
@@ -78,9 +76,9 @@ async fn a_join_answers_for_the_addresses_that_are_named() {
     join(&b, &a).await;
     let nobody: Vec<String> = (0..8).map(|_| free_port()).collect();
     for _ in 0..4 {
-        let failed = timeout(PATIENCE, b.join(&nobody)).await.expect("it ends").expect_err("nobody is there");
+        let failed = timeout(TIMEOUT, b.join(&nobody)).await.expect("it ends").expect_err("nobody is there");
         assert!(nobody.iter().all(|at| failed.to_string().contains(&format!("{at} (refused)"))), "{failed}");
-        timeout(PATIENCE, join(&b, &a)).await.expect("it ends");
+        timeout(TIMEOUT, join(&b, &a)).await.expect("it ends");
     }
     let mixed = [nobody[0].clone(), "no.such.host.invalid:1".into(), a.local_addr().to_string()];
     b.join(&mixed).await.expect("one of them is there");
@@ -93,7 +91,7 @@ async fn a_join_of_one_that_leaves_ends() {
     let (a, b) = (start("a").await, start("b").await);
     join(&b, &a).await;
     b.handle().command(|full, cx| full.leave(cx)).await.unwrap();
-    assert!(timeout(PATIENCE, b.join([a.local_addr().to_string()])).await.expect("it ends").is_err());
+    assert!(timeout(TIMEOUT, b.join([a.local_addr().to_string()])).await.expect("it ends").is_err());
 }
 
 #[tokio::test]
@@ -106,7 +104,7 @@ async fn seeds_that_lead_nowhere_are_told_with_name_and_address() {
     let mut contact = None;
     let mut unresolved = false;
     while contact.is_none() || !unresolved {
-        match timeout(PATIENCE, events.next()).await.expect("in time").expect("it runs") {
+        match timeout(TIMEOUT, events.next()).await.expect("in time").expect("it runs") {
             Event::JoinFailed { contact: of, .. } => contact = Some(of),
             Event::SeedUnresolved { seed, why } => unresolved = *seed == *lost && !why.is_empty(),
             _ => {}
@@ -129,7 +127,7 @@ async fn a_member_can_be_pinged() {
     let mut events = a.events();
     join(&b, &a).await;
     up(&mut events, "b").await;
-    assert!(a.ping("b").await.unwrap().is_some_and(|rtt| rtt < PATIENCE));
+    assert!(a.ping("b").await.unwrap().is_some_and(|rtt| rtt < TIMEOUT));
     b.stop().await;
     assert_eq!(a.ping("b").await.unwrap(), None);
     assert!(a.ping("a").await.is_err() && a.ping("nobody").await.is_err());
@@ -222,7 +220,7 @@ async fn an_unreachable_seed_is_named() {
     let (a, gone) = (start("a").await, start("gone").await);
     let at = gone.local_addr().to_string();
     gone.stop().await;
-    let error = timeout(PATIENCE, a.join([at.clone()])).await.expect("in time").unwrap_err();
+    let error = timeout(TIMEOUT, a.join([at.clone()])).await.expect("in time").unwrap_err();
     assert!(error.to_string().contains(&at) && error.to_string().contains("check that"), "{error}");
     let error = a.join(["no.such.host.invalid:1"]).await.unwrap_err();
     assert!(error.to_string().contains("no.such.host.invalid:1"), "{error}");
@@ -246,7 +244,7 @@ async fn clusters_of_other_labels_do_not_hear_each_other() {
     let (a, b) = (start("a").await, start("b").await);
     let c = Node::bind("127.0.0.1:0").name("c").label("other").start().await.unwrap();
     join(&b, &a).await;
-    assert!(timeout(PATIENCE, c.join([a.local_addr().to_string()])).await.expect("in time").is_err());
+    assert!(timeout(TIMEOUT, c.join([a.local_addr().to_string()])).await.expect("in time").is_err());
     assert_eq!(a.members().await.unwrap().len(), 2);
     assert!(a.counters().await.unwrap().rejections() > 0);
 }
@@ -269,7 +267,7 @@ async fn a_wait_says_who_has_it_and_who_does_not() {
         join(node, &a).await;
         up(&mut at_a, node.name()).await;
     }
-    let all = a.event_wait(Filter::all(), "leader", "a", Share::All, PATIENCE).await.unwrap();
+    let all = a.event_wait(Filter::all(), "leader", "a", Share::All, TIMEOUT).await.unwrap();
     assert!(all.met && (all.addressed, all.covered) == (3, 3) && all.missing == Some(vec![]), "{all:?}");
     let tree = others[1].event_tree(all.id).await.unwrap();
     assert!(tree.branches.len() == 3 && &*tree.branches[0].node == "a" && tree.silent.is_empty(), "{tree:?}");
@@ -278,6 +276,6 @@ async fn a_wait_says_who_has_it_and_who_does_not() {
     let some = a.event_wait(Filter::all(), "leader", "b", Share::All, Duration::from_millis(300)).await.unwrap();
     drop(still);
     assert!(!some.met && some.missing == Some(vec!["b".into()]), "{some:?}");
-    let nobody = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Share::All, PATIENCE).await.unwrap();
+    let nobody = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Share::All, TIMEOUT).await.unwrap();
     assert!(nobody.met && nobody.addressed == 0);
 }

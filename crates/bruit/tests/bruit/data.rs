@@ -1,6 +1,7 @@
 //! A node with a data directory: what it is after its process ended.
 
 use crate::programs::example;
+use crate::wait::TIMEOUT;
 use bruit::{Event, Events, Node, StartError, Status, What};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -9,9 +10,6 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::timeout;
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A directory of a test's own, gone with it.
 struct Dir(PathBuf);
@@ -47,7 +45,7 @@ async fn wait<R>(events: &mut Events<Event>, mut is: impl FnMut(&Event) -> Optio
             }
         }
     };
-    timeout(PATIENCE, found).await.expect("in time")
+    timeout(TIMEOUT, found).await.expect("in time")
 }
 
 /// Until `done` holds; looked at whenever something happens at the node.
@@ -57,7 +55,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, holds).await.unwrap_or_else(|_| panic!("{what}"));
+    timeout(TIMEOUT, holds).await.unwrap_or_else(|_| panic!("{what}"));
 }
 
 async fn alive(node: &Node) -> usize {

@@ -1,6 +1,7 @@
 //! The driver on real sockets, with a protocol that only shows what it does.
 
 use crate::common::{Event, Probe, ping, probe, wait};
+use crate::wait::{TIMEOUT, until};
 use bruit::{Cut, Driver, StartError};
 use bruit_proto::{Duration, Why};
 use tokio::net::TcpStream;
@@ -27,7 +28,7 @@ async fn a_megabyte_goes_over_a_stream_by_credit() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
     let mut events = b.events();
     let contact = a.contact(b.local_addr()).await.unwrap();
-    a.command(move |p, cx| p.give(cx, contact, 1 << 20, Duration::from_secs(5))).await.unwrap();
+    a.command(move |p, cx| p.give(cx, contact, 1 << 20, TIMEOUT)).await.unwrap();
     wait(&mut events, |e| (*e == Event::Got(1 << 20)).then_some(())).await;
     assert!(a.traffic().stream_bytes_out >= 1 << 20);
     assert!(b.traffic().stream_bytes_in >= 1 << 20);
@@ -134,11 +135,9 @@ async fn a_flood_keeps_nobody_waiting() {
         node.look(|_| ()).await.unwrap();
     }
     let contact = other.contact(at).await.unwrap();
-    other.command(move |p, cx| p.give(cx, contact, 50_000, Duration::from_secs(20))).await.unwrap();
+    other.command(move |p, cx| p.give(cx, contact, 50_000, TIMEOUT)).await.unwrap();
     wait(&mut events, |e| (*e == Event::Got(50_000)).then_some(())).await;
-    while node.traffic().packets_in <= 1_000 {
-        tokio::task::yield_now().await;
-    }
+    until(async || node.traffic().packets_in > 1_000).await;
     over.store(true, std::sync::atomic::Ordering::Relaxed);
     flooding.join().unwrap();
 }

@@ -1,12 +1,11 @@
 //! The database, on sockets and real disks.
 #![cfg(feature = "kv")]
 
+use crate::wait::TIMEOUT;
 use bruit::kv::{Config, Expected, Refused, Seen, Write};
 use bruit::{CallError, Node};
 use std::path::Path;
 use std::time::Duration;
-
-const LONG: Duration = Duration::from_secs(30);
 
 async fn start(name: &str, seeds: &[&Node], dir: Option<&Path>) -> Node {
     let seeds: Vec<String> = seeds.iter().map(|node| node.local_addr().to_string()).collect();
@@ -15,7 +14,7 @@ async fn start(name: &str, seeds: &[&Node], dir: Option<&Path>) -> Node {
         builder = builder.data_dir(dir);
     }
     let node = builder.start().await.unwrap();
-    assert!(node.kv().ready(LONG).await.unwrap(), "{name} has all of it");
+    assert!(node.kv().ready(TIMEOUT).await.unwrap(), "{name} has all of it");
     node
 }
 
@@ -27,7 +26,7 @@ async fn until(node: &Node, key: &str, value: Option<&str>) {
             watch.next().await;
         }
     };
-    tokio::time::timeout(LONG, has).await.unwrap_or_else(|_| panic!("{key} is {value:?} at {}", node.name()));
+    tokio::time::timeout(TIMEOUT, has).await.unwrap_or_else(|_| panic!("{key} is {value:?} at {}", node.name()));
 }
 
 #[tokio::test]
@@ -74,10 +73,10 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
 async fn a_watch_tells_what_comes_and_goes_on_where_it_stopped() {
     let a = start("a", &[], None).await;
     let mut watch = a.kv().watch("x/", None).await.unwrap();
-    a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").for_only(Duration::from_millis(50))).await.unwrap();
+    a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").for_only(Duration::from_secs(3))).await.unwrap();
     let mut seen = Vec::new();
     for _ in 0..3 {
-        seen.push(match tokio::time::timeout(LONG, watch.next()).await.unwrap().unwrap() {
+        seen.push(match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
             Seen::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
             Seen::Gone { key, .. } => format!("{key} gone"),
             other => panic!("{other:?}"),

@@ -1,7 +1,7 @@
 //! Who of a group is alive, as that changes, and messages to one of them.
 
+use crate::wait::TIMEOUT;
 use bruit::{CallError, Filter, KeyRing, Node, PeerId, Undelivered};
-use std::time::Duration;
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn a_group_is_told_as_it_changes() {
         let until = async {
             while live.next().await.expect("it runs").iter().map(|record| record.name()).collect::<Vec<_>>() != names {}
         };
-        timeout(Duration::from_secs(20), until).await.unwrap_or_else(|_| panic!("never {names:?}"));
+        timeout(TIMEOUT, until).await.unwrap_or_else(|_| panic!("never {names:?}"));
     };
     is(&[]).await;
     for node in [&b, &c] {

@@ -4,16 +4,12 @@ mod aggregate;
 mod cluster;
 mod common;
 mod data;
-#[cfg(target_os = "linux")]
-#[path = "../../../agent/tests/agent/debian.rs"]
-mod debian;
 mod driver;
 mod examples;
 mod history;
 mod kv;
 mod live;
 mod multicast;
-mod namespaces;
 mod own;
 mod pressure;
 mod programs;

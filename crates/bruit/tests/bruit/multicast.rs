@@ -1,12 +1,9 @@
 //! Events by IP multicast on real sockets: one datagram for a link, gossip for whoever does not hear the group.
 
+use crate::wait::TIMEOUT;
 use bruit::{Event, Events, KeyRing, Node, StartError};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::Duration;
 use tokio::time::timeout;
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A group of this process's own: others on this machine hear no more than they must.
 fn group(test: u8) -> SocketAddr {
@@ -34,7 +31,7 @@ async fn cluster(n: usize, group: SocketAddr, keys: Option<KeyRing>) -> Vec<Node
     for node in &nodes {
         let mut events = node.events();
         while node.members().await.unwrap().iter().filter(|m| m.is_live()).count() < n {
-            timeout(PATIENCE, events.next()).await.expect("all meet");
+            timeout(TIMEOUT, events.next()).await.expect("all meet");
         }
     }
     nodes
@@ -49,7 +46,7 @@ async fn delivered(events: &mut Events<Event>) -> u8 {
             }
         }
     };
-    timeout(PATIENCE, heard).await.expect("the event comes")
+    timeout(TIMEOUT, heard).await.expect("the event comes")
 }
 
 /// Eight that hear the group, and one that does not.
@@ -100,6 +97,6 @@ async fn garbage_to_the_group_is_refused_and_counted() {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, all).await.expect("all are refused");
+    timeout(TIMEOUT, all).await.expect("all are refused");
     assert_eq!(nodes[0].members().await.unwrap().len(), 2);
 }

@@ -1,11 +1,9 @@
 //! A protocol of a user's own beside all that a node runs, on sockets.
 
+use crate::wait::TIMEOUT;
 use bruit::proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use bruit::{News, Node};
-use std::time::Duration;
 use tokio::time::timeout;
-
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Greets whoever comes up, and tells who greeted.
 #[derive(Default)]
@@ -50,7 +48,7 @@ async fn a_protocol_of_ones_own_runs_beside_the_rest() {
     let mut greetings = one.beside::<Greet>().expect("it was put there").events();
     let seed = [one.local_addr().to_string()];
     let two = builder("two").beside("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
-    let greeted = timeout(PATIENCE, greetings.next()).await.expect("two greets");
+    let greeted = timeout(TIMEOUT, greetings.next()).await.expect("two greets");
     assert_eq!(greeted, Some(News::Event(PeerId::named("two"))));
     let own = two.beside::<Greet>().unwrap();
     assert_eq!(own.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(), (1, 1));
@@ -58,10 +56,10 @@ async fn a_protocol_of_ones_own_runs_beside_the_rest() {
     // A node without it is a member like any other, and the rest runs as ever.
     let plain = builder("plain").seeds(seed).start().await.unwrap();
     assert!(plain.beside::<Greet>().is_none());
-    timeout(PATIENCE, plain.join(&[one.local_addr().to_string()])).await.unwrap().unwrap();
+    timeout(TIMEOUT, plain.join(&[one.local_addr().to_string()])).await.unwrap().unwrap();
     one.event("deploy", b"v2").await.unwrap();
     assert_eq!(own.look(|greet| greet.greeted).await.unwrap(), 1);
 
     one.handle().stop().await;
-    assert_eq!(timeout(PATIENCE, greetings.next()).await.expect("the node has stopped"), None);
+    assert_eq!(timeout(TIMEOUT, greetings.next()).await.expect("the node has stopped"), None);
 }

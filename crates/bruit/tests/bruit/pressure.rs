@@ -1,13 +1,11 @@
 //! More events than a cluster can take.
 
+use crate::wait::TIMEOUT;
 use bruit::stacks::CoreConfig;
 use bruit::stacks::events::{Config, Filter};
 use bruit::{CallError, Event, Node};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 async fn two(window: usize) -> [Node; 2] {
     let mut config = CoreConfig::default();
@@ -39,7 +37,7 @@ async fn who_says_more_than_others_can_hear_is_slowed_and_nobody_misses_any() {
         a.event("many", i.to_be_bytes()).await.expect("it waits for its turn");
     }
     assert!(start.elapsed() > Duration::from_secs(4), "2,048 a second at most: {:?}", start.elapsed());
-    timeout(PATIENCE, hears).await.expect("all come").expect("each once");
+    timeout(TIMEOUT, hears).await.expect("all come").expect("each once");
     assert_eq!(b.handle().look(|full| full.events().missed()).await.unwrap(), 0);
 }
 
@@ -68,7 +66,7 @@ async fn who_is_left_no_room_is_told_so() {
             }
         }
     };
-    let refused = timeout(PATIENCE, refused).await.expect("in time");
+    let refused = timeout(TIMEOUT, refused).await.expect("in time");
     assert!(matches!(refused, CallError::TooManyEvents), "{refused}");
     flood.abort();
     a.event("x", b"").await.expect("there is room again");

@@ -10,11 +10,9 @@ pub(crate) fn example(name: &str) -> PathBuf {
     let program = profile.join("examples").join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
     if !program.exists() {
         let mut build = Command::new(env!("CARGO"));
-        build.args(["build", "--package", "bruit", "--all-features", "--example", name, "--target-dir"]);
+        build.args(["build", "--workspace", "--all-features", "--example", name, "--target-dir"]);
         build.arg(profile.parent().expect("target"));
-        if !cfg!(debug_assertions) {
-            build.arg("--release");
-        }
+        build.args(["--profile", if cfg!(debug_assertions) { "test" } else { "release" }]);
         assert!(build.status().expect("cargo runs").success(), "{name} builds");
     }
     program

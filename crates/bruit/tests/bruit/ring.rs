@@ -1,14 +1,13 @@
 //! Who owns a key, among nodes on real sockets.
 #![cfg(feature = "ring")]
 
+use crate::wait::TIMEOUT;
 use bruit::ring::{Config, Health, OnCrash, Route, SLOTS, Shares, Standing};
 use bruit::{CallError, Event, Node, PeerId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
-
-const WAIT: Duration = Duration::from_secs(20);
 
 async fn start(name: &str, seed: Option<&Node>) -> Node {
     let seeds = seed.map(|node| node.local_addr().to_string());
@@ -21,7 +20,7 @@ async fn see(nodes: &[&Node], what: impl Fn(&Shares) -> bool) {
     for node in nodes {
         let mut watch = node.ring().watch().unwrap();
         let seen = async { while !what(&watch.next().await.expect("it runs")) {} };
-        timeout(WAIT, seen).await.unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().shares()));
+        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().shares()));
     }
 }
 
@@ -79,7 +78,7 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
         assert!(shares.ring().unwrap().contains(PeerId::named("b1")));
         assert!(shares.moves(1).iter().all(|m| m.from == Some(PeerId::named("b1"))));
     };
-    assert!(b.ring().leave(WAIT, handed).await.unwrap());
+    assert!(b.ring().leave(TIMEOUT, handed).await.unwrap());
     see(&[&a, &b, &c], is_shared_by(&["a1", "b2"])).await;
     let two = agree(&[&a, &b, &c]);
     assert!(three.iter().zip(&two).all(|(before, after)| before == "b1" || before == after), "no other key has moved");
@@ -93,9 +92,8 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
 async fn a_handover_that_takes_too_long_is_not_waited_for() {
     let a = start("a1", None).await;
     a.ring().stand(Standing::Ready).await.unwrap();
-    let begun = Instant::now();
-    let in_time = a.ring().leave(Duration::from_millis(50), |_| sleep(WAIT)).await.unwrap();
-    assert!(!in_time && begun.elapsed() < WAIT);
+    let leave = timeout(TIMEOUT, a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>())).await;
+    assert!(!leave.expect("it ends although the handover never does").unwrap());
     let error = a.ring().route("user-17").unwrap_err();
     assert_eq!(error.to_string(), "no member of the ring is ready (0 prepare): a node owns keys once it says so");
 }
@@ -116,13 +114,13 @@ async fn a_node_says_that_it_is_alone_and_a_drain_ends_in_its_time() {
     let mut events = a.events();
     let mut tells = async |health: Health| {
         let told = async { while !matches!(events.next().await.unwrap(), Event::Ring(told) if told == health) {} };
-        timeout(WAIT, told).await.expect("it is told");
+        timeout(TIMEOUT, told).await.expect("it is told");
     };
     a.ring().stand(Standing::Ready).await.unwrap();
     tells(Health::Alone).await;
     let b = start("b1", Some(&a)).await;
     see(&[&a], |shares| shares.sharers().len() == 2).await;
-    assert_eq!(a.ring().drain("b1", WAIT).await.unwrap(), Standing::Left, "it gets no slots by leaving");
+    assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), Standing::Left, "it gets no slots by leaving");
     b.ring().stand(Standing::Ready).await.unwrap();
     tells(Health::Well).await;
     a.ring().drain("b1", Duration::from_millis(200)).await.unwrap();
@@ -158,7 +156,7 @@ async fn a_restart_moves_no_slot_that_is_held() {
     assert_eq!(agree(&[&a, &b]), before);
     b.leave().await.unwrap();
     see(&[&a], held(false)).await;
-    assert_eq!(a.ring().drain("b", WAIT).await.unwrap(), Standing::Left);
+    assert_eq!(a.ring().drain("b", TIMEOUT).await.unwrap(), Standing::Left);
     see(&[&a], is_shared_by(&["a"])).await;
 }
 
@@ -174,8 +172,8 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let config = Config { serves: listener.local_addr().ok(), ..Config::default() };
         let node = Node::bind("127.0.0.1:0").name(name).ring(config).start().await.unwrap();
-        let app = Router::new().route("/", get(move || async move { name })).route("/slow", get(|| sleep(WAIT)));
-        let app = app.layer(Forward::new(&node).unwrap().timeout(Duration::from_secs(3)));
+        let app = Router::new().route("/", get(move || async move { name })).route("/slow", get(|| sleep(TIMEOUT)));
+        let app = app.layer(Forward::new(&node).unwrap().timeout(Duration::from_secs(10)));
         tokio::spawn(axum::serve(listener, app.clone()).into_future());
         node.ring().stand(Standing::Ready).await.unwrap();
         (node, app)

@@ -1,12 +1,9 @@
 //! Sealed nodes on real sockets: who gets in, who does not, and how keys change while all goes on.
 
+use crate::wait::TIMEOUT;
 use bruit::{CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError, read_keys};
 use std::path::PathBuf;
-use std::time::Duration;
 use tokio::time::timeout;
-
-/// Longer than anything here takes, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn keys(bytes: &[u8]) -> KeyRing {
     let lines: Vec<String> = bytes.iter().map(|b| format!("{b:02x}").repeat(32)).collect();
@@ -23,7 +20,7 @@ async fn join(node: &Node, through: &Node) -> Result<(), JoinError> {
 
 async fn delivered(events: &mut Events<Event>, name: &str) {
     let heard = async { while !matches!(events.next().await, Some(Event::Delivered(said)) if *said.name == *name) {} };
-    timeout(PATIENCE, heard).await.expect("the event comes");
+    timeout(TIMEOUT, heard).await.expect("the event comes");
 }
 
 /// A file of its own in the temporary directory.

@@ -1,7 +1,7 @@
 //! Nodes that are set to the smallest packets still tell each other all that they accept.
 #![cfg(all(feature = "state", feature = "kv"))]
 
-use crate::wait::{PATIENCE, until};
+use crate::wait::{TIMEOUT, until};
 use bruit::{Event, Node, Profile, StateConfig, kv};
 
 async fn two() -> [Node; 2] {
@@ -9,7 +9,7 @@ async fn two() -> [Node; 2] {
     let node = |name| node(name).state(StateConfig::default()).kv(kv::Config::default());
     let a = node("a").start().await.unwrap();
     let b = node("b").seeds([a.local_addr().to_string()]).start().await.unwrap();
-    assert!(a.kv().ready(PATIENCE).await.unwrap() && b.kv().ready(PATIENCE).await.unwrap());
+    assert!(a.kv().ready(TIMEOUT).await.unwrap() && b.kv().ready(TIMEOUT).await.unwrap());
     [a, b]
 }
 

@@ -1,7 +1,7 @@
 //! Endpoint state on real sockets: known to all, and one value after a cut.
 #![cfg(feature = "state")]
 
-use crate::wait::{PATIENCE, until};
+use crate::wait::{TIMEOUT, until};
 use bruit::stacks::beside::{Beside, Event as Said};
 use bruit::stacks::{Event as Told, history};
 use bruit::{
@@ -59,7 +59,7 @@ async fn a_value_that_one_sets_is_seen_by_all() {
             }
         }
     };
-    let told = timeout(PATIENCE, told).await.expect("in time");
+    let told = timeout(TIMEOUT, told).await.expect("in time");
     assert_eq!(told, (nodes[1].handle().record().id(), "load".into(), "0.7".into()));
     assert_eq!(nodes[0].state().of("b").await.unwrap().expect("heard of").values().len(), 1);
     assert_eq!(nodes[0].state().nodes().await.unwrap().len(), 3);
@@ -92,7 +92,7 @@ async fn a_key_that_one_removes_is_gone_for_all() {
         }
         told
     };
-    assert_eq!(timeout(PATIENCE, told).await.expect("in time"), ["load", "bucket/w"]);
+    assert_eq!(timeout(TIMEOUT, told).await.expect("in time"), ["load", "bucket/w"]);
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
     a.faults().cut(Cut::These(vec![to])).await.expect("it runs");
     a.state().set("load", "a-value-to-be-seen").await.expect("it is set");
     // What else comes meanwhile does not go on: `b` is held for slow.
-    let whole = timeout(PATIENCE, async {
+    let whole = timeout(TIMEOUT, async {
         loop {
             let (n, _) = between.recv_from(&mut packet).await.expect("a packet");
             if packet[..n].windows(18).any(|part| part == b"a-value-to-be-seen") {
@@ -200,7 +200,7 @@ async fn who_is_built_without_it_hears_all_that_follows_it() {
     both.await.unwrap();
     let delivered =
         async { while !matches!(events.next().await.expect("it runs"), News::Event(Said::Core(Told::Delivered(_)))) {} };
-    timeout(PATIENCE, delivered).await.expect("in time");
+    timeout(TIMEOUT, delivered).await.expect("in time");
     until(async || own(&nodes[2], "a", "load").await.is_some()).await;
     let counters = old.counters().await.unwrap();
     assert!(counters.dropped().unknown_message > 0, "{counters:?}");

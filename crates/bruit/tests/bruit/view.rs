@@ -1,5 +1,6 @@
 //! Nodes that know their neighbours alone, on sockets.
 
+use crate::wait::TIMEOUT;
 use bruit::{CallError, Event, Filter, Membership, Node, Share, StateConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ fn address(node: &Node) -> String {
 
 /// Until this holds of all.
 async fn until(nodes: &[Node], what: &str, holds: impl AsyncFn(&Node) -> bool) {
-    let end = Instant::now() + Duration::from_secs(60);
+    let end = Instant::now() + TIMEOUT;
     for node in nodes {
         while !holds(node).await {
             assert!(Instant::now() < end, "{}: {what}", node.name());
@@ -46,7 +47,7 @@ async fn two_hundred_know_five_each_and_an_event_reaches_all_though_half_of_them
     // Whoever lost neighbours finds others.
     sleep(Duration::from_secs(10)).await;
     until(&nodes, "neighbours again", has_neighbours).await;
-    let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Share::Count(100), Duration::from_secs(20)).await.unwrap();
+    let waited = nodes[3].event_wait(Filter::all(), "deploy", "v1", Share::Count(100), TIMEOUT).await.unwrap();
     assert!(waited.met && waited.covered == 100 && waited.missing.is_none(), "{waited:?}");
 }
 
@@ -58,7 +59,7 @@ async fn a_neighbour_that_goes_is_told_to_have_left() {
     until(&[one.clone(), two.clone()], "neighbours", has_neighbours).await;
     two.leave().await.unwrap();
     let left = async { while !matches!(events.next().await.unwrap(), Event::Left(m) if m.record.name() == "two") {} };
-    timeout(Duration::from_secs(20), left).await.expect("it is told");
+    timeout(TIMEOUT, left).await.expect("it is told");
     assert_eq!(one.members().await.unwrap().len(), 1);
 }
 
@@ -98,7 +99,7 @@ async fn a_running_cluster_changes_its_membership() {
     }
     until(&nodes, "members", async |node| node.members().await.unwrap().len() == N).await;
     // Who was never told anything knows no time from which on it is told what it missed.
-    let told = nodes[1].event_wait(Filter::all(), "hello", "", Share::All, Duration::from_secs(20)).await.unwrap();
+    let told = nodes[1].event_wait(Filter::all(), "hello", "", Share::All, TIMEOUT).await.unwrap();
     assert!(told.met, "{told:?}");
     let mut heard: BTreeMap<usize, Vec<String>> = BTreeMap::new();
     let (mut ears, mut said): (Vec<_>, Vec<String>) = (nodes.iter().map(Node::events).collect(), Vec::new());
@@ -124,7 +125,7 @@ async fn a_running_cluster_changes_its_membership() {
     said.sort();
     for (i, ear) in ears.iter_mut().enumerate() {
         while said.iter().any(|name| !heard[&i].contains(name))
-            && let Ok(Some(event)) = timeout(Duration::from_secs(30), ear.next()).await
+            && let Ok(Some(event)) = timeout(TIMEOUT, ear.next()).await
         {
             note(&mut heard, i, event);
         }

@@ -3,15 +3,15 @@
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Longer than anything here takes; whoever waits so long has failed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Far longer than any step takes on a loaded machine. It only turns a hang into a failure.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Looks until this holds.
 pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let wait = async {
         while !holds().await {
-            sleep(Duration::from_millis(5)).await;
+            sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, wait).await.expect("in time");
+    timeout(TIMEOUT, wait).await.expect("in time");
 }

@@ -35,7 +35,7 @@ for (const colorScheme of ["light", "dark"]) {
         await nodes(page, 24);
         await page.click("[data-node] .hit");
         await page.locator("#panel tr").first().waitFor();
-      } else await until(async () => /24 nodes/.test(await page.locator("#summary").textContent()), 10_000, "24 nodes");
+      } else await until(async () => /24 nodes/.test(await page.locator("#summary").textContent()), "24 nodes");
       assert.deepEqual(await violations(page), []);
       await page.context().close();
     });

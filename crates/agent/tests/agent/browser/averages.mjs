@@ -26,7 +26,7 @@ async function agreed(page, count) {
     const lines = ["average load", shown, `${count} of ${count} know it`];
     return all.length === count && all.every(({ average }) => average === shown) && said.split(/\n+/).join() === lines.join();
   };
-  await until(right, 20_000, async () => `${await middle(page)}: ${JSON.stringify(await drawn(page))}`);
+  await until(right, async () => `${await middle(page)}: ${JSON.stringify(await drawn(page))}`);
 }
 
 test("24 loads become one average, and another one when a node is gone", async () => {
@@ -49,7 +49,7 @@ test("24 loads become one average, and another one when a node is gone", async (
     }
     await page.click('[data-node="n7"] .hit');
     const facts = () => page.locator("#panel > .facts").textContent();
-    await until(async () => /load\d+, knows the average [\d.]+/.test(await facts()), 5_000, facts);
+    await until(async () => /load\d+, knows the average [\d.]+/.test(await facts()), facts);
     await page.click("#panel >> text=Kill");
     await agreed(page, 23);
     quiet(page);
@@ -71,17 +71,17 @@ function told() {
 
 test("an agent's page shows what this one knows, as text, and nothing when nobody wants to know", async () => {
   const here = machine();
-  const one = await agent(here, "a", await freePort());
+  const one = await agent(here, "a", freePort());
   try {
     const page = await browser.visit(one.page, { prepare: (page) => page.addInitScript(told) });
     await nodes(page, 1, "alive");
     assert.equal(await page.locator("#average").isVisible(), false);
     const tell = (kept) => page.evaluate((kept) => window.tell(kept), kept);
     await tell([{ number: "<b>load</b>", group: "zone=<i>", nodes: { a: { own: 1234.5, average: null } } }]);
-    await until(async () => (await middle(page)).startsWith("average <b>load</b> of zone=<i>"), 5_000, () => middle(page));
+    await until(async () => (await middle(page)).startsWith("average <b>load</b> of zone=<i>"), () => middle(page));
     assert.deepEqual(await drawn(page), [{ own: "1.23K", average: "" }]);
     await tell([]);
-    await until(async () => !(await page.locator("#average").isVisible()), 5_000, () => middle(page));
+    await until(async () => !(await page.locator("#average").isVisible()), () => middle(page));
     assert.deepEqual(await drawn(page), []);
     quiet(page);
   } finally {

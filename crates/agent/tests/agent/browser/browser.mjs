@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { TIMEOUT_MS } from "./bruit.mjs";
 
 /** Where everything is installed, and where screenshots go. */
 export const FOLDER = process.env.PAGE;
@@ -32,6 +33,7 @@ export async function open() {
   /** A page of its own; `faults` is what its console says. */
   async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
     const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : 1 });
+    context.setDefaultTimeout(TIMEOUT_MS);
     const page = await context.newPage();
     const faults = [];
     page.on(
@@ -47,22 +49,21 @@ export async function open() {
 }
 
 /** Waits until this many nodes are drawn with this status. */
-export async function nodes(page, count, status, within = 20_000) {
+export async function nodes(page, count, status) {
   const drawn = page.locator(status ? `[data-node][data-status="${status}"]` : "[data-node]");
   await until(
     async () => (await drawn.count()) === count,
-    within,
     async () =>
       `${count} ${status ?? "nodes"}, but ${await drawn.count()} are drawn: ${await page.locator("#summary").textContent()}`,
   );
 }
 
 /** Asks until it is so; says what was missing if it never is. */
-export async function until(so, within, missing) {
-  const end = Date.now() + within;
+export async function until(so, missing) {
+  const end = Date.now() + TIMEOUT_MS;
   while (!(await so())) {
-    assert.ok(Date.now() < end, `not within ${within} ms: ${typeof missing === "function" ? await missing() : missing}`);
-    await new Promise((next) => setTimeout(next, 20));
+    assert.ok(Date.now() < end, `not within ${TIMEOUT_MS} ms: ${typeof missing === "function" ? await missing() : missing}`);
+    await new Promise((next) => setTimeout(next, 50));
   }
 }
 

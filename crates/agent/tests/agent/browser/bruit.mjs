@@ -1,17 +1,15 @@
 // The binary under test: a demo, or an agent of its own.
 
 import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 
 const BRUIT = process.env.BRUIT;
-/** What takes longer does not happen. */
-const PATIENCE_MS = 30_000;
+/** Far longer than any step takes on a loaded machine. It only turns a hang into a failure. */
+export const TIMEOUT_MS = 120_000;
 
 /** A runtime folder of its own, so that agents of other tests are not found. */
 export function machine() {
@@ -28,7 +26,7 @@ async function start(args, env, ready) {
   const child = spawn(BRUIT, args, { env, stdio: ["ignore", "pipe", "pipe"] });
   const lines = [];
   for (const stream of [child.stdout, child.stderr]) createInterface(stream).on("line", (line) => lines.push(line));
-  const end = Date.now() + PATIENCE_MS;
+  const end = Date.now() + TIMEOUT_MS;
   while (!(await ready(lines))) {
     const why = child.exitCode !== null ? `ended with ${child.exitCode}` : Date.now() > end ? "is not ready" : null;
     if (why) throw new Error(`bruit ${args.join(" ")} ${why}:\n${lines.join("\n")}`);
@@ -67,14 +65,12 @@ export async function agent({ env }, name, port, ...args) {
   return { page, stop };
 }
 
-/** A port that nobody has now. */
-export async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  server.close();
-  await once(server, "close");
-  return port;
+const ports = process.env.PORTS.split(" ").map(Number);
+
+/** A port that is reserved for this file of checks. */
+export function freePort() {
+  if (ports.length === 0) throw new Error("all reserved ports are used: raise PORTS in browser.rs");
+  return ports.pop();
 }
 
 /** What a command prints as JSON. */

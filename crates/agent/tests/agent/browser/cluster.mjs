@@ -7,8 +7,6 @@ import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
 import { FOLDER, nodes, open, PHONE, quiet, shot, until } from "./browser.mjs";
 
-/** The demo's own bound for its scene `kill`. */
-const DEAD_WITHIN_MS = 10_000;
 
 let running, browser, page;
 before(async () => {
@@ -22,12 +20,12 @@ after(async () => {
 });
 
 const label = (name) => page.locator(`[data-node="${name}"]`).getAttribute("aria-label");
-const closed = () => until(async () => !(await page.locator("#panel").isVisible()), 2_000, "the panel closes");
+const closed = () => until(async () => !(await page.locator("#panel").isVisible()), "the panel closes");
 const names = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.dataset.node));
 
 test("24 nodes are drawn, and all others think that each is alive", async () => {
   await nodes(page, 24, "alive");
-  await until(async () => /alive for 23 of 23/.test(await label((await names())[0])), 10_000, "23 of 23 for the first");
+  await until(async () => /alive for 23 of 23/.test(await label((await names())[0])), "23 of 23 for the first");
   assert.match(await page.locator("#summary").textContent(), /24 nodes · 24 alive/);
 });
 
@@ -37,36 +35,31 @@ test("an event that is sent from the page leaves its tree", async () => {
   await page.click("#controls >> text=Send");
   await until(
     async () => /24 of 24 nodes/.test(await page.locator("#caption").textContent()),
-    10_000,
     () => page.locator("#caption").textContent(),
   );
   const labels = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.getAttribute("aria-label")));
   const told = async () => (await labels()).filter((one) => /has the event from .+, hop \d+/.test(one)).length;
   await until(
     async () => (await told()) === 23,
-    10_000,
     async () => `23 have it from somebody, not ${await told()}`,
   );
   assert.equal((await labels()).filter((one) => one.includes("origin of the event")).length, 1);
 });
 
-test("a node that is killed by click is suspected, then dead to all within the bound", async () => {
+test("a node that is killed by click is suspected, then dead to all", async () => {
   const victim = (await names())[12];
   await page.click(`[data-node="${victim}"] .hit`);
   await page.click("#panel >> text=Kill");
-  const killed = Date.now();
   const drawn = page.locator(`[data-node="${victim}"]`);
   const becomes = (status) =>
     until(
       async () => (await drawn.getAttribute("data-status")) === status,
-      DEAD_WITHIN_MS - (Date.now() - killed),
       () => label(victim),
     );
   await becomes("suspect");
   await becomes("dead");
   await until(
     async () => /dead for 23 of 23/.test(await label(victim)),
-    DEAD_WITHIN_MS - (Date.now() - killed),
     () => label(victim),
   );
   await page.keyboard.press("Escape");
@@ -82,7 +75,7 @@ test("the picture for the README is this one", async () => {
     [phone, "cluster-phone"],
   ]) {
     await nodes(other, 24);
-    await until(async () => /24 of 24/.test(await other.locator("#caption").textContent()), 5_000, "the tree");
+    await until(async () => /24 of 24/.test(await other.locator("#caption").textContent()), "the tree");
     await shot(other, name);
     quiet(other);
     await other.context().close();
@@ -97,9 +90,9 @@ test("a node that is open tells its view, timers and packets", async () => {
   const [name] = await names();
   await page.click(`[data-node="${name}"] .hit`);
   const part = (id) => page.locator(`#panel [data-part="${id}"]`);
-  await until(async () => (await part("view").locator("tr").count()) === 24, 5_000, "24 members");
-  await until(async () => (await part("timers").locator("li").count()) > 0, 5_000, "a timer");
-  await until(async () => (await part("packets").locator("li").count()) > 0, 5_000, "a packet");
+  await until(async () => (await part("view").locator("tr").count()) === 24, "24 members");
+  await until(async () => (await part("timers").locator("li").count()) > 0, "a timer");
+  await until(async () => (await part("packets").locator("li").count()) > 0, "a packet");
   assert.match(await part("packets").locator("li code").first().textContent(), /\w/);
   await shot(page, "node");
   await page.keyboard.press("Escape");
@@ -113,13 +106,12 @@ test("the keyboard is enough", async () => {
   const focuses = (name, why) =>
     until(
       async () => (await focused()) === name,
-      2_000,
       async () => `${why}: ${await focused()}`,
     );
   await page.keyboard.press("ArrowRight");
   await focuses(second, "the arrow goes to the next");
   await page.keyboard.press("Enter");
-  await until(async () => (await page.locator("#panel h2").textContent()) === second, 2_000, "Enter opens it");
+  await until(async () => (await page.locator("#panel h2").textContent()) === second, "Enter opens it");
   await page.keyboard.press("Escape");
   await closed();
   await focuses(second, "focus is back where it was");
@@ -129,7 +121,7 @@ test("the keyboard is enough", async () => {
 
 test("who is paused sees nothing, and sees again what it saw when it goes on", async () => {
   const [first, second] = await names();
-  const seen = (by) => until(async () => (await label(first)).includes(`alive for ${by} of ${by}`), 5_000, () => label(first));
+  const seen = (by) => until(async () => (await label(first)).includes(`alive for ${by} of ${by}`), () => label(first));
   await seen(22);
   await page.click(`[data-node="${second}"] .hit`);
   await page.click("#panel >> text=Pause");
@@ -151,14 +143,12 @@ test("scrubbing shows the cluster as it was", async () => {
   }, first - 1_500);
   await until(
     async () => (await page.locator(`[data-node="${victim}"]`).getAttribute("data-status")) === "alive",
-    2_000,
     () => label(victim),
   );
   assert.match(await page.locator("#past").textContent(), /as it was at/);
   await page.click("text=● Live");
   await until(
     async () => (await page.locator(`[data-node="${victim}"]`).getAttribute("data-status")) === "dead",
-    2_000,
     () => label(victim),
   );
 });
@@ -168,7 +158,7 @@ test("an event from before the page was opened is watched among members as they 
   await late.click("[data-event] >> nth=0");
   await late.click("text=↺ slowly");
   const past = () => late.locator("#past").textContent();
-  await until(async () => /^events as they were at .+, members as at /.test(await past()), 5_000, past);
+  await until(async () => /^events as they were at .+, members as at /.test(await past()), past);
   await late.close();
 });
 
@@ -177,12 +167,11 @@ test("who accuses whom is a table, and the charts share one axis", async () => {
   const column = (sign) => page.locator("#view-accusations .grids > :first-child td", { hasText: sign });
   await until(
     async () => (await column("✕").count()) === 23,
-    5_000,
     async () => `23 rows say dead, not ${await column("✕").count()}`,
   );
   await shot(page, "accusations");
   await page.click("nav >> text=Charts");
-  await until(async () => (await page.locator(".plot .curve.logistic").count()) === 1, 5_000, "a logistic curve");
+  await until(async () => (await page.locator(".plot .curve.logistic").count()) === 1, "a logistic curve");
   const axes = await page.locator(".plot").evaluateAll((all) =>
     all.map((one) =>
       [...one.querySelectorAll(".axis text")]

@@ -29,7 +29,6 @@ async function last(page, at) {
   const { syn, ack, ack2 } = await (await answered).json();
   await until(
     async () => isDeepStrictEqual(await cards(page), { syn, ack, ack2 }),
-    5_000,
     async () => `${JSON.stringify({ syn, ack, ack2 })} is not what is shown: ${JSON.stringify(await cards(page))}`,
   );
   return { syn, ack, ack2 };
@@ -37,12 +36,12 @@ async function last(page, at) {
 
 test("the cards of an agent's page are what `bruit state trace` prints", async () => {
   const here = machine();
-  const a = await agent(here, "a", await freePort());
+  const a = await agent(here, "a", freePort());
   let b;
   try {
     for (const [key, value] of VALUES) command(here, "state", "set", key, value);
     const at = json(here, "info", "--agent", "a").bound;
-    b = await agent(here, "b", await freePort(), "--join", at);
+    b = await agent(here, "b", freePort(), "--join", at);
     const traced = () =>
       ["a", "b"].find((name) => {
         try {
@@ -51,7 +50,7 @@ test("the cards of an agent's page are what `bruit state trace` prints", async (
           return false;
         }
       });
-    await until(async () => traced() !== undefined, 20_000, "an exchange");
+    await until(async () => traced() !== undefined, "an exchange");
     const who = traced();
     const page = await browser.visit(`${who === "a" ? a.page : b.page}/#exchange`);
     const printed = () => {
@@ -61,7 +60,6 @@ test("the cards of an agent's page are what `bruit state trace` prints", async (
     // The two may begin another exchange meanwhile.
     await until(
       async () => isDeepStrictEqual(await last(page, who), printed()),
-      10_000,
       () => JSON.stringify(printed()),
     );
     assert.ok((await cards(page)).ack2.length + (await cards(page)).ack.length > 0);
@@ -78,7 +76,7 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
   const running = await demo("--play");
   try {
     const page = await browser.visit(`${running.page}/#exchange`);
-    await until(async () => (await page.locator("#exchange-at option").count()) === 24, 10_000, "24 to choose from");
+    await until(async () => (await page.locator("#exchange-at option").count()) === 24, "24 to choose from");
     const at = await page.locator("#exchange-at option").first().textContent();
     const write = async (i) =>
       page.evaluate(
@@ -100,7 +98,7 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
         }),
       await page.locator("#exchange-at option").last().textContent(),
     );
-    await until(async () => (await page.locator(".message").count()) === 3, 20_000, "an exchange on the stream");
+    await until(async () => (await page.locator(".message").count()) === 3, "an exchange on the stream");
     const peer = (await page.locator(`[data-message="syn"] .way`).textContent()).split(" → ")[0];
     assert.ok((await last(page, peer)).syn.length > 0);
     const sizes = await page.locator(".message .bytes").allTextContents();
@@ -114,7 +112,6 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
     const title = page.locator("#view-exchange .lead");
     await until(
       async () => /\d\d:\d\d:\d\d/.test(await title.textContent()),
-      10_000,
       () => title.textContent(),
     );
     quiet(page);

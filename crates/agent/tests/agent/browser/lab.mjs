@@ -61,7 +61,6 @@ async function over(page, panes = 1) {
   const ended = page.locator(".outcome", { hasText: /over after|cut short/ });
   await until(
     async () => (await ended.count()) === panes,
-    60_000,
     () => page.locator("#banner").textContent(),
   );
 }
@@ -98,7 +97,7 @@ test("a step back and one forth is where it was, and a time that is chosen is th
   assert.deepEqual([await shown(page), await facts()], [before, told]);
   const range = page.locator("#transport input");
   for (const at of ["4000000", "17500000", "11000000"]) await range.fill(at);
-  await until(async () => (await shown(page))[0][0] === 11, 5_000, "cycle 11");
+  await until(async () => (await shown(page))[0][0] === 11, "cycle 11");
   assert.deepEqual([await shown(page), await facts()], [before, told]);
   quiet(page);
 });
@@ -135,15 +134,15 @@ test("what is changed acts at once, and the address is all of it", async () => {
   await page.fill("#cut-from", "2");
   await page.fill("#cut-to", "4");
   await page.locator("#cut-to").blur();
-  await until(async () => /cut=2\.\.4/.test(page.url()), 5_000, () => page.url());
+  await until(async () => /cut=2\.\.4/.test(page.url()), () => page.url());
   await over(page, 2);
   await page.locator("#transport input").fill("8000000");
-  await until(async () => (await shown(page))[0][0] === 8, 5_000, "cycle 8");
+  await until(async () => (await shown(page))[0][0] === 8, "cycle 8");
   const world = { nodes: "300", loss: "7%", crash: "20%@5", cut: "2..4" };
   assert.equal((await shown(page))[0][1], hashes({ ...world, setup: "rumor:exchange=pull,k=2" })[8]);
   const again = await browser.visit(page.url());
   await over(again, 2);
-  await until(async () => (await shown(again))[0][0] === 8, 5_000, "cycle 8");
+  await until(async () => (await shown(again))[0][0] === 8, "cycle 8");
   assert.deepEqual(await shown(again), await shown(page));
   for (const part of [".facts", ".outcome", ".command", ".pane h2"]) {
     assert.deepEqual(await again.locator(part).allTextContents(), await page.locator(part).allTextContents());
@@ -160,14 +159,14 @@ test("a root that crashes in its loop, nodes that come and go and anti-entropy b
   await page.selectOption("#crash-root", "50");
   await page.locator("#churn").fill("2");
   const command = /mail:sync-every=5 --nodes 100 --loss 0% --crash root@50% --churn 2% /;
-  await until(async () => command.test(await page.locator(".command").textContent()), 5_000, () => page.url());
+  await until(async () => command.test(await page.locator(".command").textContent()), () => page.url());
   await over(page);
   quiet(page);
 });
 
 test("a setting that cannot be is named, and nothing is shown for it", async () => {
   const page = await browser.visit(address({ setup: "rumor:k=0" }));
-  await until(async () => /k must be from 1 to 1000/.test(await page.locator("#banner").textContent()), 5_000, "the banner");
+  await until(async () => /k must be from 1 to 1000/.test(await page.locator("#banner").textContent()), "the banner");
   assert.equal(await page.locator(".outcome").textContent(), "");
   const answer = await fetch(`${running.page}/v1/lab/run?nodes=1`);
   assert.equal(answer.status, 400);

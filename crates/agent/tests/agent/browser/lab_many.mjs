@@ -21,7 +21,7 @@ test(`${NODES} nodes are played to the end`, async () => {
   const settings = new URLSearchParams({ setup: "rumor:exchange=push-pull,k=3", nodes: String(NODES), speed: "2" });
   const page = await browser.visit(`${running.page}/?${settings}`);
   const known = () => page.locator(".pane .facts").textContent();
-  await until(async () => /S 0 .* I 0 /.test(await known()), 120_000, known);
+  await until(async () => /S 0 .* I 0 /.test(await known()), known);
   console.log(cost(await frames(page)));
   await shot(page, "lab-ten-thousand");
   quiet(page);

@@ -86,13 +86,12 @@ test(`${NODES} nodes are drawn, frame after frame, and by zone`, async () => {
   await page.evaluate(() => performance.clearMeasures("script"));
   await until(
     async () => (await frames(page)).length >= FRAMES,
-    60_000,
     async () => `${FRAMES} frames, but ${(await frames(page)).length}`,
   );
   console.log(cost(await frames(page)));
   await shot(page, "two-hundred");
   await page.click("#by-zone");
-  await until(async () => (await page.locator(".zones circle").count()) === 4, 5_000, "four zones");
+  await until(async () => (await page.locator(".zones circle").count()) === 4, "four zones");
   await nodes(page, NODES);
   await shot(page, "zones");
   quiet(page);

@@ -21,10 +21,10 @@ test("each is alive to its neighbours, and an event goes along their links", asy
   const labels = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.getAttribute("aria-label")));
   // Five at the most; one more for a moment, when a neighbour was replaced.
   const few = (label) => /alive for ([1-6]) of \1/.test(label);
-  await until(async () => (await labels()).every(few), 10_000, async () => (await labels()).find((label) => !few(label)));
+  await until(async () => (await labels()).every(few), async () => (await labels()).find((label) => !few(label)));
   await page.click("#controls >> text=Send");
   const caption = () => page.locator("#caption").textContent();
-  await until(async () => /24 of 24 nodes/.test(await caption()), 10_000, caption);
+  await until(async () => /24 of 24 nodes/.test(await caption()), caption);
   await shot(page, "neighbours");
   // What needs all members is not offered.
   assert.equal(await page.locator("#control-key").isVisible(), false);

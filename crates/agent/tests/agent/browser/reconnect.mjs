@@ -16,20 +16,19 @@ after(async () => {
 });
 
 test("the page outlives its agent and finds the next one", async () => {
-  const port = await freePort();
+  const port = freePort();
   const first = await agent(here, "a", port);
   const page = await browser.visit(first.page);
   await nodes(page, 1, "alive");
   await first.stop();
   const banner = page.locator("#banner");
-  await until(() => banner.isVisible(), 10_000, "a banner");
+  await until(() => banner.isVisible(), "a banner");
   assert.match(await banner.textContent(), /does not answer.+its picture of \d\d:\d\d:\d\d/);
   await nodes(page, 1);
   const second = await agent(here, "a", port);
   try {
     await until(
       async () => !(await banner.isVisible()),
-      15_000,
       () => banner.textContent(),
     );
     await page.evaluate(() =>
@@ -39,7 +38,7 @@ test("the page outlives its agent and finds the next one", async () => {
         body: JSON.stringify({ name: "again" }),
       }),
     );
-    await until(async () => /again/.test(await page.locator("#events").textContent()), 10_000, "what the new agent says");
+    await until(async () => /again/.test(await page.locator("#events").textContent()), "what the new agent says");
     assert.deepEqual(others(page), [], "nothing but the lost connection on the console");
   } finally {
     await second.stop();
@@ -47,23 +46,23 @@ test("the page outlives its agent and finds the next one", async () => {
 });
 
 test("what the next agent said before it was found is shown", async () => {
-  const port = await freePort();
+  const port = freePort();
   const first = await agent(here, "a", port);
   const page = await browser.visit(first.page);
   await nodes(page, 1, "alive");
   await first.stop();
-  await until(() => page.locator("#banner").isVisible(), 10_000, "a banner");
+  await until(() => page.locator("#banner").isVisible(), "a banner");
   const second = await agent(here, "a", port);
   try {
     command(here, "event", "early", "--agent", "a");
-    await until(async () => /early/.test(await page.locator("#events").textContent()), 15_000, "what was said early");
+    await until(async () => /early/.test(await page.locator("#events").textContent()), "what was said early");
   } finally {
     await second.stop();
   }
 });
 
 test("the last answer of an agent that has ended is no sign of life", async () => {
-  const port = await freePort();
+  const port = freePort();
   const first = await agent(here, "a", port);
   let asked = 0;
   const [answered, ended] = [gate(), gate()];
@@ -81,7 +80,7 @@ test("the last answer of an agent that has ended is no sign of life", async () =
   await answered.opened;
   await first.stop();
   const banner = page.locator("#banner");
-  await until(() => banner.isVisible(), 10_000, "a banner");
+  await until(() => banner.isVisible(), "a banner");
   const arrived = page.waitForResponse("**/v1/picture");
   ended.open();
   await (await arrived).finished();

@@ -8,7 +8,7 @@ import { PHONE, open, quiet, shot, until, violations } from "./browser.mjs";
 /** Waits until so many members stand so. */
 function stand(page, count, standing) {
   const rows = page.locator(`tr[data-standing="${standing}"]`);
-  return until(async () => (await rows.count()) === count, 30_000, `${count} ${standing}`);
+  return until(async () => (await rows.count()) === count, `${count} ${standing}`);
 }
 
 test("a drain is shown before slots move, a crash after", async (t) => {
@@ -20,7 +20,7 @@ test("a drain is shown before slots move, a crash after", async (t) => {
   });
   for (const name of ["a", "b", "c", "d"]) {
     const join = name === "a" ? [] : ["--join", json(here, "info", "--agent", "a").bound];
-    agents.push(await agent(here, name, await freePort(), "--ring", "ready", "--tag", "zone=<i>x</i>", ...join));
+    agents.push(await agent(here, name, freePort(), "--ring", "ready", "--tag", "zone=<i>x</i>", ...join));
   }
   const page = await browser.visit(agents[0].page);
   await page.click("nav >> text=Ring");

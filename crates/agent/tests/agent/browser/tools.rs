@@ -1,7 +1,7 @@
 //! The programs that the checks need.
 
-use crate::debian::{have, run};
-use std::io::Write;
+use crate::debian::{have, may_install, run, skipped};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -15,7 +15,7 @@ pub(crate) fn installed() -> Option<PathBuf> {
     match ONCE.get_or_init(install) {
         Ok(folder) => Some(folder.clone()),
         Err(why) => {
-            let _ = writeln!(std::io::stderr(), "\nSKIPPED: the page in a browser: {why}\n");
+            skipped("the page in a browser", why);
             None
         }
     }
@@ -25,10 +25,16 @@ fn install() -> Result<PathBuf, String> {
     have(&PACKAGES)?;
     // Beside the build, not in the sources: they stay as they are.
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("page");
-    std::fs::create_dir_all(&folder).map_err(|e| e.to_string())?;
-    for file in ["package.json", "package-lock.json", ".npmrc"] {
-        std::fs::copy(Path::new(super::HERE).join(file), folder.join(file)).map_err(|e| format!("{file}: {e}"))?;
+    let (lock, complete) = (Path::new(super::HERE).join("package-lock.json"), folder.join("installed-lock.json"));
+    if fs::read(&complete).ok() == Some(fs::read(&lock).expect("the lock file")) {
+        return Ok(folder);
     }
-    run(Command::new("npm").args(["ci", "--prefer-offline", "--no-audit", "--no-fund"]).current_dir(&folder))?;
+    may_install("the npm packages of the browser tests")?;
+    fs::create_dir_all(&folder).expect("a folder");
+    for file in ["package.json", "package-lock.json", ".npmrc"] {
+        fs::copy(Path::new(super::HERE).join(file), folder.join(file)).expect(file);
+    }
+    run(Command::new("npm").args(["ci", "--prefer-offline", "--no-audit", "--no-fund"]).current_dir(&folder)).expect("npm ci");
+    fs::copy(lock, complete).expect("a record of what is installed");
     Ok(folder)
 }

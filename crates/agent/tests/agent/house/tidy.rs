@@ -114,6 +114,29 @@ fn every_crate_takes_the_rules_and_has_a_page() {
     none_of("a crate outside the rules", &offences);
 }
 
+/// Each further binary is compiled, linked and run by itself, and a file that no `mod` names is never run.
+#[test]
+fn integration_tests_are_one_binary_per_crate() {
+    /// Measures the memory of its whole process.
+    const ALONE: &str = "crates/bruit/tests/flood.rs";
+    let rust = texts(&["rs"]);
+    let mut offences = Vec::new();
+    for text in rust.iter().filter(|t| t.path != ALONE) {
+        let ["crates", krate, "tests", below @ ..] = &text.path.split('/').collect::<Vec<_>>()[..] else { continue };
+        let main = format!("crates/{krate}/tests/{krate}/main.rs");
+        let declares = |name: &str| rust.iter().any(|t| t.path == main && t.text.contains(&format!("mod {name};")));
+        let is_in_binary = match below {
+            [folder, "main.rs"] => folder == krate,
+            [folder, module, ..] => folder == krate && declares(module.trim_end_matches(".rs")),
+            _ => false,
+        };
+        if !is_in_binary {
+            offences.push(format!("{}: make it a module of {main}", text.path));
+        }
+    }
+    none_of("a test outside its crate's test binary", &offences);
+}
+
 #[test]
 fn what_is_absent_would_be_seen() {
     let text = Text { path: "crates/x/src/y.rs".into(), text: "use std::fs; // std::thread\n".into() };

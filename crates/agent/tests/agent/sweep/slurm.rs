@@ -1,20 +1,17 @@
 //! The script for Slurm, on Debian's Slurm with two nodes on loopback.
 
 use super::{Folder, SWEEP, contrib};
-use crate::debian::{have, run};
+use crate::debian::{have, run, skipped};
+use crate::share::port;
+use crate::wait::Deadline;
 use std::fs;
-use std::io::Write;
-use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 /// Debian's packages, and the program of each.
 const PACKAGES: [(&str, &str); 4] =
     [("slurmctld", "slurmctld"), ("slurmd", "slurmd"), ("slurm-client", "sbatch"), ("munge", "munged")];
-/// What takes longer than this does not happen.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Installs what is missing.
 fn installed() -> Result<(), String> {
@@ -70,12 +67,12 @@ impl Slurm<'_> {
 
     /// Asks until there is an answer.
     fn until<T>(&self, what: &str, answer: impl Fn() -> Option<T>) -> T {
-        let start = Instant::now();
+        let deadline = Deadline::new();
         loop {
             if let Some(answer) = answer() {
                 return answer;
             }
-            assert!(start.elapsed() < PATIENCE, "{what}: not after {PATIENCE:?}; {}", self.folder.read("slurmctld.log"));
+            deadline.pause(format_args!("{what}: {}", self.folder.read("slurmctld.log")));
         }
     }
 }
@@ -91,16 +88,10 @@ impl Drop for Slurm<'_> {
     }
 }
 
-/// Three ports that are free now.
-fn ports() -> [u16; 3] {
-    let held = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    held.each_ref().map(|held| held.local_addr().expect("bound").port())
-}
-
 fn conf(folder: &Path) -> String {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").expect("a name");
     let host = host.trim().split('.').next().unwrap_or_default();
-    let ([control, n0, n1], at) = (ports(), folder.display());
+    let ([control, n0, n1], at) = ([(); 3].map(|()| port()), folder.display());
     format!(
         "ClusterName=bruit\nSlurmctldHost={host}(127.0.0.1)\nSlurmUser=root\nSlurmctldPort={control}\nAuthInfo=socket={at}/munge\n\
          ProctrackType=proctrack/linuxproc\nTaskPlugin=task/none\nMpiDefault=none\nReturnToService=2\n\
@@ -117,8 +108,7 @@ fn conf(folder: &Path) -> String {
 #[test]
 fn an_array_job_makes_the_report_of_one_process() {
     if let Err(why) = installed() {
-        let _ = writeln!(std::io::stderr(), "\nSKIPPED: the array job on Slurm: {why}\n");
-        return;
+        return skipped("the array job on Slurm", &why);
     }
     let folder = Folder::new();
     folder.told(&format!("{SWEEP} --to whole.csv"));
@@ -144,8 +134,9 @@ const FEDERATED: &str = "#!/bin/sh\necho \"$@\" >>calls\necho \"$(wc -l <calls);
 #[test]
 fn it_submits_from_within_an_allocation_and_in_a_federation() {
     let folder = Folder::new();
-    folder.write("sbatch", FEDERATED);
-    fs::set_permissions(folder.0.join("sbatch"), fs::Permissions::from_mode(0o755)).expect("permissions");
+    // A file that this process has just written may be open in a child of another test, and could not be executed.
+    folder.write("sbatch.sh", FEDERATED);
+    run(Command::new("install").args(["-m", "755", "sbatch.sh", "sbatch"]).current_dir(&folder.0)).expect("an executable");
     let path = format!("{}:{}", folder.0.display(), std::env::var("PATH").expect("a path"));
     let mut script = Command::new(contrib("slurm/sweep.sbatch"));
     // As salloc(1) sets it.

@@ -5,12 +5,12 @@ use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Record, Tags, Time};
 use std::sync::Arc;
 
-pub fn millis(n: u64) -> Duration {
+pub(crate) fn millis(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
 /// The node at a site; odd ones are in the role `web`.
-pub fn node(site: u64, config: &Arc<Config>) -> Aggregate {
+pub(crate) fn node(site: u64, config: &Arc<Config>) -> Aggregate {
     let tags: Tags = [("role", if site % 2 == 1 { "web" } else { "db" })].into_iter().collect();
     let record = Record::new(&format!("n{site}"), site, vec!["127.0.0.1:1".parse().unwrap()], tags).unwrap();
     let mut node = Aggregate::at(PeerId(site), Arc::new(record), Arc::clone(config)).unwrap();
@@ -18,23 +18,23 @@ pub fn node(site: u64, config: &Arc<Config>) -> Aggregate {
     node
 }
 
-pub struct Cluster {
-    pub h: Harness<Aggregate>,
+pub(crate) struct Cluster {
+    pub(crate) h: Harness<Aggregate>,
 }
 
 impl Cluster {
-    pub fn new(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
+    pub(crate) fn new(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
         let config = Arc::new(Config::default());
         let links = Links { loss_ppm, ..Links::default() };
         Cluster { h: Harness::new(n, seed, links, |id| node(id.0, &config)) }
     }
 
     /// What site 1 is told within two seconds.
-    pub fn ask(&mut self, question: Question) -> Answer {
+    pub(crate) fn ask(&mut self, question: Question) -> Answer {
         self.ask_for(question, millis(2000))
     }
 
-    pub fn ask_for(&mut self, question: Question, wait: Duration) -> Answer {
+    pub(crate) fn ask_for(&mut self, question: Question, wait: Duration) -> Answer {
         self.h.events(1);
         self.h.turn(1, |node, cx| node.ask(cx, question, wait)).unwrap();
         for _ in 0..wait.as_millis() + 1 {
@@ -49,6 +49,6 @@ impl Cluster {
     }
 }
 
-pub fn load() -> Question {
+pub(crate) fn load() -> Question {
     Question::of("load").unwrap()
 }

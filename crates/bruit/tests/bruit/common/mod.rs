@@ -137,7 +137,7 @@ pub(crate) async fn wait<R>(events: &mut bruit::Events<News<Event>>, is: impl Fn
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), found).await.expect("within 20 s")
+    tokio::time::timeout(Duration::from_secs(120), found).await.expect("the event arrives")
 }
 
 /// Pings `to` until a pong comes.

@@ -1,8 +1,10 @@
 //! Separate processes in network namespaces: loss, partitions, SIGKILL and SIGSTOP by the kernel itself.
 //!
-//! Needs Linux, root and namespaces; where these are not allowed it says so and passes.
+//! Needs Linux, root and namespaces; where these are not allowed it says so and passes. The processes are the library's
+//! example `member`; the tests are in this binary because they wait for over a minute, as others here do.
 #![cfg(target_os = "linux")]
 
+use crate::wait::TIMEOUT;
 use crate::{debian, programs};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
@@ -10,9 +12,6 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
-
-/// Longer than anything that must happen, on a loaded machine as well.
-const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Runs a command line, the words parted by spaces; its error output if it fails.
 fn sh(line: &str) -> Result<(), String> {
@@ -30,8 +29,7 @@ struct Lab {
 
 impl Lab {
     fn up(tag: &str, hosts: u32, group: Option<&'static str>) -> Result<Lab, String> {
-        sh("ip -V")?;
-        debian::have(&[("iptables", "iptables")])?;
+        debian::have(&[("iproute2", "ip"), ("iptables", "iptables"), ("procps", "sysctl")])?;
         let lab = Lab { name: format!("bruit{}{tag}", std::process::id()), hosts, group };
         std::fs::write(lab.key_file(), "07".repeat(32)).map_err(|e| e.to_string())?;
         let switch = lab.switch();
@@ -157,8 +155,8 @@ impl Member {
 
     #[track_caller]
     fn says(&self, from: usize, event: &str, name: &str) {
-        let said = self.says_within(from, PATIENCE, event, name);
-        assert!(said, "no {event} {name} within {PATIENCE:?}: {:?}", &self.heard.0.lock().unwrap()[from..]);
+        let said = self.says_within(from, TIMEOUT, event, name);
+        assert!(said, "no {event} {name} within {TIMEOUT:?}: {:?}", &self.heard.0.lock().unwrap()[from..]);
     }
 
     #[track_caller]
@@ -185,9 +183,7 @@ impl Drop for Member {
 
 /// Nothing, said loudly, where namespaces are not allowed.
 fn lab(tag: &str, hosts: u32, group: Option<&'static str>) -> Option<Lab> {
-    let lab = Lab::up(tag, hosts, group);
-    // Past the test harness, which swallows what passing tests print.
-    lab.inspect_err(|why| drop(writeln!(std::io::stderr(), "\nskipped: network namespaces: {why}\n"))).ok()
+    Lab::up(tag, hosts, group).inspect_err(|why| debian::skipped("network namespaces", why)).ok()
 }
 
 /// Eight hosts on a link, two of which the switch lets hear nothing that is said to the group.

@@ -1,0 +1,50 @@
+//! Waiting for a condition without depending on the speed of the machine.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+/// Far longer than any step takes on a loaded machine. It only turns a hang into a failure.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+/// The pause between two polls, which leaves the processor to the agents and to other tests.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// Paces a polling loop and ends it after [`TIMEOUT`].
+pub(crate) struct Deadline(Instant);
+
+impl Deadline {
+    pub(crate) fn new() -> Deadline {
+        Deadline(Instant::now() + TIMEOUT)
+    }
+
+    /// Fails with `state` if the time is up.
+    #[track_caller]
+    pub(crate) fn check(&self, state: impl std::fmt::Display) {
+        assert!(Instant::now() < self.0, "timed out after {TIMEOUT:?}: {state}");
+    }
+
+    /// As [`check`](Deadline::check), then pauses until the next poll.
+    #[track_caller]
+    #[expect(clippy::disallowed_methods, reason = "a pause between polls, not a guess at how long something takes")]
+    pub(crate) fn pause(&self, state: impl std::fmt::Display) {
+        self.check(state);
+        std::thread::sleep(INTERVAL);
+    }
+}
+
+/// Polls until the condition holds.
+#[track_caller]
+pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Deadline::new();
+    while !holds() {
+        deadline.pause(what);
+    }
+}
+
+/// Sets a flag when it is dropped, so that threads that generate load also stop when the test fails.
+pub(crate) struct SetOnDrop<'a>(pub(crate) &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
