@@ -3,6 +3,7 @@
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
 use crate::handle::{Handle, Orders};
+use crate::request::Request;
 use crate::subscribers::{Events, News, Subscribers};
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
@@ -242,7 +243,7 @@ impl<'a> Aggregates<'a> {
     pub async fn watch(&self, question: Question) -> Result<Watch, CallError> {
         let (events, wanted) = (self.events()?, question.clone());
         self.command(move |numbers, cx| numbers.keep(cx, wanted)).await?;
-        Ok(Watch { orders: self.handle.orders().clone(), question, events })
+        Ok(Watch { orders: self.handle.orders().clone(), question, events, request: Request::default() })
     }
 
     /// What is kept by anybody, as this node heard it last.
@@ -273,21 +274,22 @@ pub struct Watch {
     orders: Orders<Full>,
     question: Question,
     events: Events<News<aggregate::Event>>,
+    request: Request<Summary>,
 }
 
 impl Watch {
     /// What all add up to now: once a second. `None` when the node has stopped.
     ///
-    /// Cancellation: nothing is lost.
+    /// Cancellation: no result is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Summary> {
-        loop {
-            match self.events.next().await? {
-                News::Event(aggregate::Event::Found { question, totals }) if *question == self.question => {
-                    return self.orders.order(move |node, _| Summary::kept(node.protocol(), &question, &totals)).await.ok();
-                }
-                _ => {}
+        while !self.request.is_in_flight() {
+            if let News::Event(aggregate::Event::Found { question, totals }) = self.events.next().await?
+                && *question == self.question
+            {
+                self.request.send(&self.orders, move |full| Summary::kept(full, &question, &totals)).await;
             }
         }
+        self.request.response(&self.orders).await.ok()
     }
 }
 

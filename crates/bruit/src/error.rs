@@ -264,6 +264,10 @@ pub enum CallError {
     #[cfg(feature = "kv")]
     #[error(transparent)]
     Kv(#[from] bruit_stacks::kv::Refused),
+    /// The options of a write cannot be applied.
+    #[cfg(feature = "kv")]
+    #[error(transparent)]
+    InvalidWrite(#[from] crate::kv::InvalidWrite),
     /// It is written, and not yet safe where it was to be: the time was up, or the disk failed.
     #[cfg(feature = "kv")]
     #[error("written, and safe at {} of {wanted} nodes so far", written.safe.nodes())]

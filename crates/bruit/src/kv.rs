@@ -3,11 +3,13 @@
 //! Each node has all of it, is read and written when it is cut off, too, and all agree once they are connected: the latest write
 //! holds. It is not linearizable, and has no locks, elections or unique names.
 
+mod delete;
 mod watch;
 mod write;
 
+pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::watch::{Seen, Watch};
-pub use self::write::Write;
+pub use self::write::{InvalidWrite, Versions, Write};
 
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
@@ -19,6 +21,7 @@ pub use bruit_stacks::kv::{
 use bruit_stacks::kv::{Kv, Row};
 use bruit_stacks::{Full, kv};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -43,6 +46,8 @@ pub(crate) struct Waiters {
     writes: Mutex<BTreeMap<u32, oneshot::Sender<(Safe, bool)>>>,
     /// Marked when something changed.
     changed: tokio::sync::watch::Sender<()>,
+    /// How often the node has become synced. A watch restarts its snapshot when this changes.
+    syncs: AtomicU64,
 }
 
 /// The protocol's end of it: gone when the node is.
@@ -50,6 +55,9 @@ struct ChangeSender(Arc<Waiters>);
 
 impl ChangeSender {
     fn tell(&self, event: &kv::Event) {
+        if *event == kv::Event::Whole {
+            self.0.syncs.fetch_add(1, Ordering::Relaxed);
+        }
         match event {
             kv::Event::Written { id, safe, done } => {
                 let write = self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
@@ -209,35 +217,6 @@ impl Database<'_> {
         Ok(self.look(rows).await??)
     }
 
-    /// Writes all of these changes, or none. Returns when they are on this node's disk, in its memory if it has no directory, and
-    /// at as many others as the write says.
-    ///
-    /// # Errors
-    /// [`CallError::Kv`]: nothing was written. [`CallError::NotSafe`]: it holds, here and at those who heard of it, and is not yet
-    /// where it was to be. Or the node has no database, or has stopped.
-    ///
-    /// Cancellation: it is written, or not.
-    pub async fn write(&self, write: Write) -> Result<Written, CallError> {
-        let waiting = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
-        let (tell, told) = oneshot::channel();
-        let wanted = write.ack.map_or(1, |ack| ack.nodes);
-        let accepted = self
-            .handle
-            .command(move |full, cx| {
-                let accepted = full.write(cx, &write.orders, write.ack)?;
-                // What becomes of it is said in a later turn.
-                if let Ok(accepted) = &accepted {
-                    waiting.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, tell);
-                }
-                Some(accepted)
-            })
-            .await?
-            .ok_or(CallError::NoKv)??;
-        let (safe, done) = told.await.map_err(|_| Stopped)?;
-        let written = Written { version: accepted.stamp, safe };
-        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted }) }
-    }
-
     /// A key is to have this value.
     ///
     /// # Errors
@@ -258,19 +237,20 @@ impl Database<'_> {
         self.write(Write::new().delete(key)).await
     }
 
-    /// Each change from now on of a key that begins like this, or from a place where another watch of this process stopped.
+    /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::place) of an earlier watch.
+    /// `Place::default()` starts with a snapshot. On a node that is not synced, the watch waits.
     ///
     /// # Errors
     /// [`CallError`] if the node has no database or has stopped.
     ///
     /// Cancellation: nothing happened.
     pub async fn watch(&self, prefix: &str, from: Option<Place>) -> Result<Watch, CallError> {
-        let changed = self.waiting.ok_or(CallError::NoKv)?.changed.subscribe();
+        let waiters = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
         let place = match from {
             Some(place) => place,
             None => self.look(|kv| kv.base().place()).await?,
         };
-        Ok(Watch::new(self.handle.orders().clone(), changed, prefix, place))
+        Ok(Watch::new(self.handle.orders().clone(), waiters, prefix, place))
     }
 
     /// How it is.

@@ -189,7 +189,14 @@ impl Node {
 
     /// The live members whose names and tags match, now and as they change: those among whom work is shared out.
     pub fn live(&self, group: Filter) -> Live {
-        Live { group, events: self.events(), orders: self.handle.orders().clone(), told: None, stale: true }
+        Live {
+            group,
+            events: self.events(),
+            orders: self.handle.orders().clone(),
+            told: None,
+            stale: true,
+            request: Default::default(),
+        }
     }
 
     /// The member of this name, if one is known.

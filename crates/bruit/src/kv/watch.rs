@@ -1,117 +1,192 @@
 //! Watching a key prefix for changes.
 
-use super::{Entry, PAGE, Place, Stamp, page};
+use super::{Entry, PAGE, PAGE_BYTES, Place, Stamp, Waiters, page};
 use crate::handle::Orders;
+use crate::request::Request;
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Change, Kv};
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
-/// What a [`Watch`] tells.
+/// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// A key has this value now.
+    /// A key has a new value.
     Put(Entry),
-    /// A key is gone: deleted, or expired.
+    /// A key was deleted or has expired.
     Gone {
-        /// Which.
+        /// The key.
         key: String,
-        /// The version under which it is gone; that of the value, if it has expired.
+        /// The version of the delete, or of the value if it expired.
         version: Stamp,
     },
-    /// Some changes are not known any more: what follows is all that there is, as [`Seen::Put`]; what was there before and does not
-    /// come is gone.
+    /// A snapshot begins, because the changes since the cursor are no longer known. Every key follows as a [`Seen::Put`]; a key that
+    /// does not is gone. Another `Gap` before [`Seen::Caught`] restarts the snapshot.
     Gap,
-    /// All that there is has been told, and changes follow.
+    /// The snapshot is complete, and changes follow.
     Caught,
 }
 
-/// Changes of the database as they come: each key, deletions and expiries too. Of a key that changes faster than they are taken
-/// maybe only the last.
+/// A stream of the changes under a key prefix, including deletes and expiries. If a key changes faster than the events are read,
+/// intermediate values may be skipped.
+///
+/// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes that it missed or a new snapshot.
 #[must_use = "changes come by `next`"]
 pub struct Watch {
-    /// No [`Node`](crate::Node), which would run as long as this is held.
+    /// Not a [`Node`](crate::Node), which would keep the node running.
     orders: Orders<Full>,
+    waiters: Arc<Waiters>,
     changed: watch::Receiver<()>,
-    prefix: String,
-    place: Place,
-    seen: VecDeque<Seen>,
-    /// After a gap: the last key of those that are told anew.
-    again: Option<String>,
+    prefix: Arc<str>,
+    /// Events that were read but not yet delivered, each with the cursor that is valid once it is.
+    events: VecDeque<(Seen, Place)>,
+    /// The cursor after the last delivered event.
+    delivered: Place,
+    /// Where the next read begins.
+    position: Position,
+    /// Whether there is nothing to read until `changed` is signalled.
+    idle: bool,
+    request: Request<Option<Page>>,
+}
+
+/// Where a watch reads next.
+#[derive(Clone)]
+enum Position {
+    /// In the journal of recent changes.
+    Journal(Place),
+    Snapshot(Snapshot),
+}
+
+/// A snapshot in progress.
+#[derive(Clone)]
+struct Snapshot {
+    /// The end of the journal when the snapshot began. Changes from there on follow the snapshot.
+    began: Place,
+    /// How often the node had become synced by then.
+    syncs: u64,
+    /// The last key that was read.
+    after: Option<String>,
+}
+
+/// The result of one read.
+struct Page {
+    events: VecDeque<(Seen, Place)>,
+    next: Position,
+    /// Whether another read would return more right away.
+    more: bool,
 }
 
 impl std::fmt::Debug for Watch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watch({:?} from {})", self.prefix, self.place)
+        write!(f, "Watch({:?} from {})", self.prefix, self.delivered)
     }
 }
 
 impl Watch {
-    pub(super) fn new(orders: Orders<Full>, changed: watch::Receiver<()>, prefix: &str, place: Place) -> Watch {
-        Watch { orders, changed, prefix: prefix.into(), place, seen: VecDeque::new(), again: None }
+    pub(super) fn new(orders: Orders<Full>, waiters: Arc<Waiters>, prefix: &str, from: Place) -> Watch {
+        Watch {
+            orders,
+            changed: waiters.changed.subscribe(),
+            waiters,
+            prefix: prefix.into(),
+            events: VecDeque::new(),
+            delivered: from,
+            position: Position::Journal(from),
+            idle: false,
+            request: Request::default(),
+        }
     }
 
-    /// Where to go on, for [`Database::watch`](super::Database::watch), once all that was told has been taken in.
-    pub fn place(&self) -> Place {
-        self.place
-    }
-
-    /// The next change; nothing when the node has stopped.
+    /// The cursor after the last event that [`next`](Watch::next) returned. A watch that is opened there with
+    /// [`Database::watch`](super::Database::watch) misses nothing.
     ///
-    /// Cancellation: nothing is lost.
+    /// During a snapshot this is `Place::default()`, which starts a new snapshot.
+    pub fn place(&self) -> Place {
+        self.delivered
+    }
+
+    /// The next event, or `None` once the node has stopped.
+    ///
+    /// Cancellation: no event is lost, and the watch makes progress however often this is cancelled.
     pub async fn next(&mut self) -> Option<Seen> {
         loop {
-            if let Some(seen) = self.seen.pop_front() {
+            if let Some((seen, cursor)) = self.events.pop_front() {
+                self.delivered = cursor;
                 return Some(seen);
             }
-            self.changed.borrow_and_update();
-            let more = match self.again.clone() {
-                Some(after) => self.tell_all(after).await,
-                None => self.tell_changes().await,
-            };
-            if !more? && self.seen.is_empty() {
+            if let Position::Journal(cursor) = self.position {
+                // Skips the changes of other prefixes.
+                self.delivered = cursor;
+            }
+            if self.idle {
                 self.changed.changed().await.ok()?;
+                self.idle = false;
+            }
+            if !self.request.is_in_flight() {
+                self.changed.mark_unchanged();
+                let (position, prefix, waiters) = (self.position.clone(), Arc::clone(&self.prefix), Arc::clone(&self.waiters));
+                let read = move |full: &Full| position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed));
+                self.request.send(&self.orders, read).await;
+            }
+            match self.request.response(&self.orders).await.ok()? {
+                Some(Page { events, next, more }) => (self.events, self.position, self.idle) = (events, next, !more),
+                None => self.idle = true,
             }
         }
     }
+}
 
-    async fn look<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Option<R> {
-        self.orders.order(move |node, _| node.protocol().kv().map(f)).await.ok()?
+impl Position {
+    /// Reads one page, or nothing if the node is not synced.
+    fn read(self, kv: &Kv, prefix: &str, syncs: u64) -> Option<Page> {
+        kv.must_be_whole().ok()?;
+        Some(match self {
+            Position::Journal(from) => read_journal(kv, prefix, from).unwrap_or_else(|| Snapshot::begin(kv, syncs)),
+            // The node synced again in between, so the pages so far may lack keys that it had been missing.
+            Position::Snapshot(snapshot) if snapshot.syncs != syncs => Snapshot::begin(kv, syncs),
+            Position::Snapshot(snapshot) => snapshot.read(kv, prefix),
+        })
     }
+}
 
-    async fn tell_changes(&mut self) -> Option<bool> {
-        let (place, prefix) = (self.place, self.prefix.clone());
-        let (changes, seen) = self
-            .look(move |kv| {
-                let mut changes = kv.changes(place, &prefix, PAGE);
-                let seen = std::mem::take(&mut changes.changes).into_iter().map(|change| match change {
-                    Change::Put(row) => Seen::Put(Entry::new(kv, &row)),
-                    Change::Gone(key, version) => Seen::Gone { key: key.into(), version },
-                });
-                let seen: VecDeque<Seen> = seen.collect();
-                (changes, seen)
-            })
-            .await?;
-        (self.seen, self.place) = (seen, changes.next);
-        if changes.gap {
-            self.seen.push_back(Seen::Gap);
-            self.again = Some(String::new());
+/// The changes after `cursor`, or `None` if the journal no longer has them.
+fn read_journal(kv: &Kv, prefix: &str, mut cursor: Place) -> Option<Page> {
+    let (mut events, mut bytes, mut more) = (VecDeque::new(), 0, true);
+    while more && events.len() < PAGE && bytes < PAGE_BYTES {
+        // One at a time, to learn the cursor of each.
+        let found = kv.changes(cursor, prefix, 1);
+        if found.gap {
+            return None;
         }
-        Some(changes.more || changes.gap)
+        (cursor, more) = (found.next, found.more);
+        for change in found.changes {
+            let seen = match change {
+                Change::Put(row) => {
+                    bytes += row.value().len();
+                    Seen::Put(Entry::new(kv, &row))
+                }
+                Change::Gone(key, version) => Seen::Gone { key: key.into(), version },
+            };
+            events.push_back((seen, cursor));
+        }
+    }
+    Some(Page { events, next: Position::Journal(cursor), more })
+}
+
+impl Snapshot {
+    fn begin(kv: &Kv, syncs: u64) -> Page {
+        let next = Position::Snapshot(Snapshot { began: kv.base().place(), syncs, after: None });
+        Page { events: [(Seen::Gap, Place::default())].into(), next, more: true }
     }
 
-    async fn tell_all(&mut self, after: String) -> Option<bool> {
-        let prefix = self.prefix.clone();
-        let after = (!after.is_empty()).then_some(after);
-        let rows = move |kv: &Kv| -> Vec<Entry> {
-            page(kv.base().scan(&prefix, after.as_deref())).map(|row| Entry::new(kv, row)).collect()
+    fn read(self, kv: &Kv, prefix: &str) -> Page {
+        let entries: Vec<Entry> = page(kv.base().scan(prefix, self.after.as_deref())).map(|row| Entry::new(kv, row)).collect();
+        let Some(last) = entries.last() else {
+            return Page { events: [(Seen::Caught, self.began)].into(), next: Position::Journal(self.began), more: true };
         };
-        let rows = self.look(rows).await?;
-        self.again = rows.last().map(|row| row.key.clone());
-        self.seen = rows.into_iter().map(Seen::Put).collect();
-        if self.again.is_none() {
-            self.seen.push_back(Seen::Caught);
-        }
-        Some(true)
+        let next = Position::Snapshot(Snapshot { after: Some(last.key.clone()), ..self });
+        Page { events: entries.into_iter().map(|entry| (Seen::Put(entry), Place::default())).collect(), next, more: true }
     }
 }

@@ -1,53 +1,289 @@
-//! The builder for a write.
+//! The builder for a write, and how it is submitted.
 
-use super::{Ack, Expected};
-use bruit_stacks::kv::Order;
+use super::{Ack, Database, Expected, Refused, Safe, Stamp, Written};
+use crate::error::{CallError, Stopped};
+use bruit_proto::{Context, PeerId};
+use bruit_stacks::Full;
+use bruit_stacks::kv::{Accepted, MAX_CHANGES, Order, Row};
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
-/// Changes that are made together, or not at all: on this node; others take them one by one.
+/// A batch of changes that this node applies atomically. Other nodes receive the keys one by one.
+///
+/// An option such as [`for_only`](Write::for_only) or [`only_if`](Write::only_if) applies to the change before it. In a write
+/// with a single change it may also come first. An option that cannot be applied fails the write with an [`InvalidWrite`].
+///
+/// ```
+/// use bruit::kv::{Expected, Write};
+/// use std::time::Duration;
+///
+/// let write = Write::new()
+///     .put("leases/a", "n1").only_if(Expected::Nothing).for_only(Duration::from_secs(30))
+///     .delete("queue/a");
+/// ```
 #[derive(Clone, Debug, Default)]
 #[must_use = "it is written by `Database::write`"]
 pub struct Write {
-    pub(super) orders: Vec<Order>,
-    pub(super) ack: Option<Ack>,
+    changes: Vec<Change>,
+    /// Options that were given before the first change.
+    leading: Vec<Modifier>,
+    ack: Option<Ack>,
+}
+
+/// The versions that a condition names, like the value of an HTTP `If-Match` header.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Versions {
+    /// Every version.
+    Any,
+    /// The listed versions.
+    OneOf(Vec<Stamp>),
+}
+
+impl Versions {
+    /// Whether `version` is one of them.
+    pub fn contains(&self, version: Stamp) -> bool {
+        match self {
+            Versions::Any => true,
+            Versions::OneOf(versions) => versions.contains(&version),
+        }
+    }
+}
+
+/// A request that contradicts itself or is ambiguous. Nothing was written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum InvalidWrite {
+    /// The named option precedes the first of several changes.
+    #[error("`{0}` precedes the first of several changes, so its key is ambiguous: call it after each change that it applies to")]
+    AmbiguousOption(&'static str),
+    /// The delete of this key has a TTL.
+    #[error("the delete of {0:?} has a TTL, which applies only to a value: call `for_only` directly after a `put`")]
+    TtlOnDelete(String),
+    /// The change of this key has two different `only_if` conditions.
+    #[error("{0:?} has two different `only_if` conditions, which cannot both hold: use `if_match` to accept several versions")]
+    ConflictingConditions(String),
+    /// A delete by prefix has an empty prefix.
+    #[error("an empty prefix would delete every key: give a prefix, or use `DeletePrefix::all()`")]
+    EmptyPrefix,
+}
+
+#[derive(Clone, Debug)]
+struct Change {
+    key: String,
+    /// `None` deletes the key.
+    value: Option<Vec<u8>>,
+    /// Whether a delete is skipped if the key has no value.
+    optional: bool,
+    modifiers: Vec<Modifier>,
+}
+
+#[derive(Clone, Debug)]
+enum Modifier {
+    Ttl(Duration),
+    OnlyIf(Expected),
+    IfMatch(Versions),
+    IfNoneMatch(Versions),
+}
+
+impl Modifier {
+    fn method(&self) -> &'static str {
+        match self {
+            Modifier::Ttl(_) => "for_only",
+            Modifier::OnlyIf(_) => "only_if",
+            Modifier::IfMatch(_) => "if_match",
+            Modifier::IfNoneMatch(_) => "if_none_match",
+        }
+    }
+
+    /// Whether it permits changing a key with the `current` version.
+    fn permits(&self, current: Option<Stamp>) -> bool {
+        match self {
+            Modifier::Ttl(_) => true,
+            Modifier::OnlyIf(Expected::Nothing) => current.is_none(),
+            Modifier::OnlyIf(Expected::Version(version)) => current == Some(*version),
+            Modifier::IfMatch(versions) => current.is_some_and(|current| versions.contains(current)),
+            Modifier::IfNoneMatch(versions) => !current.is_some_and(|current| versions.contains(current)),
+        }
+    }
 }
 
 impl Write {
-    /// No change yet.
+    /// An empty write.
     pub fn new() -> Write {
         Write::default()
     }
 
-    fn order(mut self, key: impl Into<String>, value: Option<Vec<u8>>) -> Write {
-        self.orders.push(Order { key: key.into(), value, ttl: None, only_if: None });
+    fn change(mut self, key: String, value: Option<Vec<u8>>, optional: bool) -> Write {
+        self.changes.push(Change { key, value, optional, modifiers: Vec::new() });
         self
     }
 
-    /// A key is to have this value.
+    fn modify(mut self, modifier: Modifier) -> Write {
+        self.changes.last_mut().map_or(&mut self.leading, |change| &mut change.modifiers).push(modifier);
+        self
+    }
+
+    /// Sets the value of a key.
     pub fn put(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Write {
-        self.order(key, Some(value.into()))
+        self.change(key.into(), Some(value.into()), false)
     }
 
-    /// A key is to have none.
+    /// Deletes a key. The write fails with [`Refused::Unknown`] if the key has no value.
     pub fn delete(self, key: impl Into<String>) -> Write {
-        self.order(key, None)
+        self.change(key.into(), None, false)
     }
 
-    /// The value named last is gone after this time by itself.
-    pub fn for_only(mut self, ttl: Duration) -> Write {
-        self.orders.last_mut().into_iter().for_each(|order| order.ttl = Some(ttl));
-        self
+    /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is skipped returns
+    /// `Stamp::default()` as its version and is stored on no node.
+    pub fn delete_if_exists(self, key: impl Into<String>) -> Write {
+        self.change(key.into(), None, true)
     }
 
-    /// Only if the key named last has this version at this node, or no value. Another node may write it at the same time.
-    pub fn only_if(mut self, expected: Expected) -> Write {
-        self.orders.last_mut().into_iter().for_each(|order| order.only_if = Some(expected));
-        self
+    /// Makes the value expire after `ttl`. A second call for the same value replaces the first.
+    #[doc(alias = "ttl")]
+    pub fn for_only(self, ttl: Duration) -> Write {
+        self.modify(Modifier::Ttl(ttl))
     }
 
-    /// Waits until it is safe at so many nodes, this one included, for so long at most.
+    /// Requires that the key has the expected version, or no value; otherwise the write fails with [`Refused::Changed`]. Conditions
+    /// are checked on this node only: another node may write the key concurrently.
+    #[doc(alias = "compare_and_swap")]
+    pub fn only_if(self, expected: Expected) -> Write {
+        self.modify(Modifier::OnlyIf(expected))
+    }
+
+    /// Like [`only_if`](Write::only_if), but requires that the key has a value with one of these versions.
+    pub fn if_match(self, versions: Versions) -> Write {
+        self.modify(Modifier::IfMatch(versions))
+    }
+
+    /// Like [`only_if`](Write::only_if), but requires that the key has no value, or one with none of these versions.
+    pub fn if_none_match(self, versions: Versions) -> Write {
+        self.modify(Modifier::IfNoneMatch(versions))
+    }
+
+    /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
+    #[doc(alias = "ack")]
     pub fn at(mut self, nodes: u32, within: Duration) -> Write {
         self.ack = Some(Ack { nodes, within });
         self
+    }
+
+    /// The changes, each with all options that apply to it.
+    fn validate(mut self) -> Result<Vec<Change>, InvalidWrite> {
+        match (&mut self.changes[..], self.leading.first()) {
+            ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
+            ([_, _, ..], Some(modifier)) => return Err(InvalidWrite::AmbiguousOption(modifier.method())),
+            _ => {}
+        }
+        for change in &self.changes {
+            if change.value.is_none() && change.ttl().is_some() {
+                return Err(InvalidWrite::TtlOnDelete(change.key.clone()));
+            }
+            let mut conditions = change.expected();
+            if conditions.next().is_some_and(|first| conditions.any(|other| other != first)) {
+                return Err(InvalidWrite::ConflictingConditions(change.key.clone()));
+            }
+        }
+        Ok(self.changes)
+    }
+}
+
+impl Change {
+    fn ttl(&self) -> Option<Duration> {
+        self.modifiers.iter().rev().find_map(|modifier| if let Modifier::Ttl(ttl) = modifier { Some(*ttl) } else { None })
+    }
+
+    fn expected(&self) -> impl Iterator<Item = Expected> {
+        self.modifiers
+            .iter()
+            .filter_map(|modifier| if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None })
+    }
+
+    /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal to
+    /// the replica keeps its order of errors, and covers a value that expires in the same turn.
+    fn condition(&self, current: Option<Stamp>) -> Option<Expected> {
+        if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
+            let current = current.unwrap_or_default();
+            let other = Stamp { by: PeerId(!current.by.0), ..current };
+            return Some(Expected::Version(other));
+        }
+        let needs_value = !self.modifiers.iter().all(|modifier| modifier.permits(None));
+        current.filter(|_| needs_value).map(Expected::Version)
+    }
+}
+
+/// Applies `changes` within one turn of the node. Returns `None` if all of them were skipped.
+fn apply(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    changes: Vec<Change>,
+    ack: Option<Ack>,
+) -> Result<Option<Accepted>, CallError> {
+    let kv = full.kv().ok_or(CallError::NoKv)?;
+    kv.must_be_whole()?;
+    if !(1..=MAX_CHANGES).contains(&changes.len()) {
+        return Err(Refused::TooMany(changes.len()).into());
+    }
+    let mut keys = BTreeSet::new();
+    if let Some(repeated) = changes.iter().find(|change| !keys.insert(&change.key)) {
+        return Err(Refused::Twice(repeated.key.clone()).into());
+    }
+    let (mut orders, mut optional) = (Vec::new(), Vec::new());
+    for change in changes {
+        let current = kv.base().row(&change.key).map(Row::stamp);
+        let (ttl, only_if) = (change.ttl(), change.condition(current));
+        if change.optional && current.is_none() && only_if.is_none() {
+            continue;
+        }
+        optional.push(change.optional);
+        orders.push(Order { key: change.key, value: change.value, ttl, only_if });
+    }
+    while !orders.is_empty() {
+        let refused = match full.write(cx, &orders, ack).ok_or(CallError::NoKv)? {
+            Ok(accepted) => return Ok(Some(accepted)),
+            Err(refused) => refused,
+        };
+        // The replica expires values before it writes, so a key that was found above may be gone.
+        let expired = orders.iter().position(|order| matches!(&refused, Refused::Unknown(key) if *key == order.key));
+        let index = expired.filter(|index| optional[*index]).ok_or(refused)?;
+        orders.remove(index);
+        optional.remove(index);
+    }
+    Ok(None)
+}
+
+impl Database<'_> {
+    /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
+    /// directory) and on as many other nodes as [`Write::at`] requires.
+    ///
+    /// # Errors
+    /// - [`CallError::Kv`] or [`CallError::InvalidWrite`]: nothing was written.
+    /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes confirmed it in time.
+    /// - The node has no database, or has stopped.
+    ///
+    /// Cancellation: the write may or may not be applied.
+    pub async fn write(&self, write: Write) -> Result<Written, CallError> {
+        let waiters = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
+        let ack = write.ack;
+        let changes = write.validate()?;
+        let (report, outcome) = oneshot::channel();
+        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            let accepted = apply(full, cx, changes, ack)?;
+            // The outcome is reported in a later turn.
+            if let Some(accepted) = &accepted {
+                waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
+            }
+            Ok::<_, CallError>(accepted)
+        };
+        let Some(accepted) = self.handle.command(submit).await?? else {
+            return Ok(Written { version: Stamp::default(), safe: Safe::default() });
+        };
+        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        let written = Written { version: accepted.stamp, safe };
+        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: ack.map_or(1, |ack| ack.nodes) }) }
     }
 }

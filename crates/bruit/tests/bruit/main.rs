@@ -1,6 +1,7 @@
 //! Integration tests of `bruit`.
 
 mod aggregate;
+mod cancellation;
 mod cluster;
 mod common;
 mod data;
@@ -8,6 +9,7 @@ mod driver;
 mod examples;
 mod history;
 mod kv;
+mod kv_api;
 mod live;
 mod multicast;
 mod own;

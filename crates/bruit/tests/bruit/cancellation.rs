@@ -1,0 +1,79 @@
+//! Every `next` that asks the node's task makes progress when each call is cancelled after a single poll, as in a busy `select!`.
+
+use bruit::{Filter, Node};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
+}
+
+/// Calls `poll` until it is ready. The node's task runs only in between.
+async fn retry<T>(mut poll: impl FnMut() -> Poll<T>) -> T {
+    let ready = async {
+        loop {
+            match poll() {
+                Poll::Ready(value) => return value,
+                Poll::Pending => sleep(Duration::from_millis(1)).await,
+            }
+        }
+    };
+    timeout(DEADLINE, ready).await.expect("it starves")
+}
+
+fn assert_thread_safe(_: &(impl Send + Sync + Unpin)) {}
+
+#[tokio::test]
+async fn live_members() {
+    let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
+    let mut live = node.live(Filter::parse(["role=web"]).unwrap());
+    assert_thread_safe(&live);
+    assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 0);
+    let web = Node::bind("127.0.0.1:0").name("b").tag("role", "web").start().await.unwrap();
+    web.join([node.local_addr().to_string()]).await.unwrap();
+    assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 1);
+}
+
+/// More requests than the node's queue holds, from streams that are then not polled, must not block other callers.
+#[tokio::test]
+async fn abandoned_requests_do_not_block_the_node() {
+    let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
+    let mut streams: Vec<_> = (0..500).map(|_| node.live(Filter::parse(["role=web"]).unwrap())).collect();
+    assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
+    timeout(DEADLINE, node.members()).await.unwrap().unwrap();
+    for live in &mut streams {
+        assert!(retry(|| poll_once(live.next())).await.is_some());
+    }
+}
+
+#[cfg(feature = "kv")]
+#[tokio::test]
+async fn database_watch() {
+    use bruit::kv::{Config, Place, Seen};
+
+    let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
+    assert!(node.kv().ready(DEADLINE).await.unwrap());
+    let mut watch = node.kv().watch("", Some(Place::default())).await.unwrap();
+    assert_thread_safe(&watch);
+    assert_eq!(retry(|| poll_once(watch.next())).await, Some(Seen::Gap));
+    assert_eq!(retry(|| poll_once(watch.next())).await, Some(Seen::Caught));
+    for key in ["a", "b", "c"] {
+        assert!(poll_once(watch.next()).is_pending());
+        node.kv().put(key, "").await.unwrap();
+        assert!(matches!(retry(|| poll_once(watch.next())).await, Some(Seen::Put(entry)) if entry.key == key));
+    }
+}
+
+#[cfg(feature = "aggregate")]
+#[tokio::test]
+async fn aggregate_watch() {
+    let node = Node::bind("127.0.0.1:0").name("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+    node.aggregate().set("load", 2.0).await.unwrap();
+    let mut watch = node.aggregate().watch(bruit::Question::of("load").unwrap()).await.unwrap();
+    assert_thread_safe(&watch);
+    assert_eq!(retry(|| poll_once(watch.next())).await.unwrap().sum, 2.0);
+}

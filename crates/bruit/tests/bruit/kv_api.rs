@@ -1,0 +1,185 @@
+//! Write options, conditions, delete by prefix and watches of the database.
+#![cfg(feature = "kv")]
+
+use bruit::kv::{Config, DeletePrefix, Expected, InvalidWrite, Place, Refused, Seen, Stamp, Versions, Watch, Write};
+use bruit::{CallError, Node};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+
+async fn start(name: &str) -> Node {
+    let node = Node::bind("127.0.0.1:0").name(name).kv(Config::default()).start().await.unwrap();
+    assert!(node.kv().ready(DEADLINE).await.unwrap());
+    node
+}
+
+/// Writes `count` keys under `prefix`, and returns them.
+async fn fill(node: &Node, prefix: &str, count: usize) -> BTreeSet<String> {
+    let keys: Vec<String> = (0..count).map(|i| format!("{prefix}{i:05}")).collect();
+    for batch in keys.chunks(1000) {
+        node.kv().write(batch.iter().fold(Write::new(), |write, key| write.put(key, "v"))).await.unwrap();
+    }
+    keys.into_iter().collect()
+}
+
+async fn next(watch: &mut Watch) -> Seen {
+    timeout(DEADLINE, watch.next()).await.expect("an event in time").expect("the node runs")
+}
+
+/// Applies events to `keys` up to the end of a snapshot.
+async fn until_caught(watch: &mut Watch, keys: &mut BTreeSet<String>) {
+    loop {
+        match next(watch).await {
+            Seen::Gap => keys.clear(),
+            Seen::Put(entry) => _ = keys.insert(entry.key),
+            Seen::Gone { key, .. } => _ = keys.remove(&key),
+            Seen::Caught => return,
+        }
+    }
+}
+
+#[tokio::test]
+async fn options_before_a_single_change_apply_to_it() {
+    let node = start("a").await;
+    let claim = Write::new().only_if(Expected::Nothing).for_only(HOUR).put("k", "v");
+    node.kv().write(claim.clone()).await.unwrap();
+    assert!(node.kv().get("k").await.unwrap().unwrap().left.is_some());
+    assert!(matches!(node.kv().write(claim).await, Err(CallError::Kv(Refused::Changed(..)))));
+}
+
+#[tokio::test]
+async fn options_that_cannot_be_applied_refuse_the_write() {
+    let node = start("a").await;
+    let version = Expected::Version(node.kv().put("k", "old").await.unwrap().version);
+    for (write, expected) in [
+        (Write::new().only_if(version).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("only_if")),
+        (Write::new().for_only(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("for_only")),
+        (Write::new().delete("k").for_only(HOUR), InvalidWrite::TtlOnDelete("k".into())),
+        (Write::new().for_only(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
+        (Write::new().put("k", "").only_if(Expected::Nothing).only_if(version), InvalidWrite::ConflictingConditions("k".into())),
+    ] {
+        assert!(matches!(node.kv().write(write).await, Err(CallError::InvalidWrite(found)) if found == expected), "{expected}");
+    }
+    assert_eq!(node.kv().get("k").await.unwrap().unwrap().value, b"old");
+    assert_eq!(node.kv().get("l").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn all_conditions_of_a_change_must_hold() {
+    let node = start("a").await;
+    let current = node.kv().put("k", "old").await.unwrap().version;
+    let (listed, other) = (Versions::OneOf(vec![Stamp::default(), current]), Versions::OneOf(vec![Stamp::default()]));
+    let put = |key| Write::new().put(key, "new");
+    for write in [
+        put("k").if_match(other.clone()),
+        put("k").if_none_match(listed.clone()),
+        put("k").if_match(listed.clone()).if_none_match(Versions::Any),
+        put("k").if_match(listed.clone()).only_if(Expected::Nothing),
+        put("missing").if_match(Versions::Any),
+        Write::new().delete_if_exists("missing").if_match(Versions::Any),
+    ] {
+        assert!(matches!(node.kv().write(write.clone()).await, Err(CallError::Kv(Refused::Changed(..)))), "{write:?}");
+    }
+    node.kv().write(put("k").if_match(listed).if_none_match(other)).await.unwrap();
+}
+
+#[tokio::test]
+async fn delete_if_exists_skips_missing_keys() {
+    let node = start("a").await;
+    node.kv().put("k", "v").await.unwrap();
+    let write = Write::new().delete_if_exists("k").delete_if_exists("missing");
+    assert_eq!(node.kv().write(write.clone()).await.unwrap().safe.nodes(), 1);
+    assert_eq!(node.kv().get("k").await.unwrap(), None);
+    assert_eq!(node.kv().write(write).await.unwrap().safe.nodes(), 0);
+}
+
+#[tokio::test]
+async fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
+    let node = start("a").await;
+    fill(&node, "a/", 3500).await;
+    node.kv().write(Write::new().put("a", "").put("a0", "")).await.unwrap();
+    let empty = node.kv().delete_prefix("").await.unwrap_err();
+    assert!(matches!(empty.source, CallError::InvalidWrite(InvalidWrite::EmptyPrefix)));
+    let first = node.kv().delete_prefix(DeletePrefix::new("a/").limit(1200)).await.unwrap();
+    assert_eq!((first.keys, first.next.as_deref()), (1200, Some("a/01199")));
+    let unconfirmed = node.kv().delete_prefix(DeletePrefix::new("a/").at(2, Duration::from_millis(20))).await.unwrap_err();
+    assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
+    assert_eq!(unconfirmed.deleted, 1000);
+    let rest = node.kv().delete_prefix("a/").await.unwrap();
+    assert_eq!((rest.keys, rest.next), (1300, None));
+    assert_eq!(node.kv().delete_prefix("a/").await.unwrap().keys, 0);
+    assert_eq!(node.kv().delete_prefix(DeletePrefix::all()).await.unwrap().keys, 2);
+}
+
+#[tokio::test]
+async fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
+    let node = start("a").await;
+    let mut watch = node.kv().watch("a/", None).await.unwrap();
+    fill(&node, "other/", 3).await;
+    for key in fill(&node, "a/", 20).await {
+        assert!(matches!(next(&mut watch).await, Seen::Put(entry) if entry.key == key), "{key}");
+        watch = node.kv().watch("a/", Some(watch.place())).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_watch_resumed_during_a_snapshot_loses_nothing() {
+    let node = start("a").await;
+    let all = fill(&node, "a/", 1500).await;
+    // After the gap, within a page, at the end of a page, and after the last key.
+    for stop in [1, 2, 1001, 1501] {
+        let mut watch = node.kv().watch("a/", Some("1-1".parse().unwrap())).await.unwrap();
+        for _ in 0..stop {
+            assert_ne!(next(&mut watch).await, Seen::Caught);
+        }
+        let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.place())).await.unwrap(), BTreeSet::new());
+        until_caught(&mut resumed, &mut keys).await;
+        assert_eq!(keys, all, "stopped after {stop} events");
+    }
+}
+
+#[tokio::test]
+async fn a_watch_waits_until_the_node_is_synced() {
+    let a = start("a").await;
+    let all = fill(&a, "a/", 1500).await;
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let builder = Node::bind("127.0.0.1:0").name("b").seeds([silent.local_addr().unwrap().to_string()]);
+    let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
+    let mut watch = b.kv().watch("a/", Some(Place::default())).await.unwrap();
+    assert!(timeout(Duration::from_millis(200), watch.next()).await.is_err());
+    b.join([a.local_addr().to_string()]).await.unwrap();
+    let mut keys = BTreeSet::new();
+    until_caught(&mut watch, &mut keys).await;
+    assert_eq!(keys, all);
+}
+
+#[tokio::test]
+async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
+    let (a, b) = (start("a").await, start("b").await);
+    let all = fill(&a, "a/", 1500).await;
+    let mut watch = b.kv().watch("a/", Some(Place::default())).await.unwrap();
+    assert_eq!(next(&mut watch).await, Seen::Gap);
+    b.join([a.local_addr().to_string()]).await.unwrap();
+    let filled = async {
+        while b.kv().status().await.unwrap().keys < all.len() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(DEADLINE, filled).await.unwrap();
+    assert_eq!(next(&mut watch).await, Seen::Gap);
+    let mut keys = BTreeSet::new();
+    until_caught(&mut watch, &mut keys).await;
+    assert_eq!(keys, all);
+}
+
+#[tokio::test]
+async fn a_waiting_watch_ends_when_the_node_stops() {
+    let node = start("a").await;
+    let mut watch = node.kv().watch("", None).await.unwrap();
+    assert!(timeout(Duration::from_millis(50), watch.next()).await.is_err());
+    node.stop().await;
+    assert_eq!(timeout(DEADLINE, watch.next()).await, Ok(None));
+}
