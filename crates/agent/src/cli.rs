@@ -18,7 +18,7 @@ pub(crate) use bench::{
     AggregateOptions, Bench, BenchAgentOptions, BenchEventsOptions, ClusterOptions, KvBenchOptions, LabOptions, LabProtocol,
     OverlayBenchOptions, RingBenchOptions, StateDetector, StateOptions,
 };
-pub(crate) use kv::{KvCommand, WriteOptions};
+pub(crate) use kv::{AckOptions, KvCommand, WriteOptions};
 pub(crate) use lab::{
     ArticleOptions, CheckOptions, CompareOptions, Compared, Detector, DetectorOptions, Lab, LabRun, PaperOptions, Papers,
     ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,

@@ -57,6 +57,7 @@ pub fn routes() -> Routes<Arc<Agent>> {
         ("GET", "/v1/aggregates/{name}/stream", get(aggregate::watch)),
         ("GET", "/v1/kv", get(kv::list)),
         ("POST", "/v1/kv", kv::large(post(kv::write))),
+        ("DELETE", "/v1/kv", delete(kv::remove_prefix)),
         ("GET", "/v1/kv/{*key}", get(kv::get)),
         ("PUT", "/v1/kv/{*key}", kv::large(put(kv::put))),
         ("DELETE", "/v1/kv/{*key}", delete(kv::remove)),

@@ -21,6 +21,9 @@ pub struct Change {
     value_base64: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     delete: bool,
+    /// Whether a delete is skipped, instead of refused, if the key has no value.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    if_exists: bool,
     /// After how long the value is gone by itself, as in `30s`.
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<String>,
@@ -46,6 +49,12 @@ impl Change {
         Change { key: key.into(), delete: true, ..Change::default() }
     }
 
+    /// The same change, except that deleting a key without a value succeeds, so that it can be repeated.
+    #[must_use]
+    pub fn repeatable(self) -> Change {
+        Change { if_exists: self.if_exists || self.delete, ..self }
+    }
+
     /// The new value; nothing: the key is deleted.
     pub fn value(&self) -> Result<Option<Vec<u8>>, String> {
         match (&self.value, &self.value_base64, self.delete) {
@@ -61,13 +70,16 @@ impl Change {
 pub fn write(changes: &[Change]) -> Result<Write, String> {
     let (mut write, mut keys) = (Write::new(), BTreeSet::new());
     for change in changes {
-        let of = |why: String| format!("{:?}: {why}", change.key);
+        let of = |why: String| format!("{:?}: {}", bruit_http::abridge(&change.key), bruit_http::abridge(&why));
         // Both would have the same version, so that nodes could not tell which came last.
         if !keys.insert(&change.key) {
             return Err(of("one write changes a key once".into()));
         }
         write = match change.value().map_err(of)? {
+            Some(_) if change.if_exists => return Err(of("`if_exists` applies only to a delete: remove it".into())),
             Some(value) => write.put(&change.key, value),
+            None if change.ttl.is_some() => return Err(of("`ttl` applies only to a value, not to a delete: remove it".into())),
+            None if change.if_exists => write.delete_if_exists(&change.key),
             None => write.delete(&change.key),
         };
         if let Some(ttl) = &change.ttl {
@@ -136,6 +148,8 @@ mod tests {
             (r#"{"key":"a","value_base64":"?"}"#, "value_base64"),
             (r#"{"key":"a","value":"1","ttl":"30"}"#, "30s are seconds"),
             (r#"{"key":"a","value":"1","if":"x"}"#, "two hexadecimal numbers"),
+            (r#"{"key":"a","delete":true,"ttl":"30s"}"#, "`ttl` applies only to a value"),
+            (r#"{"key":"a","value":"1","if_exists":true}"#, "`if_exists` applies only to a delete"),
             (r#"{"key":"a","valve":"1"}"#, "valve"),
         ] {
             let why = read(line).expect_err(line);

@@ -1,6 +1,6 @@
 //! What a route takes from a request.
 
-use super::problem::Problem;
+use super::problem::{Problem, abridge};
 use axum::body::Bytes;
 use axum::extract::FromRequestParts;
 use axum::extract::rejection::BytesRejection;
@@ -37,7 +37,7 @@ pub type Body = Result<Bytes, BytesRejection>;
 
 /// A body as JSON.
 pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
-    serde_json::from_slice(body_bytes(body)?).map_err(|e| Problem::bad(format!("the body: {e}")))
+    serde_json::from_slice(body_bytes(body)?).map_err(|e| Problem::bad(format!("the body: {}", abridge(&e.to_string()))))
 }
 
 /// A body as it is.

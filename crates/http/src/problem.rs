@@ -5,6 +5,7 @@ use axum::response::{IntoResponse, Response};
 use bruit::stacks::{aggregate, events, kv, state, swim};
 use bruit::{CallError, JoinError, Stopped};
 use serde_json::{Value, json};
+use std::borrow::Cow;
 
 /// The code for settings that cannot be used: clients end with 78.
 pub const BAD_SETTINGS: &str = "bad-config";
@@ -16,6 +17,17 @@ pub const NOT_SAFE: &str = "not-safe";
 
 const REFUSED_NUMBER: &str = "refused-number";
 
+/// Characters that [`abridge`] keeps at each end of a text.
+const ABRIDGED: usize = 200;
+
+/// Shortens a message that may quote input of any length, by leaving out its middle.
+pub fn abridge(text: &str) -> Cow<'_, str> {
+    match (text.char_indices().nth(ABRIDGED), text.char_indices().nth_back(ABRIDGED)) {
+        (Some((head, _)), Some((tail, _))) if head < tail => format!("{}...{}", &text[..head], &text[tail..]).into(),
+        _ => text.into(),
+    }
+}
+
 /// What most routes answer.
 pub type Answer = Result<axum::Json<Value>, Problem>;
 
@@ -25,14 +37,14 @@ pub struct Problem {
     status: StatusCode,
     code: &'static str,
     detail: String,
-    /// Each of several faults, with `detail`, `at` and `help`.
-    errors: Option<Value>,
+    /// Extension members (RFC 9457 section 3.2).
+    extensions: Vec<(&'static str, Value)>,
 }
 
 impl Problem {
     /// `code` is for programs, `detail` for people.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
-        Problem { status, code, detail: detail.into(), errors: None }
+        Problem { status, code, detail: detail.into(), extensions: Vec::new() }
     }
 
     /// What is wrong, for people.
@@ -55,9 +67,16 @@ impl Problem {
         Problem { detail: format!("{what}: {}", self.detail), ..self }
     }
 
+    /// Adds an extension member for programs to read.
+    #[must_use]
+    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Problem {
+        self.extensions.push((name, value.into()));
+        self
+    }
+
     /// Settings cannot be used; `errors` lists each fault.
     pub fn bad_settings(detail: String, errors: Value) -> Problem {
-        Problem { status: StatusCode::UNPROCESSABLE_ENTITY, code: BAD_SETTINGS, detail, errors: Some(errors) }
+        Problem::new(StatusCode::UNPROCESSABLE_ENTITY, BAD_SETTINGS, detail).with("errors", errors)
     }
 
     /// No member has this name.
@@ -68,7 +87,7 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Problem { status, code, detail, errors } = self;
+        let Problem { status, code, detail, extensions } = self;
         let mut body = json!({
             "type": format!("urn:bruit:problem:{code}"),
             "title": code.replace('-', " "),
@@ -76,8 +95,8 @@ impl IntoResponse for Problem {
             "code": code,
             "detail": detail,
         });
-        if let Some(errors) = errors {
-            body["errors"] = errors;
+        for (name, value) in extensions {
+            body[name] = value;
         }
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(header::CONTENT_TYPE, kind)], body.to_string()).into_response();

@@ -31,12 +31,18 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         how: WriteOptions,
     },
-    /// Delete keys: all of them, or none. Exits 6 if there is no such key.
+    /// Delete the given keys atomically, or all keys under a prefix. Exits 6 if a given key does not exist.
     #[command(visible_alias = "rm")]
     Del {
-        /// Which.
-        #[arg(required = true)]
+        /// The keys to delete.
+        #[arg(required_unless_present_any = ["prefix", "all"])]
         keys: Vec<String>,
+        /// Delete all keys that start with this, in batches of 1,000, and print their number.
+        #[arg(long, conflicts_with_all = ["keys", "only_if"], value_parser = non_empty_prefix)]
+        prefix: Option<String>,
+        /// Delete every key in the database, including shared keys.
+        #[arg(long, conflicts_with_all = ["keys", "only_if", "prefix"])]
+        all: bool,
         #[command(flatten)]
         how: WriteOptions,
     },
@@ -63,10 +69,18 @@ pub(crate) enum KvCommand {
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Write what `export` printed. Exits 78 at a line that is none; those before it are written, those after it are not.
+    /// Import the output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`.
+    ///
+    /// The import is written in batches, and is not atomic as a whole. It stops at the first entry that is malformed (exit 78) or
+    /// refused (exit 7), with all earlier entries written, and can be run again. `--ack` and `--wait` apply to each batch.
     Import {
         /// The file; `-` is standard input.
         file: PathBuf,
+        /// The TTL for keys that had a lease in etcd. By default they never expire.
+        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+        lease_ttl: Option<Duration>,
+        #[command(flatten)]
+        ack: AckOptions,
     },
     /// Make one of this database and another that was written apart: of a key that both have, the latest write holds.
     Merge {
@@ -82,10 +96,22 @@ pub(crate) struct WriteOptions {
     /// Only if the key has this version at this node, or no value. Exits 7 if not.
     #[arg(long = "if", value_name = "VERSION|none", value_parser = |text: &str| expected(text).map(|_| text.to_owned()))]
     pub(crate) only_if: Option<String>,
-    /// Wait until so many nodes have it safely, this one included.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) ack: Option<u32>,
-    /// How long to wait for them, 50s at most.
+    #[command(flatten)]
+    pub(crate) ack: AckOptions,
+}
+
+/// How many nodes must store a write before the command returns.
+#[derive(Args, Debug)]
+pub(crate) struct AckOptions {
+    /// Wait until this many nodes, including this one, have stored the write. Exits 5 if they have not in time.
+    #[arg(id = "ack", long = "ack", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) nodes: Option<u32>,
+    /// How long to wait for them, at most 50s.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = humantime::parse_duration, requires = "ack")]
     pub(crate) wait: Duration,
+}
+
+/// An empty prefix is usually an unset shell variable.
+fn non_empty_prefix(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() { Err("an empty prefix would delete every key: use --all for that") } else { Ok(text.to_owned()) }
 }

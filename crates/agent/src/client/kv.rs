@@ -1,10 +1,12 @@
 //! `bruit kv`: the database that is whole on every node.
 
+mod delete;
 mod import;
+mod progress;
 
 use super::http::escape;
 use super::{Failure, Reply, Request, find, follow, print, refused};
-use crate::cli::{KvCommand, Output, WriteOptions};
+use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::output;
 use bruit::kv::MAX_VALUE;
 use bruit_daemon::BAD_CONFIG;
@@ -20,10 +22,9 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// For so long a node is waited for that does not have all of the database yet, or whose disk is behind; and how often it is
-/// asked.
-const PATIENCE: Duration = Duration::from_secs(10);
-const AGAIN: Duration = Duration::from_millis(100);
+/// How long and how often a request is retried on a node that is not synced, or whose disk is behind.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// So many bytes of a value are asked for where a line shows it.
 const CUT: usize = 400;
 
@@ -40,7 +41,11 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
             done["key"] = key.as_str().into();
             if text { print::kv::written(&done) } else { output::json(&done) }
         }
-        KvCommand::Del { keys, how } => {
+        KvCommand::Del { prefix, all, how, .. } if prefix.is_some() || *all => {
+            let deleted = delete::run(agent, prefix.as_deref(), &how.ack).await?;
+            if text { println!("deleted {}", counted(deleted, "key")) } else { output::json(&json!({ "deleted": deleted })) }
+        }
+        KvCommand::Del { keys, how, .. } => {
             let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), how).await?;
             if text { keys.iter().for_each(|key| print::kv::deleted(key, &done)) } else { output::json(&done) }
         }
@@ -55,14 +60,17 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
                 });
             }
         }
-        KvCommand::Import { file } => {
-            let changes = import::run(agent, file).await?;
-            if text { println!("{changes} changes are written") } else { output::json(&json!({ "changes": changes })) }
+        KvCommand::Import { file, lease_ttl, ack } => {
+            let import::Imported { changes, warnings } = import::run(agent, file, *lease_ttl, ack).await?;
+            warnings.iter().for_each(|warning| eprintln!("bruit: warning: {warning}"));
+            if text { println!("imported {}", counted(changes, "change")) } else { output::json(&json!({ "changes": changes })) }
         }
         KvCommand::Watch { prefix, from } => {
             let from = from.as_ref().map_or_else(String::new, |from| format!("&from={}", escape(from)));
             let cut = if text { format!("&cut={CUT}") } else { String::new() };
             let path = format!("/v1/database/stream?prefix={}{from}{cut}", escape(prefix));
+            // Waits for a node that is not synced, as reads do.
+            ask(agent, &get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
             return follow(find::agent(agent).await?, &path, format, |change| Some(print::kv::change(change))).await;
         }
         KvCommand::Status => {
@@ -85,34 +93,55 @@ fn post(path: &str, body: Value) -> Request {
     Request { method: "POST", path: path.into(), body: Some(body) }
 }
 
-/// Asks until the node can answer, or patience ends.
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Sends a request and returns the body of a successful response.
 async fn ask(agent: Option<&str>, request: &Request) -> Result<Value, Failure> {
+    let reply = exchange(agent, request).await?;
+    failure_of(&reply).map_or(Ok(reply.value), Err)
+}
+
+/// Sends a request, and retries it for a while if the node is not synced or is busy.
+async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
     let start = Instant::now();
     loop {
-        let Reply { status, value } = find::agent(agent).await?.ask(request).await?;
-        if (200..300).contains(&status) {
-            return Ok(value);
+        let reply = find::agent(agent).await?.ask(request).await?;
+        if !is_temporary(&reply) || start.elapsed() >= RETRY_TIMEOUT {
+            return Ok(reply);
         }
-        let later = value["code"] == NOT_WHOLE || status == 429;
-        if !later || start.elapsed() >= PATIENCE {
-            let failure = refused(status, &value);
-            let code = match status {
-                _ if later => Failure::TIMEOUT,
-                413 | 422 | 507 => Failure::CONFLICT,
-                _ => failure.code,
-            };
-            return Err(Failure { code, ..failure });
-        }
-        sleep(AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     }
+}
+
+fn is_temporary(reply: &Reply) -> bool {
+    reply.value["code"] == NOT_WHOLE || reply.status == 429
+}
+
+fn failure_of(reply: &Reply) -> Option<Failure> {
+    if (200..300).contains(&reply.status) {
+        return None;
+    }
+    let failure = refused(reply.status, &reply.value);
+    let code = match reply.status {
+        _ if is_temporary(reply) => Failure::TIMEOUT,
+        413 | 422 | 507 => Failure::CONFLICT,
+        _ => failure.code,
+    };
+    Some(Failure { code, ..failure })
 }
 
 async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, how: &WriteOptions) -> Result<Value, Failure> {
     changes.iter_mut().for_each(|change| change.only_if.clone_from(&how.only_if));
+    write_batch(agent, &changes, &how.ack).await
+}
+
+async fn write_batch(agent: Option<&str>, changes: &[Change], ack: &AckOptions) -> Result<Value, Failure> {
     let mut body = json!({ "changes": changes });
-    if let Some(nodes) = how.ack {
+    if let Some(nodes) = ack.nodes {
         body["ack"] = nodes.into();
-        body["wait"] = humantime::format_duration(how.wait).to_string().into();
+        body["wait"] = humantime::format_duration(ack.wait).to_string().into();
     }
     ask(agent, &post("/v1/kv", body)).await
 }

@@ -189,6 +189,8 @@ fn every_answer_is_as_the_document_says() {
         ("GET", "/v1/kv", "/v1/kv?limit=0", ""),
         ("DELETE", "/v1/kv/{key}", "/v1/kv/c", ""),
         ("DELETE", "/v1/kv/{key}", "/v1/kv/c", ""),
+        ("DELETE", "/v1/kv", "/v1/kv?prefix=a/&ack=9&wait=1ms", ""),
+        ("DELETE", "/v1/kv", "/v1/kv?prefix=a/", ""),
         ("GET", "/v1/database/stream", "/v1/database/stream?from=here", ""),
         ("POST", "/v1/database/merge", "/v1/database/merge", ""),
         ("GET", "/v1/ring/keys/{key}", "/v1/ring/keys/a/b?n=2", ""),

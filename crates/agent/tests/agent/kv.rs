@@ -150,7 +150,7 @@ fn an_export_is_imported_up_to_a_bad_line() {
     let lines: String = (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
     let done = fed(&machine, &["kv", "import", "-"], lines.as_bytes());
     ends(&done, 0);
-    assert_eq!(text(&done.stdout), "2500 changes are written\n");
+    assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
     let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"key\":\"x3\",\"value\":\"\"}\n";

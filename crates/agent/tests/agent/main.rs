@@ -18,6 +18,8 @@ mod interface;
 mod kubernetes;
 mod kv;
 mod kv_faults;
+mod kv_http;
+mod kv_import;
 mod life;
 mod machine;
 mod manager;

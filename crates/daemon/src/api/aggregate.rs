@@ -121,6 +121,7 @@ struct NewValue {
 pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> Answer {
     let NewValue { value } = body_json(&body)?;
     let typed = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let typed = bruit_http::abridge(&typed);
     let number = match &value {
         Value::Number(number) => number.as_f64(),
         Value::String(text) => digits(text).parse().ok(),

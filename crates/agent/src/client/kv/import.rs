@@ -1,126 +1,152 @@
-//! `bruit kv import`: lines become writes of many changes. At a line that cannot be written it ends; all before it is written.
+//! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be written, with all earlier
+//! entries written.
 
-use super::{ask, post, unreadable};
+mod encoding;
+mod formats;
+mod scanner;
+
+use super::progress::Progress;
+use super::{unreadable, write_batch};
+use crate::cli::AckOptions;
 use crate::client::Failure;
-use crate::output;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::kv::Change;
-use serde_json::json;
+use formats::Converter;
+use scanner::{Position, Scanner};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
+use std::time::Duration;
 
-/// The longest line: a value of 1 MiB, of which JSON writes some bytes as six, and its key.
-const MAX_LINE: u64 = 7 << 20;
+/// The most JSON in one batch. The agent accepts 8 MiB per request.
+const MAX_BATCH_JSON: usize = 7 << 20;
 
-/// Changes that are written together, each with its line.
+/// A valid change, with the sizes that count towards the limits of a batch.
+struct Entry {
+    change: Change,
+    value_bytes: usize,
+    json_bytes: usize,
+}
+
+/// Changes that are written in one request.
 #[derive(Default)]
 struct Batch {
-    changes: Vec<(usize, Change)>,
+    changes: Vec<Change>,
+    positions: Vec<Position>,
     keys: BTreeSet<String>,
-    bytes: usize,
+    value_bytes: usize,
+    json_bytes: usize,
 }
 
 impl Batch {
-    fn has_room(&self, change: &Change, bytes: usize) -> bool {
-        self.changes.len() < MAX_CHANGES && self.bytes + bytes <= MAX_WRITE && !self.keys.contains(&change.key)
+    fn has_room(&self, entry: &Entry) -> bool {
+        self.changes.len() < MAX_CHANGES
+            && self.value_bytes + entry.value_bytes <= MAX_WRITE
+            && self.json_bytes + entry.json_bytes <= MAX_BATCH_JSON
+            && !self.keys.contains(&entry.change.key)
     }
 
-    fn add(&mut self, line: usize, change: Change, bytes: usize) {
-        self.keys.insert(change.key.clone());
-        self.bytes += bytes;
-        self.changes.push((line, change));
+    fn push(&mut self, entry: Entry, position: Position) {
+        self.keys.insert(entry.change.key.clone());
+        self.value_bytes += entry.value_bytes;
+        self.json_bytes += entry.json_bytes;
+        self.changes.push(entry.change);
+        self.positions.push(position);
     }
 }
 
-/// Where the changes come from, and how many are written.
+/// The result of a complete import.
+pub(super) struct Imported {
+    pub(super) changes: u64,
+    pub(super) warnings: Vec<String>,
+}
+
 struct Import<'a> {
     agent: Option<&'a str>,
+    ack: &'a AckOptions,
+    /// The input's name in messages.
     name: String,
-    written: usize,
+    written: u64,
+    progress: Progress,
 }
 
-/// Writes what the file says; how many changes that were.
-pub(super) async fn run(agent: Option<&str>, file: &Path) -> Result<usize, Failure> {
-    let (name, source): (_, Box<dyn Read>) = if file == Path::new("-") {
-        ("standard input".into(), Box::new(io::stdin()))
+/// Imports `file`, or standard input for `-`.
+pub(super) async fn run(
+    agent: Option<&str>,
+    file: &Path,
+    lease_ttl: Option<Duration>,
+    ack: &AckOptions,
+) -> Result<Imported, Failure> {
+    let (name, source, size): (_, Box<dyn Read>, _) = if file == Path::new("-") {
+        ("standard input".into(), Box::new(io::stdin()), None)
     } else {
         let name = file.display().to_string();
         let opened = File::open(file).map_err(|e| unreadable(&name, &e, ""))?;
-        (name, Box::new(opened))
+        let size = opened.metadata().ok().filter(|metadata| metadata.is_file()).map(|metadata| metadata.len());
+        (name, Box::new(opened), size)
     };
-    let mut import = Import { agent, name, written: 0 };
-    let (mut lines, mut batch) = (BufReader::new(source), Batch::default());
-    for number in 1.. {
-        let mut line = Vec::new();
-        let read = lines.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).map_err(|e| e.to_string());
-        let change = match read {
-            Ok(0) => break,
-            Ok(_) if line.trim_ascii().is_empty() => continue,
-            Ok(_) => change(&line),
-            Err(why) => Err(why),
+    let progress = Progress::new("changes imported", size);
+    let mut scanner = Scanner::new(encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?);
+    let mut import = Import { agent, ack, name, written: 0, progress };
+    let (mut converter, mut batch) = (Converter::new(lease_ttl), Batch::default());
+    let end = loop {
+        let entry = match next_entry(&mut scanner, &mut converter) {
+            Ok(Some(entry)) => entry,
+            end => break end,
         };
-        let (change, bytes) = match change {
-            Ok(change) => change,
-            Err(why) => {
-                import.write(batch).await?;
-                return Err(import.ends(number, &why, BAD_CONFIG));
-            }
-        };
-        if !batch.has_room(&change, bytes) {
+        if !batch.has_room(&entry) {
             import.write(std::mem::take(&mut batch)).await?;
         }
-        batch.add(number, change, bytes);
-    }
+        batch.push(entry, scanner.position());
+    };
     import.write(batch).await?;
-    import.progress("\n");
-    Ok(import.written)
+    end.map_err(|why| import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "none from it on"))?;
+    Ok(Imported { changes: import.written, warnings: converter.warnings(scanner.etcd_count) })
 }
 
-/// The change that a line says, and how long its value is.
-fn change(line: &[u8]) -> Result<(Change, usize), String> {
-    let line = line.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(line);
-    let change: Change = serde_json::from_slice(line).map_err(|e| format!("{e}; a line is as `bruit kv export` prints it"))?;
-    let _fine = bruit_daemon::kv::write(std::slice::from_ref(&change))?;
-    let bytes = change.value()?.map_or(0, |value| value.len());
-    Ok((change, bytes))
+fn next_entry(scanner: &mut Scanner<impl BufRead>, converter: &mut Converter) -> Result<Option<Entry>, String> {
+    let Some((container, text)) = scanner.next()? else { return Ok(None) };
+    let change = converter.change(container, text)?;
+    let _valid = bruit_daemon::kv::write(std::slice::from_ref(&change))?;
+    let value_bytes = change.value()?.map_or(0, |value| value.len());
+    let json_bytes = serde_json::to_vec(&change).expect("a change is plain data").len();
+    Ok(Some(Entry { change, value_bytes, json_bytes }))
 }
 
 impl Import<'_> {
-    /// Writes them together or, if one of them is refused, one by one up to that.
-    async fn write(&mut self, Batch { changes, .. }: Batch) -> Result<(), Failure> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        let all: Vec<&Change> = changes.iter().map(|x| &x.1).collect();
-        match ask(self.agent, &post("/v1/kv", json!({ "changes": all }))).await {
-            Ok(_) => self.written += changes.len(),
-            Err(failure) if [Failure::CONFLICT, Failure::NOT_FOUND].contains(&failure.code) => {
-                for (number, change) in &changes {
-                    let one = ask(self.agent, &post("/v1/kv", json!({ "changes": [change] }))).await;
-                    one.map_err(|failure| self.ends(*number, &failure.text, failure.code))?;
-                    self.written += 1;
+    /// Writes a batch. If the agent refuses it, writes smaller and smaller parts up to the change that is refused.
+    async fn write(&mut self, batch: Batch) -> Result<(), Failure> {
+        let (mut start, mut size) = (0, batch.changes.len());
+        while start < batch.changes.len() {
+            let part = &batch.changes[start..batch.changes.len().min(start + size)];
+            let failure = match write_batch(self.agent, part, self.ack).await {
+                Ok(_) => {
+                    start += part.len();
+                    self.written += part.len() as u64;
+                    self.progress.set(self.written);
+                    continue;
                 }
-            }
-            Err(failure) => return Err(self.ends(changes[0].0, &failure.text, failure.code)),
+                Err(failure) => failure,
+            };
+            let rest = match failure.code {
+                Failure::CONFLICT if part.len() > 1 => {
+                    size = part.len() / 2;
+                    continue;
+                }
+                Failure::CONFLICT | Failure::USAGE | Failure::DENIED => "none from it on".into(),
+                Failure::PARTIAL => format!("the next {} are applied but unconfirmed: run the import again", part.len()),
+                _ => format!("the next {} may or may not be: run the import again", part.len()),
+            };
+            return Err(self.stopped(batch.positions[start], failure, &rest));
         }
-        self.progress("");
         Ok(())
     }
 
-    fn ends(&self, line: usize, why: &str, code: u8) -> Failure {
-        self.progress("\n");
-        let (name, written) = (&self.name, self.written);
-        Failure::new(code, format!("{name}, line {line}: {why}; the {written} changes before it are written, none from it on"))
-    }
-
-    /// On a terminal alone, in one line.
-    fn progress(&self, end: &str) {
-        let mut out = io::stderr();
-        if output::draws(&out) && self.written > 0 {
-            let _ = write!(out, "\r{} changes{end}", self.written).and_then(|()| out.flush());
-        }
+    /// Adds to a failure where the import stopped, and what became of the `rest` of the changes.
+    fn stopped(&self, position: Position, failure: Failure, rest: &str) -> Failure {
+        let (name, written, why) = (&self.name, self.written, &failure.text);
+        Failure::new(failure.code, format!("{name}, {position}: {why}; the {written} changes before it are written, {rest}"))
     }
 }

@@ -1,0 +1,178 @@
+//! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
+
+use crate::machine::{Agent, Machine, ends, skipped, text};
+use serde_json::{Value, json};
+use std::process::{Command, Output, Stdio};
+
+const CONSUL: &str = include_str!("exports/consul.json");
+const ETCD: &str = include_str!("exports/etcd.json");
+
+fn start() -> (Machine, Agent) {
+    let machine = Machine::new();
+    let (agent, _) = machine.named("a", &[]);
+    (machine, agent)
+}
+
+fn import(machine: &Machine, file: impl AsRef<[u8]>, args: &[&str]) -> Output {
+    std::fs::write(machine.path("file"), file).expect("a file");
+    machine.bruit(&[&["kv", "import", &machine.path("file")], args].concat())
+}
+
+/// Exports all keys, and deletes them.
+fn take_all(machine: &Machine) -> Vec<Value> {
+    let lines = text(&machine.bruit(&["kv", "export"]).stdout);
+    ends(&machine.bruit(&["kv", "del", "--all"]), 0);
+    lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+/// What both servers held.
+fn expected() -> Vec<Value> {
+    vec![
+        json!({ "key": "app/", "value": "" }),
+        json!({ "key": "app/binary", "value_base64": "/wAB" }),
+        json!({ "key": "app/config", "value": "{\"a\": [1, \"]}\"]}\n" }),
+        json!({ "key": "app/empty", "value": "" }),
+        json!({ "key": "app/größe 🙂", "value": "é" }),
+        json!({ "key": "app/host", "value": "db1" }),
+        json!({ "key": "app/special", "value": "up" }),
+    ]
+}
+
+/// The same text as editors and shells save it.
+fn encodings(text: &str) -> Vec<Vec<u8>> {
+    let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+    vec![
+        text.into(),
+        text.trim_end().into(),
+        windows.clone().into(),
+        utf16(&windows, u16::to_le_bytes),
+        utf16(&windows, u16::to_be_bytes),
+        utf16(text, u16::to_le_bytes),
+    ]
+}
+
+#[test]
+fn every_format_is_read_in_every_layout_and_encoding() {
+    let (machine, _a) = start();
+    let lines = |entries: &Value| entries.as_array().expect("entries").iter().map(|entry| entry.to_string() + "\n").collect();
+    let [consul, etcd] = [CONSUL, ETCD].map(|export| serde_json::from_str::<Value>(export).expect("JSON"));
+    let layouts: [String; 8] = [
+        CONSUL.into(),
+        consul.to_string(),
+        lines(&consul),
+        include_str!("exports/consul-http.json").into(),
+        ETCD.into(),
+        format!("{etcd:#}"),
+        lines(&etcd["kvs"]),
+        lines(&expected().into()),
+    ];
+    for layout in layouts {
+        for (encoding, file) in encodings(&layout).into_iter().enumerate() {
+            ends(&import(&machine, file, &[]), 0);
+            assert_eq!(take_all(&machine), expected(), "encoding {encoding} of {layout}");
+        }
+    }
+}
+
+#[test]
+fn what_cannot_be_imported_faithfully_is_reported() {
+    let (machine, _a) = start();
+    for (file, warning) in [
+        (CONSUL, "flags were dropped: 1"),
+        (ETCD, "now never expire: 1"),
+        (include_str!("exports/etcd-keys-only.json"), "--keys-only"),
+        (include_str!("exports/etcd-limit.json"), "only 2 of 7 keys"),
+    ] {
+        let out = import(&machine, file, &[]);
+        ends(&out, 0);
+        assert!(text(&out.stderr).contains(warning), "{}", text(&out.stderr));
+    }
+    let out = import(&machine, ETCD, &["--lease-ttl", "1h"]);
+    assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 7 changes\n", ""));
+    let expiring: Vec<Value> = take_all(&machine).into_iter().filter(|entry| entry["ttl"].is_string()).collect();
+    assert!(expiring.len() == 1 && expiring[0]["key"] == "app/special", "{expiring:?}");
+}
+
+#[test]
+fn empty_exports_import_nothing() {
+    let (machine, _a) = start();
+    for file in ["", "\u{feff}\r\n", include_str!("exports/consul-empty.json"), include_str!("exports/etcd-empty.json")] {
+        let out = import(&machine, file, &[]);
+        assert_eq!((text(&out.stdout).as_str(), text(&out.stderr).as_str()), ("imported 0 changes\n", ""), "{file}");
+    }
+}
+
+#[test]
+fn bad_input_is_named_and_never_imported_as_base64() {
+    let (machine, _a) = start();
+    let huge = format!("{{\"key\":\"k\",\"value\":\"{}\"}}", "x".repeat(8 << 20));
+    for (file, message) in [
+        (&include_bytes!("exports/etcd-binary-key.json")[..], r#"line 1, entry 1: the etcd key "bin/\xff\x01""#),
+        (br#"[{"key":"k\ufffd","flags":0,"value":""}]"#, "is binary"),
+        (br#"[{"key":"k","value":"ZGIx"}]"#, "whether its value is base64"),
+        (br#"{"key":"k","value":"ZGIx","version":1}"#, "Consul and etcd encode `value` as base64"),
+        (br#"[{"key":"k","flags":0,"value":"db1!"}]"#, "not valid base64"),
+        (br#"[{"key":"k","flags":0}]"#, "missing field `value`"),
+        (br#"{"header":{},"events":[]}"#, "unexpected member"),
+        (b"[\n{\"key\":\"k\",\"flags\":0,\"value\":\"ZG", "line 2, entry 1: the input ends"),
+        (b"{\"key\":\"gr\xF6\xDFe\",\"value\":\"\"}", "not valid UTF-8"),
+        (b"\xFF\xFE{\0\0\xD8\"\0", "unpaired surrogate"),
+        (b"\x1F\x8B\x08\0", "compressed"),
+        (b"/app/host\ndb1\n", "-w json"),
+        (huge.as_bytes(), "longer than"),
+    ] {
+        let out = import(&machine, file, &[]);
+        ends(&out, 78);
+        assert!(text(&out.stderr).contains(message), "{message}: {}", text(&out.stderr));
+    }
+    assert_eq!(take_all(&machine), [Value::Null; 0]);
+    for export in [CONSUL, ETCD] {
+        ends(&import(&machine, &export[..export.trim_end().len() - 1], &[]), 78);
+    }
+}
+
+#[test]
+fn an_import_with_deletes_can_be_repeated() {
+    let (machine, _a) = start();
+    ends(&machine.bruit(&["kv", "put", "old", "1"]), 0);
+    let (delete, put) = (r#"{"key":"old","delete":true}"#, r#"{"key":"new","value":"1"}"#);
+    for file in [format!("{delete}\n{put}\n"), format!("{delete}\n{put}\n"), delete.into()] {
+        ends(&import(&machine, file, &[]), 0);
+    }
+    assert_eq!(take_all(&machine), [json!({ "key": "new", "value": "1" })]);
+}
+
+#[test]
+fn an_import_waits_for_acknowledgements() {
+    let machine = Machine::new();
+    let (_a, at) = machine.named("a", &[]);
+    let out = import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]);
+    ends(&out, 5);
+    assert!(text(&out.stderr).contains("the next 7 are applied but unconfirmed"), "{}", text(&out.stderr));
+    let _b = machine.named("b", &["--join", &at]);
+    ends(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);
+    ends(&import(&machine, ETCD.replace("ZGIx", "ZGIy"), &["--ack", "2", "--wait", "30s", "--agent", "a"]), 0);
+    assert_eq!(text(&machine.bruit(&["kv", "get", "app/host", "--agent", "b"]).stdout), "db2");
+}
+
+#[test]
+fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
+    let (machine, _a) = start();
+    let entry = |i| json!({ "key": if i == 1700 { String::new() } else { format!("k{i}") }, "flags": 0, "value": "" });
+    let out = import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]);
+    ends(&out, 7);
+    assert!(text(&out.stderr).contains("line 1, entry 1700: "), "{}", text(&out.stderr));
+    assert_eq!(machine.json(&["kv", "status"])["keys"], 1699);
+}
+
+#[test]
+fn progress_is_shown_on_a_terminal() {
+    let (machine, _a) = start();
+    ends(&import(&machine, CONSUL, &[]), 0);
+    let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
+    let mut script = Command::new("script");
+    script.args(["-qec", &command, "/dev/null"]).env("XDG_RUNTIME_DIR", &machine.0).env("TERM", "xterm").stdin(Stdio::null());
+    let Ok(out) = script.output() else { return skipped("a terminal", "script(1) is not installed") };
+    assert!(text(&out.stdout).contains("changes imported"), "{}", text(&out.stdout));
+}
