@@ -1,12 +1,12 @@
 //! Filling a node that lacks most: a donor says all that it holds, in the order of places. Where that breaks off, the same or
-//! another one goes on.
+//! another one goes on. The position advances only over items whose checksum matches the donor's.
 
 use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
 use crate::sketching::all;
 use crate::turn::Rest;
 use bruit_kit::{Ledger, Mark, Span};
-use bruit_proto::{Context, Duration, Origin, PeerId, StreamId, Wire};
+use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
 
 /// After so long a node that was refused, or whose donor fell silent, asks again: donors are busy for seconds.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -65,13 +65,18 @@ where
         }
     }
 
-    /// A donor says how far it is.
-    pub(crate) fn on_upto(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, upto: Mark, sum: u64) {
-        let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) else {
-            return cx.reject(from, "how far it is with what was not asked for");
-        };
-        (fetching.at, fetching.moves) = (upto, true);
+    /// A donor reports that it has sent everything up to a mark. `received` is the checksum of the items that arrived on the stream.
+    pub(crate) fn on_upto(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, upto: Mark, sum: u64, received: u64) {
+        // The stream may belong to a transfer that was abandoned.
+        let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) else { return };
         let ends = upto == if fetching.round { fetching.since } else { Mark::EDGE };
+        // Each batch of items is followed by its own mark, so the final one vouches for no items.
+        if !ends && sum != 0 && sum != received {
+            // Items were dropped. Resume from the last verified mark on another stream.
+            fetching.moves = false;
+            return self.donor_is_gone(cx, stream);
+        }
+        (fetching.at, fetching.moves) = (upto, true);
         let whole = ends && (fetching.round || fetching.since == Mark::EDGE || sum == all(&self.ledger).prints);
         fetching.round |= ends;
         cx.notify(Event::Progress { items: fetching.items, permille: fetching.permille() });

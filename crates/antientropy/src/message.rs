@@ -173,7 +173,8 @@ pub enum Message<K, Item> {
     Upto {
         /// A mark in the order of places.
         upto: Mark,
-        /// The sum of the prints of everything that I hold, at the end of the piece; before it zero.
+        /// At the end of the requested range, the checksum of everything that the donor holds. Before it, the checksum of all items
+        /// sent on this stream so far; older releases send zero.
         sum: u64,
     },
     /// That was all for now: you speak. If I said nothing else since you did, I speak no more.

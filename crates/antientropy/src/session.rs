@@ -58,6 +58,9 @@ pub(crate) struct Session<L: Ledger> {
     fetched: Option<Fetched>,
     /// The long item that the other side says.
     coming: Vec<u8>,
+    /// Checksums of all items that were sent and received on this stream.
+    sent: u64,
+    received: u64,
 }
 
 impl<L: Ledger> std::fmt::Debug for Session<L> {
@@ -111,6 +114,8 @@ where
             piece: None,
             fetched: None,
             coming: Vec::new(),
+            sent: 0,
+            received: 0,
         }
     }
 
@@ -172,6 +177,15 @@ where
         self.stage = Stage::Shut;
     }
 
+    pub(crate) fn on_received(&mut self, item: &L::Item) {
+        self.received = self.received.wrapping_add(checksum::<L>(item));
+    }
+
+    /// The checksum of the items received so far, to compare with the sender's.
+    pub(crate) fn received(&self) -> u64 {
+        self.received
+    }
+
     /// How many words and items wait.
     pub(crate) fn waiting(&self) -> usize {
         self.words.len() + self.items.len() + self.long.len()
@@ -220,6 +234,9 @@ where
         self.waiting -= word.as_ref().map_or(0, Wire::size);
         let next = word.or_else(|| self.next_items(ledger, config, filled)).or_else(|| self.next_piece(ledger));
         let next = next.or_else(|| self.next_fetched(ledger, config, filled));
+        if let Some(Message::Items(items)) = &next {
+            self.sent = items.iter().map(checksum::<L>).fold(self.sent, u64::wrapping_add);
+        }
         if next.is_some() {
             self.spoke = true;
             return next;
@@ -254,6 +271,7 @@ where
             self.piece = ledger.get(version).map(|item| {
                 let mut bytes = Vec::with_capacity(item.size());
                 item.encode(&mut bytes);
+                self.sent = self.sent.wrapping_add(checksum::<L>(&item));
                 (version, bytes, 0)
             });
         }
@@ -270,8 +288,10 @@ where
     /// Items in the order of places; after each message of them how far that was.
     fn next_fetched(&mut self, ledger: &L, config: &Config, filled: &mut Filled) -> Option<Message<L::Key, L::Item>> {
         let Fetched { rest, reached, upto } = self.fetched.as_mut()?;
-        if let Some(upto) = reached.take().filter(|upto| *upto != Mark::EDGE) {
-            return Some(Message::Upto { upto, sum: 0 });
+        if let Some(reached) = reached.take() {
+            // The end of the range is reserved for the final mark, which carries another checksum.
+            let upto = if reached == *upto { Mark(reached.0.wrapping_sub(1), 0) } else { reached };
+            return Some(Message::Upto { upto, sum: self.sent });
         }
         let mut batch = Batch::default();
         for version in rest.iter().flat_map(|span| ledger.versions(Order::Place, *span)) {
@@ -296,6 +316,11 @@ where
         }
         batch.message().or_else(|| self.next_piece(ledger)).or_else(|| self.next_fetched(ledger, config, filled))
     }
+}
+
+fn checksum<L: Ledger>(item: &L::Item) -> u64 {
+    let version = L::id(item);
+    version.print(L::place(version.key))
 }
 
 /// Items that a message gives, a long one with its last piece.

@@ -5,7 +5,7 @@ use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
 use crate::session::Session;
 use crate::turn::{Rest, To};
-use bruit_kit::Ledger;
+use bruit_kit::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
 /// The longest silence on a stream. Who answers does so at once, and a full buffer of 64 KiB leaves within it by the slowest link.
@@ -18,6 +18,23 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
+    /// Sends these versions to a peer by stream, without comparing first. Returns false if all streams are busy.
+    pub fn push(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        versions: impl IntoIterator<Item = Version<L::Key>>,
+    ) -> bool {
+        let Some(stream) = self.talk_to(cx, peer).map(|session| session.stream) else { return false };
+        self.leave(cx, To::Stream(stream), Rest { words: Vec::new(), items: versions.into_iter().collect() });
+        true
+    }
+
+    /// Whether a session is running on this stream.
+    pub fn has_stream(&self, stream: StreamId) -> bool {
+        self.sessions.iter().any(|session| session.stream == stream)
+    }
+
     /// Leaves to a stream what a turn did not say: to the one that it came on, or one to that peer.
     pub(crate) fn leave(&mut self, cx: &mut Context<'_, Self>, to: To, rest: Rest<L>) {
         if rest.words.is_empty() && rest.items.is_empty() {
@@ -57,7 +74,7 @@ where
 
     /// Whether there is a session on this stream: a new one of somebody else is admitted if there is room.
     fn attends(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
-        if self.sessions.iter().any(|session| session.stream == stream) {
+        if self.has_stream(stream) {
             return true;
         }
         self.sessions.retain(|session| {
@@ -93,12 +110,14 @@ where
         let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream) else { return };
         match message {
             Message::Items(items) => {
+                items.iter().for_each(|item| session.on_received(item));
                 self.fetched(stream, items.len() as u64);
                 items.into_iter().for_each(|item| self.on_give(cx, item));
             }
             Message::Piece { at, size, bytes } => match session.on_piece(self.config.item, at, size, &bytes) {
                 Ok(None) => {}
                 Ok(Some(item)) => {
+                    session.on_received(&item);
                     self.counters.long += 1;
                     self.fetched(stream, 1);
                     self.on_give(cx, item);
@@ -111,7 +130,11 @@ where
                 self.counters.served += 1;
                 session.give_all(span);
             }
-            Message::Upto { upto, sum } => self.on_upto(cx, from, stream, upto, sum),
+            Message::Upto { .. } if !session.ours => cx.reject(from, "transfer progress that was not requested"),
+            Message::Upto { upto, sum } => {
+                let received = session.received();
+                self.on_upto(cx, stream, upto, sum, received);
+            }
             Message::Over(spoke) => {
                 session.over(spoke);
                 cx.wake(stream);
