@@ -258,12 +258,15 @@ impl<P: Stack, E: Told> Task<P, E> {
         }
     }
 
+    /// Returns whether to yield. During a fast transfer this task and its connection are always runnable, so the runtime would
+    /// rarely poll for I/O, and probes would time out while their replies wait unseen in the UDP socket.
     fn hear(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
         // A stream that the node dropped may still have something in the queue.
         if !self.streams.contains_key(&stream) {
             return false;
         }
         let now = self.now();
+        let is_bulk = matches!(report, ConnectionEvent::Received(_) | ConnectionEvent::Sent(_));
         match report {
             ConnectionEvent::Opened => self.node.stream_opened(now, stream),
             ConnectionEvent::Received(bytes) => self.node.stream_receive(now, stream, &bytes),
@@ -271,7 +274,7 @@ impl<P: Stack, E: Told> Task<P, E> {
             ConnectionEvent::Ended => self.node.stream_ended(now, stream),
             ConnectionEvent::Failed(why) => self.node.stream_failed(now, stream, why),
         }
-        false
+        is_bulk
     }
 
     fn accept(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) -> bool {
