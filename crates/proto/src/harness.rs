@@ -48,6 +48,12 @@ struct Site<P: Protocol> {
     effects: EffectSink<P>,
     rng: Rng,
     up: bool,
+    /// How far its wall clock is ahead of virtual time.
+    clock_ahead: Duration,
+}
+
+fn wall(now: Time, ahead: Duration) -> Wall {
+    Wall((now + ahead).0 / 1000)
 }
 
 enum Due<P: Protocol> {
@@ -91,7 +97,13 @@ impl<P: Protocol> Harness<P> {
         let n = ids.len() as u32;
         let site = |i: u32| {
             let me = ids[i as usize - 1];
-            Site { protocol: make(me), effects: EffectSink::new(me), rng: Rng::named(seed, me, "root"), up: true }
+            Site {
+                protocol: make(me),
+                effects: EffectSink::new(me),
+                rng: Rng::named(seed, me, "root"),
+                up: true,
+                clock_ahead: Duration::ZERO,
+            }
         };
         let mut harness = Harness {
             sites: (1..=n).map(site).collect(),
@@ -177,6 +189,11 @@ impl<P: Protocol> Harness<P> {
         self.disks[i as usize - 1].broken = broken;
     }
 
+    /// Sets the wall clock of site `i` this far ahead of virtual time. Restarts keep it.
+    pub fn set_clock(&mut self, i: u32, ahead: Duration) {
+        self.sites[i as usize - 1].clock_ahead = ahead;
+    }
+
     /// Stops site `i` without a word: it hears and says nothing, its timers stand still. What is not stored yet is lost.
     pub fn kill(&mut self, i: u32) {
         self.sites[i as usize - 1].up = false;
@@ -194,7 +211,7 @@ impl<P: Protocol> Harness<P> {
         let me = self.id(i);
         let site = &mut self.sites[i as usize - 1];
         let streams = site.effects.last_stream();
-        *site = Site { protocol, effects: EffectSink::new(me), rng: site.rng.clone(), up: true };
+        *site = Site { protocol, effects: EffectSink::new(me), rng: site.rng.clone(), up: true, clock_ahead: site.clock_ahead };
         site.effects.skip_streams(streams);
         self.turn(i, |p, cx| p.on_start(cx));
     }
@@ -226,15 +243,15 @@ impl<P: Protocol> Harness<P> {
     pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let n = self.sites.len() as u32;
         let now = self.now;
-        let Site { protocol, effects, rng, .. } = &mut self.sites[i as usize - 1];
+        let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
         let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         effects.begin(now);
-        let result = f(protocol, &mut Context::new(now, Wall(now.0 / 1000), rng, &peers, effects));
+        let result = f(protocol, &mut Context::new(now, wall(now, *clock_ahead), rng, &peers, effects));
         let mut packets = Vec::new();
         for (to, said) in std::mem::take(&mut effects.out) {
             let mut packet = Packet(said, self.links.packet);
             let mut sink = FillSink(effects);
-            let mut cx = Context::new(now, Wall(now.0 / 1000), rng, &peers, &mut sink);
+            let mut cx = Context::new(now, wall(now, *clock_ahead), rng, &peers, &mut sink);
             protocol.fill(&mut cx, Outlet::Packet(to), &mut Room::new(&mut packet));
             packets.push((to, packet.0));
         }
@@ -402,11 +419,11 @@ impl<P: Protocol> Harness<P> {
         let Some(i) = self.live(end.site).filter(|_| self.pipes.is_open(end)) else { return };
         let now = self.now;
         let n = self.sites.len() as u32;
-        let Site { protocol, effects, rng, .. } = &mut self.sites[i as usize - 1];
+        let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
         let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         let mut chunk = Packet(Vec::new(), 256);
         let mut sink = FillSink(effects);
-        let mut cx = Context::new(now, Wall(now.0 / 1000), rng, &peers, &mut sink);
+        let mut cx = Context::new(now, wall(now, *clock_ahead), rng, &peers, &mut sink);
         protocol.fill(&mut cx, Outlet::Stream(end.stream), &mut Room::new(&mut chunk));
         let full = chunk.left() == 0;
         let delay = self.stream_delay() * 2;
