@@ -6,8 +6,8 @@
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
-# It wants an image with `bruit` in its path. A pod is ready when it is in contact with another member, or when the service's
-# name leads to no other pod: the first pod and the last survivor are ready alone.
+# It needs an image with `bruit` in its path, and a default storage class. A pod is ready when it has the key-value data and is in
+# contact with another member. The first pod and the last survivor are ready alone, since the service's name leads to no other pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ spec:
       labels:
         app: bruit
     spec:
-      # SIGTERM is the goodbye, so no `preStop` is needed. It ends after `leave_within`, 10 s.
+      # SIGTERM hands the data over and leaves within `leave_within`, 10 s, so no `preStop` is needed.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsUser: 65534
@@ -60,6 +60,8 @@ spec:
             - bruit:7946
             - --key-file
             - /etc/bruit/cluster.key
+            - --data-dir
+            - /var/lib/bruit
             - --http
             - 0.0.0.0:7980
           readinessProbe:
@@ -75,6 +77,8 @@ spec:
             - name: keys
               mountPath: /etc/bruit
               readOnly: true
+            - name: data
+              mountPath: /var/lib/bruit
             # The control socket, for `kubectl exec`.
             - name: control
               mountPath: /run/bruit
@@ -85,3 +89,13 @@ spec:
             defaultMode: 0440
         - name: control
           emptyDir: {}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes:
+          - ReadWriteOnce
+        resources:
+          requests:
+            # The log takes up to three times `kv.max`, 256 MiB, while it is compacted.
+            storage: 1Gi

@@ -144,8 +144,13 @@ pub(crate) enum Client {
         #[arg(required = true)]
         addresses: Vec<String>,
     },
-    /// Leave the cluster and end the agent.
-    Leave,
+    /// Hand key-value data over, leave the cluster and end the agent. Exits 5, and the agent keeps running, if no other replica
+    /// confirms the data.
+    Leave {
+        /// Leave without handing data over. Writes that only this agent has may be lost.
+        #[arg(long)]
+        force: bool,
+    },
     /// Declare a failed member to have left. Exits 7 if it answers.
     ForceLeave {
         /// Its name.

@@ -140,7 +140,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Log { filter: None } => get("/v1/log"),
         Client::Log { filter: Some(filter) } => send("PUT", "/v1/log", json!({ "filter": filter })),
         Client::Join { addresses } => send("POST", "/v1/join", json!({ "addresses": addresses })),
-        Client::Leave => send("POST", "/v1/leave", json!({})),
+        Client::Leave { force } => send("POST", "/v1/leave", json!({ "force": force })),
         Client::ForceLeave { name, prune, force } => {
             let mut body = json!({ "name": name, "prune": prune });
             // Agents that always did know no such field.

@@ -107,16 +107,16 @@ impl Builder {
         self
     }
 
-    /// The node takes part in adding up numbers, [`Node::aggregate`], with these settings. Members without it are named as missing;
-    /// where nodes have [`state`](crate::State), they know beforehand who has it, and wait for nobody else.
+    /// Enables aggregates, [`Node::aggregate`], with these settings. With full membership this also enables
+    /// [`state`](Builder::state), in which nodes announce the feature so that a query waits for no other member.
     #[cfg(feature = "aggregate")]
     pub fn aggregate(mut self, config: impl Into<Arc<bruit_stacks::aggregate::Config>>) -> Builder {
         self.aggregate = Some(config.into());
         self
     }
 
-    /// The node has a copy of the database, [`Node::kv`], with these settings: the same on all nodes. Members without it hold nothing
-    /// and are asked nothing. It is on the disk if there is a [`data_dir`](Builder::data_dir).
+    /// Enables the key-value store, [`Node::kv`], with these settings, which should be the same on all nodes. It is persisted if there
+    /// is a [`data_dir`](Builder::data_dir). This also enables [`state`](Builder::state), in which nodes announce the feature.
     #[cfg(feature = "kv")]
     pub fn kv(mut self, config: impl Into<Arc<bruit_stacks::kv::Config>>) -> Builder {
         self.kv = Some(config.into());
@@ -218,13 +218,27 @@ impl Builder {
         Box::pin(self.assemble())
     }
 
+    /// Whether the node runs a feature that peers learn about from its endpoint state. Without state they would leave it out.
+    #[cfg(feature = "state")]
+    fn announces_features(&self) -> bool {
+        let features: &[bool] = &[
+            #[cfg(feature = "aggregate")]
+            self.aggregate.is_some(),
+            #[cfg(feature = "kv")]
+            self.kv.is_some(),
+            #[cfg(feature = "ring")]
+            self.ring.is_some(),
+        ];
+        self.membership != Membership::Partial && features.contains(&true)
+    }
+
     async fn assemble(self) -> Result<Node, StartError> {
+        #[cfg(feature = "state")]
+        let state = self.state.clone().or_else(|| self.announces_features().then(Arc::default));
         let Builder { driver, config, membership, seeds, own, .. } = self;
         config.events.check()?;
         #[cfg(feature = "ring")]
-        let (state, ring) = (self.state.or_else(|| self.ring.as_ref().map(|_| Arc::default())), self.ring);
-        #[cfg(all(feature = "state", not(feature = "ring")))]
-        let state = self.state;
+        let ring = self.ring;
         if membership == Membership::Partial {
             #[cfg(feature = "ring")]
             ring.as_ref().map_or(Ok(()), |_| Err(StartError::Partial("the ring")))?;
@@ -246,7 +260,7 @@ impl Builder {
         #[cfg(feature = "kv")]
         let kv = self.kv.as_deref().cloned().map(|config| bruit_stacks::kv::Config {
             disk: driver.has_data_dir(),
-            // Who is told of nobody is the first.
+            // A node without seeds starts a new cluster.
             alone: if seeds.is_empty() { std::time::Duration::ZERO } else { config.alone },
             ..config
         });
@@ -270,7 +284,7 @@ impl Builder {
             };
             #[cfg(feature = "kv")]
             let full = match kv.zip(writing.clone()) {
-                Some((config, waiting)) => crate::kv::add(full, config, &mut local.restored, waiting),
+                Some((config, waiting)) => crate::kv::add(full, config, !seeds.is_empty(), &mut local.restored, waiting),
                 None => full,
             };
             let Some((guest, all)) = own.map(|own| own.make(local)) else { return full };
@@ -284,7 +298,11 @@ impl Builder {
         #[cfg(feature = "aggregate")]
         let node = node.adding(adding);
         #[cfg(feature = "kv")]
-        let node = node.writing(writing);
+        let node = node.writing(writing.clone());
+        #[cfg(feature = "kv")]
+        if writing.is_some() && !seeds.is_empty() {
+            tokio::spawn(crate::kv::seed_check::run(&node, seeds.clone()));
+        }
         #[cfg(feature = "ring")]
         let node = node.sharing(ring);
         let (bound, at) = (node.local_addr(), node.advertised()[0]);

@@ -277,6 +277,13 @@ pub enum CallError {
         /// At how many nodes it was to be.
         wanted: u32,
     },
+    /// No other replica confirmed this node's data in time. The node still runs, and accepts writes again.
+    #[cfg(feature = "kv")]
+    #[error("no other replica confirmed this node's key-value data within {timeout:?}; leaving now may lose acknowledged writes")]
+    NotHandedOver {
+        /// How long the node waited.
+        timeout: std::time::Duration,
+    },
     /// This node has no database.
     #[cfg(feature = "kv")]
     #[error("this node was started without a database: give its builder the settings of it")]

@@ -1,9 +1,10 @@
-//! A small database that is whole on every node: [`Node::kv`](crate::Node::kv).
+//! An eventually consistent key-value store, fully replicated on every node: [`Node::kv`](crate::Node::kv).
 //!
-//! Each node has all of it, is read and written when it is cut off, too, and all agree once they are connected: the latest write
-//! holds. It is not linearizable, and has no locks, elections or unique names.
+//! Each node serves reads and writes from its own replica, also during a partition, and the last write wins. The store is not
+//! linearizable, and has no locks, elections or unique names.
 
 mod delete;
+pub(crate) mod seed_check;
 mod watch;
 mod write;
 
@@ -16,9 +17,10 @@ use crate::event::Event;
 use crate::handle::Handle;
 use bruit_proto::{Context, PeerId};
 pub use bruit_stacks::kv::{
-    Ack, Config, Counters, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Place, Refused, Safe, Stage, Stamp,
+    Ack, Awaiting, Config, Counters, Degradation, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Place, Refused, Safe,
+    Stage, Stamp, SyncState, SyncStatus,
 };
-use bruit_stacks::kv::{Kv, Row};
+use bruit_stacks::kv::{HandoverState, Kv, Row};
 use bruit_stacks::{Full, kv};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -76,10 +78,17 @@ impl Drop for ChangeSender {
     }
 }
 
-/// The same node, with a copy of the database.
-pub(crate) fn add(full: Full, config: Config, restored: &mut bruit_proto::Restored, waiting: Arc<Waiters>) -> Full {
+/// Adds a replica to the stack. If the node `has_seeds`, [`seed_check`] must run.
+pub(crate) fn add(
+    full: Full,
+    config: Config,
+    has_seeds: bool,
+    restored: &mut bruit_proto::Restored,
+    waiting: Arc<Waiters>,
+) -> Full {
     let me = full.swim().me().id();
-    let part = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
+    let mut part = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
+    part.set_awaiting_seeds(has_seeds);
     let telling = ChangeSender(waiting);
     full.with_kv(part, Box::new(move |event| telling.tell(&event)))
 }
@@ -145,7 +154,7 @@ pub struct Status {
     pub with: Vec<PeerId>,
     /// Members that have another, which was written apart from this one: see [`Database::merge`].
     pub apart: Vec<PeerId>,
-    /// Whose clock is ahead of this node's, and how far: one of the two is wrong. No write is lost by it.
+    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of the two is wrong.
     pub fast_clock: Option<(PeerId, Duration)>,
     /// What this node did for it.
     pub counters: Counters,
@@ -170,22 +179,55 @@ impl Database<'_> {
         self.handle.command(move |full, cx| full.in_kv(cx, f)).await?.ok_or(CallError::NoKv)
     }
 
-    /// Waits until all of the database is here, for so long at most; whether it is. A first node is whole after two seconds in
-    /// which it met no other.
+    /// Waits until `check` returns a value. It is called at once and after each change.
+    async fn wait_for<R: Send + 'static>(&self, check: fn(&Kv) -> Option<R>) -> Result<R, CallError> {
+        let mut changed = self.waiting.ok_or(CallError::NoKv)?.changed.subscribe();
+        loop {
+            if let Some(result) = self.look(check).await? {
+                return Ok(result);
+            }
+            changed.changed().await.map_err(|_| Stopped)?;
+        }
+    }
+
+    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns whether it did.
+    ///
+    /// A node without seeds and data starts a new cluster and is ready at once. Once [`join`](crate::Node::join) has returned, it
+    /// is not ready until it has the cluster's data. [`sync_status`](Database::sync_status) shows what a node is waiting for.
     ///
     /// # Errors
     /// [`CallError`] if the node has no database or has stopped.
     ///
     /// Cancellation: nothing happened.
     pub async fn ready(&self, within: Duration) -> Result<bool, CallError> {
-        let mut changed = self.waiting.ok_or(CallError::NoKv)?.changed.subscribe();
-        let whole = async {
-            while self.look(Kv::stage).await? != Stage::Whole {
-                changed.changed().await.map_err(|_| Stopped)?;
-            }
-            Ok(())
-        };
-        tokio::time::timeout(within, whole).await.map_or(Ok(false), |whole| whole.map(|()| true))
+        let ready = self.wait_for(|kv| kv.is_ready().then_some(()));
+        tokio::time::timeout(within, ready).await.map_or(Ok(false), |ready| ready.map(|()| true))
+    }
+
+    /// The sync state of the replica, what it is waiting for, and how far it lags.
+    ///
+    /// # Errors
+    /// [`CallError`] if the node has no database or has stopped.
+    ///
+    /// Cancellation: nothing happened.
+    pub async fn sync_status(&self) -> Result<SyncStatus, CallError> {
+        self.handle.order(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono))).await?.ok_or(CallError::NoKv)
+    }
+
+    /// Prepares the node to leave: refuses further writes, and waits until other replicas have persisted everything that this one
+    /// holds. The last node of a cluster has nothing to wait for.
+    ///
+    /// # Errors
+    /// [`CallError::NotHandedOver`] after `timeout`, after which writes are accepted again. Or the node has no database, or has
+    /// stopped.
+    ///
+    /// Cancellation: the handover continues.
+    pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
+        self.handle.command(move |full, cx| full.hand_over_kv(cx, timeout)).await?;
+        match self.wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running)).await? {
+            HandoverState::Complete => Ok(()),
+            _ => Err(CallError::NotHandedOver { timeout }),
+        }
     }
 
     /// What a key has; nothing: no value.
@@ -281,8 +323,10 @@ impl Database<'_> {
         .await
     }
 
-    /// Says that this database belongs together with another that was written apart, as two clusters' that were joined: of a key
-    /// that both have the latest write holds. It cannot be taken back.
+    /// The operator's override, which cannot be undone.
+    ///
+    /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as complete. A readable one merges
+    /// its database with an independently created one, as after joining two clusters; for a key in both, the last write wins.
     ///
     /// # Errors
     /// [`CallError`] if the node has no database or has stopped.

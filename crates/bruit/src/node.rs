@@ -10,7 +10,7 @@ use crate::live::Live;
 use crate::mismatch::Refusals;
 use crate::operator_log::keep_recording;
 use crate::own::{Listeners, Own};
-use crate::seeds::{Contact, Names, join, resolve_all};
+use crate::seeds::{Contact, Names, OwnAddresses, join, resolve_all};
 use crate::subscribers::Events;
 use crate::traffic::Traffic;
 use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
@@ -29,6 +29,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 const RECORD: Duration = Duration::from_secs(2);
 /// A leave ends after this at the latest, whatever the settings say.
 const LEAVE: Duration = Duration::from_secs(10);
+/// How long [`Node::leave`] waits for other replicas to take over the key-value store.
+#[cfg(feature = "kv")]
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 /// A member is pinged again so often if the answer may have been among lost events.
 const PINGS: u32 = 4;
 
@@ -365,14 +368,31 @@ impl Node {
         Ok(None)
     }
 
-    /// Says goodbye, waits until the cluster has heard it, ten seconds at most, and stops the node. That somebody asked for it
-    /// is recorded first and handed on to another node, if that takes no more than two seconds.
+    /// Leaves the cluster gracefully and stops the node.
+    ///
+    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed. Call
+    /// `kv().hand_over()` beforehand to learn the outcome or to wait longer. The rest is as in [`leave_now`](Node::leave_now).
     ///
     /// # Errors
     /// [`Stopped`] if it had stopped before.
     ///
     /// Cancellation: the node is leaving, and goes on running until it is stopped.
     pub async fn leave(&self) -> Result<(), Stopped> {
+        #[cfg(feature = "kv")]
+        let _ = self.kv().hand_over(HANDOVER_TIMEOUT).await;
+        self.leave_now().await
+    }
+
+    /// Leaves the cluster without handing data over, and stops the node.
+    ///
+    /// The request is recorded in the history and passed to another node, if that takes at most two seconds. The node then
+    /// notifies its peers and waits up to ten seconds for their acknowledgement.
+    ///
+    /// # Errors
+    /// [`Stopped`] if it had stopped before.
+    ///
+    /// Cancellation: the node is leaving, and goes on running until it is stopped.
+    pub async fn leave_now(&self) -> Result<(), Stopped> {
         // With or without: a disk that is full or a cut is no reason to stay.
         let _ = timeout(RECORD, self.record_for_others(What::Leave)).await;
         let mut events = self.events();
@@ -410,6 +430,11 @@ impl Node {
     /// address, which the first of its [`members`](Node::members) has.
     pub fn advertised(&self) -> &[SocketAddr] {
         self.handle.record().addresses()
+    }
+
+    /// Whether `address` leads to this node. A node that is bound to all interfaces has every address of its machine.
+    pub fn has_address(&self, address: SocketAddr) -> bool {
+        OwnAddresses::of(self).contains(address)
     }
 
     /// Its own time, in which [`Member::since`] counts.

@@ -10,7 +10,7 @@ use bruit_stacks::Full;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -68,10 +68,35 @@ impl Names {
     }
 }
 
+/// The addresses at which a node reaches itself.
+pub(crate) struct OwnAddresses {
+    bound: SocketAddr,
+    advertised: Vec<SocketAddr>,
+}
+
+impl OwnAddresses {
+    pub(crate) fn of(node: &Node) -> OwnAddresses {
+        OwnAddresses { bound: node.local_addr(), advertised: node.advertised().to_vec() }
+    }
+
+    pub(crate) fn contains(&self, address: SocketAddr) -> bool {
+        let is_wildcard = self.bound.ip().is_unspecified() && self.bound.port() == address.port();
+        address == self.bound || self.advertised.contains(&address) || (is_wildcard && is_local(address).unwrap_or(false))
+    }
+}
+
+/// Whether this machine has the address, in which case packets to it would also leave from it. None is sent.
+fn is_local(address: SocketAddr) -> io::Result<bool> {
+    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let probe = UdpSocket::bind((any, 0))?;
+    probe.connect(address)?;
+    Ok(probe.local_addr()?.ip() == address.ip())
+}
+
 /// The addresses behind a seed: `host:port`, or with the feature `srv` a service's name, as `_bruit._udp.example.org`.
 ///
 /// # Errors
-/// It cannot be looked up, or leads nowhere.
+/// [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
 ///
 /// Cancellation: nothing happened.
 pub async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {

@@ -120,10 +120,19 @@ pub(crate) async fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
     // An interface by its name, as in [fe80::1%eth0]:7946, is for the system to read: std knows only its number.
     let on_link = host.strip_prefix('[').and_then(|host| host.split_once("]:")).filter(|(ip, _)| ip.contains('%'));
     let found: Vec<SocketAddr> = match on_link.and_then(|(ip, port)| Some((ip, port.parse::<u16>().ok()?))) {
-        Some(at) => tokio::net::lookup_host(at).await?.collect(),
-        None => tokio::net::lookup_host(host).await?.collect(),
+        Some(at) => tokio::net::lookup_host(at).await.map_err(classify)?.collect(),
+        None => tokio::net::lookup_host(host).await.map_err(classify)?.collect(),
     };
     if found.is_empty() { Err(Error::new(ErrorKind::NotFound, "no address behind this name")) } else { Ok(found) }
+}
+
+/// Gives the answer that a name does not exist the kind `NotFound`. The standard library keeps only the text of a `getaddrinfo`
+/// error, so this matches the texts of `EAI_NONAME` and `EAI_NODATA` in glibc, musl and the BSDs.
+fn classify(error: Error) -> Error {
+    const MISSING: [&str; 5] =
+        ["not known", "No address associated", "Name does not resolve", "Name has no usable address", "No such host"];
+    let text = error.to_string();
+    if MISSING.iter().any(|missing| text.contains(missing)) { Error::new(ErrorKind::NotFound, text) } else { error }
 }
 
 /// A socket for datagrams to this address, which it is not bound to yet.

@@ -9,6 +9,7 @@ use bruit::{CallError, Event, Events, Node};
 use bruit_observer::Observer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 use tokio::sync::watch;
@@ -49,6 +50,8 @@ pub struct Agent {
     pub(super) forward: Option<Forward>,
     /// Who asked it to leave, if not a signal.
     pub(super) leave_asked_by: OnceLock<String>,
+    /// The operator has asked it to leave without handing its data over.
+    pub(super) skips_handover: AtomicBool,
     /// Held from reading tags until they are set.
     tags: tokio::sync::Mutex<()>,
     /// Held during a reload, and for as long as its files are read.
@@ -83,6 +86,7 @@ impl Agent {
             started_at: SystemTime::now(),
             kept: StandingQueries::default(),
             leave_asked_by: OnceLock::new(),
+            skips_handover: AtomicBool::new(false),
             tags: tokio::sync::Mutex::new(()),
             reloading: Arc::default(),
             http,
@@ -139,6 +143,15 @@ impl Agent {
         }
         self.node.set_tags(&tags).await?;
         Ok(tags)
+    }
+
+    /// Hands the key-value data over to other replicas. This may take four fifths of `leave_within`; the rest is for notifying
+    /// the peers.
+    pub(super) async fn hand_over(&self) -> Result<(), CallError> {
+        match self.node.kv().hand_over(self.loaded().settings.leave_within / 5 * 4).await {
+            Err(CallError::NoKv) => Ok(()),
+            outcome => outcome,
+        }
     }
 
     /// From running to another phase; whether it was running.

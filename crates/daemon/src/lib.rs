@@ -7,6 +7,7 @@ pub mod figure;
 mod forward;
 mod health;
 pub mod kv;
+mod kv_health;
 mod log;
 mod metrics;
 mod outbox;
@@ -26,7 +27,7 @@ pub use ring::become_ready;
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::ring::Standing;
-use bruit::{CoreConfig, Membership, Node, StartError};
+use bruit::{CallError, CoreConfig, Membership, Node, StartError};
 use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
@@ -34,9 +35,10 @@ use settings::{AgentOptions, Loaded, PORT, Settings};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent";
@@ -110,6 +112,7 @@ async fn serve(options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<E
         tokio::spawn(become_ready(agent.node.clone()));
     }
     tokio::spawn(Arc::clone(&agent).keep_journal());
+    tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
     tokio::spawn(tell_of_disk(Arc::clone(&agent)));
     tokio::spawn(signals.obey(Arc::clone(&agent)));
     supervisor::tell(&[NotifyState::Ready]);
@@ -141,13 +144,23 @@ async fn until_gone(agent: &Agent) -> Result<()> {
             info!(target: LOG, "leaving");
             supervisor::tell(&[NotifyState::Stopping]);
             let within = agent.loaded().settings.leave_within;
-            let asker = agent.leave_asked_by.get().map_or("a signal", String::as_str);
-            if timeout(within, agent.node.asked_by(asker).leave()).await.is_err() {
+            let (start, asker) = (Instant::now(), agent.leave_asked_by.get().map_or("a signal", String::as_str));
+            let handover = if agent.skips_handover.load(Ordering::Relaxed) { Ok(()) } else { agent.hand_over().await };
+            if timeout(within.saturating_sub(start.elapsed()), agent.node.asked_by(asker).leave_now()).await.is_err() {
                 warn!(target: LOG, ?within, "the goodbye was not acknowledged in time");
                 stop(agent).await;
             }
             info!(target: LOG, "left");
-            Ok(())
+            match (handover, agent.settings().data_dir) {
+                (Err(CallError::NotHandedOver { timeout }), dir) => {
+                    let effect = match dir {
+                        Some(dir) => format!("keep {} and start this agent again to replicate it", dir.display()),
+                        None => "writes that only this agent had are lost".into(),
+                    };
+                    Err(anyhow!("no other replica confirmed this agent's key-value data within {timeout:?}: {effect}"))
+                }
+                _ => Ok(()),
+            }
         }
     }
 }

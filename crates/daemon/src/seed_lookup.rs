@@ -1,7 +1,7 @@
 //! Whether anybody else is behind the seeds. It is looked up when somebody asks, and kept for a while.
 
 use bruit::Node;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -24,8 +24,8 @@ struct Cached {
 }
 
 impl SeedLookup {
-    /// Whether the seeds lead to an address that is not this node's own. One that cannot be looked up leads nowhere: a headless
-    /// service of Kubernetes without a pod that is ready has no name. Nothing before the first answer.
+    /// Whether the seeds may lead to another node; `None` before the first lookup ends. A name that does not exist leads nowhere,
+    /// as with a headless Kubernetes service that has no ready pod. A failed lookup proves nothing.
     pub(super) async fn others(self: &Arc<SeedLookup>, node: &Node, seeds: &[String]) -> Option<bool> {
         if seeds.is_empty() {
             return Some(false);
@@ -40,7 +40,10 @@ impl SeedLookup {
             tokio::spawn(async move {
                 let mut others = false;
                 for seed in &seeds {
-                    others |= bruit::resolve(seed).await.is_ok_and(|found| found.iter().any(|at| !is_own(&node, *at)));
+                    others |= match bruit::resolve(seed).await {
+                        Ok(found) => found.iter().any(|address| !node.has_address(*address)),
+                        Err(error) => error.kind() != ErrorKind::NotFound,
+                    };
                 }
                 seed_lookup.0.send_replace(Cached { looking: false, at: Some(Instant::now()), others: Some(others) });
             });
@@ -49,19 +52,4 @@ impl SeedLookup {
         let _ = timeout(PATIENCE, seen.wait_for(|seen| !seen.looking)).await;
         seen.borrow().others
     }
-}
-
-/// Whether this node is bound there. Bound to all interfaces, it is so at each address of this machine.
-fn is_own(node: &Node, at: SocketAddr) -> bool {
-    let bound = node.local_addr();
-    let all = bound.ip().is_unspecified() && bound.port() == at.port();
-    at == bound || node.advertised().contains(&at) || (all && is_local(at).unwrap_or(false))
-}
-
-/// Whether this machine has the address: then packets there leave from it. None is sent.
-fn is_local(at: SocketAddr) -> std::io::Result<bool> {
-    let any: IpAddr = if at.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let probe = UdpSocket::bind((any, 0))?;
-    probe.connect(at)?;
-    Ok(probe.local_addr()?.ip() == at.ip())
 }

@@ -155,6 +155,7 @@ impl From<CallError> for Problem {
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
             CallError::NoRing => (StatusCode::CONFLICT, "no-ring"),
             CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
+            CallError::NotHandedOver { .. } => (StatusCode::GATEWAY_TIMEOUT, NOT_SAFE),
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, "too-many-events"),
             CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-key"),
             CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),

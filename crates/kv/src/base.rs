@@ -1,4 +1,5 @@
 use crate::changes::{Changes, Journal, Place};
+use crate::clock::Clock;
 use crate::item::{Gone, Item, version};
 use crate::keys::Keys;
 use crate::name::Name;
@@ -6,7 +7,7 @@ use crate::row::{Life, NEVER, Row};
 use crate::shared::{Done, SHARED};
 use crate::stamp::Stamp;
 use crate::unsaved::Unsaved;
-use bruit_kit::{Hlc, Ledger, Order, Set, Sketch, Span, Sum, Sums, Symbol, Taken, Version};
+use bruit_kit::{Ledger, Order, Set, Sketch, Span, Sum, Sums, Symbol, Taken, Version};
 use bruit_proto::{PeerId, Wall, mutant};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -20,8 +21,6 @@ const GONE: u64 = 64;
 const GRACE: u64 = 600_000;
 /// The most that expire in one turn.
 const SLICE: usize = 1000;
-/// Clocks that are further apart than this, a minute, are wrong: one of them.
-const APART: u64 = 60_000;
 
 /// What this node has of a key.
 #[derive(Clone, Debug)]
@@ -66,19 +65,6 @@ impl Held {
         }
     }
 
-    /// The same, with each end earlier by so much.
-    fn earlier(&self, by: u64) -> Held {
-        let earlier = |end: u64| if end == NEVER { NEVER } else { end.saturating_sub(by) };
-        match self {
-            Held::Value(row) => {
-                let life = row.life().map(|life| Life { until: earlier(life.until), past: earlier(life.past) });
-                Held::Value(row.with(life))
-            }
-            Held::Gone(stamp) => Held::Gone(*stamp),
-            Held::Fading(gone) => Held::Fading(Box::new((gone.0, earlier(gone.1)))),
-        }
-    }
-
     fn cost(&self) -> u64 {
         match self {
             Held::Value(row) => ROW + row.key_bytes().len() as u64 + row.value().len() as u64,
@@ -100,22 +86,26 @@ pub struct Base {
     keys: Keys,
     /// What changes by itself, and when.
     due: BTreeSet<(u64, Name)>,
-    pub(crate) clock: Hlc,
-    /// The node's own time in milliseconds: the wall's at its start, and what went by since.
+    pub(crate) clock: Clock,
+    /// Node time in milliseconds, in which deadlines are kept.
     pub(crate) now: u64,
     pub(crate) unsaved: Unsaved,
     journal: Journal,
     bytes: u64,
     shared: (usize, u64),
-    /// The most bytes that this node takes from peers.
-    most: u64,
+    /// The sizes above which local and replicated writes are refused.
+    write_limit: u64,
+    replication_limit: u64,
     refused: u64,
+    /// A replicated entry did not fit since the last [`take_overflow`](Base::take_overflow).
+    overflowed: bool,
     /// Who brought rows: a row has its number here, from one.
     peers: Vec<PeerId>,
     /// Who speaks now.
     via: u16,
-    /// Whose clock was ahead of this node's time when its write came, and how far.
-    fast: Option<(PeerId, u64)>,
+    /// The keys that the TTL audit has requested, and the copies of their current versions that have arrived.
+    audited: BTreeSet<Name>,
+    duplicates: Vec<Item>,
 }
 
 impl Base {
@@ -125,19 +115,35 @@ impl Base {
             sketch: Sketch::default(),
             keys: Keys::default(),
             due: BTreeSet::new(),
-            clock: Hlc::default(),
+            clock: Clock::default(),
             now: 0,
             unsaved: Unsaved::default(),
             journal: Journal::default(),
             bytes: 0,
             shared: (0, 0),
-            // Nodes that are a little apart must agree in the end; one that was never told the limit is kept within reason.
-            most: max.saturating_mul(2),
+            write_limit: max,
+            // Nodes that accept writes concurrently can exceed the limit together, and must still converge.
+            replication_limit: max.saturating_mul(2),
             refused: 0,
+            overflowed: false,
             peers: Vec::new(),
             via: 0,
-            fast: None,
+            audited: BTreeSet::new(),
+            duplicates: Vec::new(),
         }
+    }
+
+    pub(crate) fn limit_memory(&mut self, bytes: u64) {
+        self.write_limit = self.write_limit.min(bytes - bytes / 10);
+        self.replication_limit = self.replication_limit.min(bytes);
+    }
+
+    pub(crate) fn write_limit(&self) -> u64 {
+        self.write_limit
+    }
+
+    pub(crate) fn take_overflow(&mut self) -> bool {
+        std::mem::take(&mut self.overflowed)
     }
 
     /// What comes now, this peer brings.
@@ -152,10 +158,10 @@ impl Base {
         }
     }
 
-    /// Whose clock is ahead of this node's, by so many milliseconds, as the first write showed that had such a stamp: one of
-    /// the two is wrong. Stamps go on from there, so no write is lost.
+    /// The last writer whose timestamp was more than a minute ahead of this node's clock, and by how many milliseconds. One of
+    /// the two clocks is wrong.
     pub fn fast_clock(&self) -> Option<(PeerId, u64)> {
-        self.fast
+        self.clock.fast_writer()
     }
 
     /// Who brought a row to this node; nothing: it was written here, or was on the disk.
@@ -168,19 +174,17 @@ impl Base {
         row.life().map(|life| life.until.saturating_sub(self.now))
     }
 
-    /// A process begins. By how much its clock was set back since the disk was written: a value lasts no longer for that, or it
-    /// would come back to those who have forgotten it.
-    pub(crate) fn begin(&mut self, process: u32, now: u64) -> u64 {
-        let back = self.now.saturating_sub(now);
+    /// Restores node time and wall time as they were when the disk was last written.
+    pub(crate) fn restore_time(&mut self, now: u64, wall: u64) {
         self.now = now;
-        let due = if back > 0 { self.due.clone() } else { BTreeSet::new() };
-        for (_, name) in due {
-            let held = self.held(name).map(|held| held.earlier(back));
-            self.set(name, held);
-            self.unsaved.add(name);
-        }
+        self.clock.restore_wall(Wall(wall));
+    }
+
+    /// Advances node time by the downtime, as far as the wall clock shows it.
+    pub(crate) fn start(&mut self, process: u32, wall: Wall) {
+        self.now = self.now.saturating_add(wall.0.saturating_sub(self.clock.wall().0));
+        self.clock.set_wall(wall);
         self.journal.begin(process);
-        back
     }
 
     /// Keys that have a value.
@@ -196,6 +200,11 @@ impl Base {
     /// Keys that are known as gone.
     pub fn gone(&self) -> usize {
         self.rows.len() - self.keys.len()
+    }
+
+    /// The part of [`bytes`](Base::bytes) that tombstones take.
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.gone() as u64 * GONE
     }
 
     /// Bytes that all of it takes, as [`Config::max`](crate::Config::max) counts them.
@@ -215,6 +224,41 @@ impl Base {
 
     fn held(&self, name: Name) -> Option<&Held> {
         self.rows.at(name.mark()).next()
+    }
+
+    /// The version of a key's value or tombstone.
+    pub(crate) fn version_of(&self, name: Name) -> Option<Version<Name>> {
+        self.held(name).map(|held| version(name, held.stamp()))
+    }
+
+    pub(crate) fn size_of(&self, name: Name) -> usize {
+        self.held(name).map_or(0, Held::cost) as usize
+    }
+
+    /// The milliseconds that a key's value has left, as [`Item::remaining`].
+    pub(crate) fn remaining(&self, name: Name) -> u64 {
+        self.held(name).and_then(Held::row).map_or(0, |row| self.left(row).unwrap_or(u64::MAX))
+    }
+
+    /// The keys whose values have a TTL, by deadline.
+    pub(crate) fn expiring(&self) -> impl DoubleEndedIterator<Item = Name> {
+        self.due.iter().map(|(_, name)| *name).filter(|name| self.held(*name).is_some_and(|held| held.row().is_some()))
+    }
+
+    /// From now on, keeps the first copy that arrives of the current version of each of these keys.
+    pub(crate) fn collect_duplicates(&mut self, names: BTreeSet<Name>) {
+        self.audited = names;
+    }
+
+    pub(crate) fn take_duplicates(&mut self) -> Vec<Item> {
+        std::mem::take(&mut self.duplicates)
+    }
+
+    /// Replaces a version with a peer's copy of it, which has another deadline.
+    pub(crate) fn correct(&mut self, item: Item) {
+        let name = item.version().key;
+        self.set(name, Some(self.arrived(item)));
+        self.unsaved.add(name);
     }
 
     /// What a key has.
@@ -326,11 +370,16 @@ impl Base {
         }
     }
 
-    /// Time went by. When this wants to be called again, in milliseconds.
-    pub(crate) fn pass(&mut self, now: u64) -> Option<u64> {
+    /// Milliseconds until the next entry expires.
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
+        self.due.first().map(|(until, _)| until.saturating_sub(self.now))
+    }
+
+    /// Advances node time and expires a slice of the entries that are due.
+    pub(crate) fn expire(&mut self, now: u64) {
         self.now = self.now.max(now);
         for _ in 0..SLICE {
-            let (until, name) = *self.due.first()?;
+            let Some(&(until, name)) = self.due.first() else { break };
             if until > self.now {
                 break;
             }
@@ -341,7 +390,6 @@ impl Base {
             self.set(name, held);
             self.unsaved.add(name);
         }
-        self.due.first().map(|(until, _)| until.saturating_sub(self.now))
     }
 
     /// What the disk is to have under a name; nothing: it is to have nothing.
@@ -356,7 +404,7 @@ impl Base {
     /// Takes what the disk had.
     pub(crate) fn restore(&mut self, item: Item) {
         let version = item.version();
-        self.clock = self.clock.max(version.at);
+        self.clock.on_restored(version.at);
         let held = match item {
             Item::Value(row) => Held::Value(row),
             Item::Gone(_, Gone { stamp, until: None }) => Held::Gone(stamp),
@@ -414,16 +462,17 @@ impl Set for Base {
     fn insert(&mut self, item: Item) -> bool {
         let id = item.version();
         if self.has(id) {
+            if self.audited.contains(&id.key) && self.version_of(id.key) == Some(id) {
+                self.audited.remove(&id.key);
+                self.duplicates.push(item);
+            }
             return false;
         }
         let held = self.arrived(item);
         let grows = held.cost().saturating_sub(self.held(id.key).map_or(0, Held::cost));
-        // Whoever writes after that has such stamps, too.
-        if id.at.wall().0 > self.now.max(self.clock.wall().0) + APART {
-            self.fast = Some((id.by, id.at.wall().0 - self.now));
-        }
-        let is_full = held.row().is_some() && self.bytes + grows > self.most;
-        if is_full || self.clock.witness(id.at, Wall(self.now)).is_err() {
+        let overflows = grows > 0 && self.bytes + grows > self.replication_limit;
+        self.overflowed |= overflows;
+        if overflows || !self.clock.observe(id.at, id.by) {
             self.refused += 1;
             return false;
         }

@@ -11,7 +11,8 @@ pub struct Config {
     pub max: u64,
     /// To how many others a node passes news on. Sixteen reach 16 nodes at once and 4,000 in three steps.
     pub fan_out: u32,
-    /// For how long a new node looks for others that have the database before it takes itself for the first.
+    /// How long a new node waits for further members before it creates a database. The wait starts once all seeds have been
+    /// reached and all members have reported that they are new too.
     pub alone: Duration,
     /// Whether there is a disk: without one a write is safe in no other way than at other nodes.
     pub disk: bool,

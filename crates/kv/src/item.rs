@@ -30,6 +30,14 @@ impl Item {
             Item::Gone(name, gone) => version(*name, gone.stamp),
         }
     }
+
+    /// The milliseconds that a replicated value has left: zero for a tombstone, and the maximum without a TTL.
+    pub(crate) fn remaining(&self) -> u64 {
+        match self {
+            Item::Value(row) => row.life().map_or(u64::MAX, |life| life.until),
+            Item::Gone(..) => 0,
+        }
+    }
 }
 
 pub(crate) fn version(name: Name, stamp: Stamp) -> Version<Name> {

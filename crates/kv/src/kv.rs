@@ -1,81 +1,66 @@
+//! One replica: its parts, and the turn that drives them.
+
+use crate::acks::{PendingWrite, Request, RequestIds, Safe};
 use crate::base::Base;
-use crate::changes::{Changes, Place};
+use crate::catch_up::CatchUp;
+use crate::changes::Place;
+use crate::compare::{self, Comparisons};
 use crate::config::Config;
 use crate::counters::Counters;
+use crate::discovery::Discovery;
+use crate::expiry::Expiry;
+use crate::handover::{Handover, HandoverState};
 use crate::item::Item;
 use crate::message::Message;
 use crate::name::Name;
 use crate::origin::Origin;
 use crate::outbox::Outbox;
-use crate::pending_write::{PendingWrite, Safe};
-use crate::refused::Refused;
-use crate::row::Row;
-use crate::saver::{self, Saver};
+use crate::replicas::{Accept, Outlook, Replicas};
+use crate::replicate::EarlySync;
+use crate::saver::Saver;
+use crate::sync::{Degradation, Input, SyncMachine, SyncState};
+use crate::transfer::Transfer;
 use bruit_antientropy::{self as antientropy, AntiEntropy};
-use bruit_kit::{Invalid, Ring, Segment, Set, Version};
+use bruit_kit::Invalid;
 use bruit_proto::{
-    Change, Context, Duration, Lost, Origin as From, Outlet, PeerId, Peers, Protocol, Receipt, Restored, Room, Sorted, StreamId,
-    StreamNews, Time, Wire, Wiring, mutant, part,
+    Change, Context, Duration, Lost, Origin as From, Outlet, PeerId, Protocol, Receipt, Restored, Room, Sorted, StreamId,
+    StreamNews, Time, Wiring, mutant, part,
 };
-use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// How long news waits for more to go with it, while much is written.
-const GATHER: Duration = Duration::from_millis(1);
-/// How often peers are met that were not, and a disk that failed is tried again.
+/// The interval at which handshakes and a failed disk are retried.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
-/// Peers that are asked each second which database they have.
-const MEETINGS: usize = 64;
-/// Every how manieth second they are asked at least.
-const SELDOM: u32 = 16;
-/// Others that a new node, or one with a large item, compares with at once.
-const HURRY: u32 = 3;
-/// How long after that it does so again: what came meanwhile goes with one comparison, not with one each.
-const PATIENCE: Duration = Duration::from_millis(50);
-/// Nodes that wait to hear that something is on this one's disk.
-const OWED: usize = 1024;
 
-/// What this node's user is told.
+/// What a replica reports to its user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// What became of a write. It holds in any case, here and at whoever heard of it.
+    /// The outcome of a write. The write is never rolled back.
     Written {
-        /// Its number.
+        /// The id that [`Kv::write`] returned.
         id: u32,
-        /// Where it is safe by now.
+        /// The copies that have been acknowledged.
         safe: Safe,
-        /// Whether that is what was asked for; if not, the time was up or the disk lost it.
+        /// Whether as many were acknowledged as requested. If not, the write timed out or the local disk failed.
         done: bool,
     },
-    /// Something changed, since this place was the last.
+    /// Keys have changed after this cursor, or the sync state, readiness or handover state has changed.
     Changed(Place),
-    /// All of the database is here now.
+    /// The replica has become readable.
     Whole,
-    /// This peer has a database that was written apart from ours.
+    /// This peer has an independently created database.
     Apart(PeerId),
 }
 
-/// Its timers.
+/// The timers of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Of comparisons.
+    /// A timer of anti-entropy.
     Repair(antientropy::Timer),
-    /// Something is due.
+    /// The earliest of all other deadlines.
     Wake,
 }
 
-/// How much of the database is here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// Nobody was met yet who has one.
-    Looking,
-    /// Others have more than this node: so much is here, in thousandths.
-    Filling(u16),
-    /// All of it is here.
-    Whole,
-}
-
-/// What comparisons say.
+/// Events of the embedded protocol.
 #[derive(Debug)]
 pub(crate) enum Said {
     Repair(antientropy::Event<Item>),
@@ -85,200 +70,149 @@ enum InRepair {}
 
 part!(InRepair, Kv, AntiEntropy<Base>, Repair, 0);
 
-/// One node's copy of the database.
+/// One node's replica of the database.
 #[derive(Debug)]
 pub struct Kv {
     pub(crate) config: Arc<Config>,
     pub(crate) me: PeerId,
+    /// Anti-entropy, which owns the data.
     pub(crate) repair: AntiEntropy<Base>,
-    pub(crate) wiring: Wiring<Said>,
-    /// Peers that have the same database, by id.
-    pub(crate) friends: Vec<PeerId>,
-    /// Peers that have another.
-    pub(crate) apart: BTreeSet<PeerId>,
-    pub(crate) origin: Origin,
-    /// When the database began, by this node's own time.
-    pub(crate) born: u64,
-    pub(crate) stage: Stage,
-    /// Since when it has all of it.
-    pub(crate) whole_since: Time,
-    /// Whether a database that was written apart is to be merged with this one.
-    pub(crate) merges: bool,
-    /// When it last took another's database.
-    pub(crate) joined: Option<Time>,
-    /// When it last had friends.
-    pub(crate) befriended: Time,
-    /// When a donor last gave something, or none was needed.
-    pub(crate) served: Time,
-    /// The wall's time at the start, in milliseconds, and the node's.
-    pub(crate) start: (u64, Time),
+    wiring: Wiring<Said>,
     pub(crate) saver: Saver,
+
+    pub(crate) origin: Origin,
+    /// When the database was created, in node time.
+    pub(crate) created_at: u64,
+    pub(crate) replicas: Replicas,
+    /// The number of live peers that run the store.
+    pub(crate) peer_count: usize,
+    pub(crate) outlook: Outlook,
+
+    pub(crate) sync: SyncMachine,
+    pub(crate) discovery: Discovery,
+    pub(crate) transfer: Transfer,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) comparisons: Comparisons,
+    pub(crate) handover: Option<Handover>,
+    pub(crate) expiry: Expiry,
+
     pub(crate) outbox: Outbox,
-    pub(crate) told_at: Time,
+    pub(crate) early_sync: EarlySync,
     pub(crate) writes: Vec<PendingWrite>,
-    pub(crate) last_write: u32,
-    pub(crate) owed: VecDeque<(PeerId, u32, u64)>,
-    /// Something too large for a packet is new here.
-    pub(crate) hurries: bool,
-    pub(crate) hurried_at: Time,
-    pub(crate) ticked: Time,
-    /// Ticks since a peer came.
-    pub(crate) lonely: u32,
-    /// When the database changes by itself.
-    pub(crate) due: Option<Time>,
-    pub(crate) seen: Place,
-    pub(crate) armed: Option<Time>,
+    pub(crate) requests: Vec<Request>,
+    pub(crate) request_ids: RequestIds,
+
+    schedule: Schedule,
+    /// What the user was last notified of.
+    reported: Reported,
     pub(crate) counters: Counters,
+}
+
+#[derive(Debug, Default)]
+struct Schedule {
+    /// Node time in milliseconds at the start, and the monotonic time at that moment.
+    epoch: (u64, Time),
+    last_tick: Time,
+    /// When [`Timer::Wake`] fires.
+    armed: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Reported {
+    cursor: Place,
+    status: Option<(SyncState, bool, Option<HandoverState>)>,
 }
 
 pub(crate) type Cx<'a, 'b> = &'a mut Context<'b, Kv>;
 
 impl Kv {
-    /// One node, with what earlier processes kept.
+    /// Creates a replica from the rows that earlier processes persisted.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If `config` is out of bounds.
     pub fn new(me: PeerId, config: Arc<Config>, restored: Restored) -> Result<Kv, Invalid> {
         config.check()?;
         let mut base = Base::new(config.max);
-        let whose = saver::restore(&mut base, restored);
-        // Without a mark on the disk there was no database; with one, and not whole, it goes on filling itself.
-        let (born, stage) = whose
-            .as_ref()
-            .map_or((0, Stage::Looking), |origin| (origin.age, if origin.whole { Stage::Whole } else { Stage::Filling(0) }));
-        let origin = whose.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
-        Ok(Kv {
+        let (saver, origin) = Saver::restore(&mut base, restored);
+        let state = match &origin {
+            _ if saver.is_damaged() => SyncState::Degraded(Degradation::DamagedLog),
+            None => SyncState::Discovering,
+            Some(origin) if origin.whole => SyncState::CatchingUp,
+            Some(_) => SyncState::Bootstrapping,
+        };
+        let origin = origin.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
+        let mut kv = Kv {
             repair: AntiEntropy::new(Arc::clone(&config.repair), base)?,
             config,
             me,
             wiring: Wiring::default(),
-            friends: Vec::new(),
-            apart: BTreeSet::new(),
+            saver,
+            created_at: origin.age,
             origin,
-            born,
-            stage,
-            whole_since: Time::ZERO,
-            merges: false,
-            befriended: Time::ZERO,
-            served: Time::ZERO,
-            joined: None,
-            start: (0, Time::ZERO),
-            saver: Saver::default(),
+            replicas: Replicas::default(),
+            peer_count: 0,
+            outlook: Outlook::default(),
+            sync: SyncMachine::new(state),
+            discovery: Discovery::default(),
+            transfer: Transfer::default(),
+            catch_up: CatchUp::default(),
+            comparisons: Comparisons::default(),
+            handover: None,
+            expiry: Expiry::default(),
             outbox: Outbox::default(),
-            told_at: Time::ZERO,
+            early_sync: EarlySync::default(),
             writes: Vec::new(),
-            last_write: 0,
-            owed: VecDeque::new(),
-            hurries: false,
-            hurried_at: Time::ZERO,
-            ticked: Time::ZERO,
-            lonely: 0,
-            due: None,
-            seen: Place::default(),
-            armed: None,
+            requests: Vec::new(),
+            request_ids: RequestIds::default(),
+            schedule: Schedule::default(),
+            reported: Reported::default(),
             counters: Counters::default(),
-        })
+        };
+        kv.catch_up.gate_readiness();
+        kv.select_replicas();
+        Ok(kv)
     }
 
-    /// What it has.
-    pub fn base(&self) -> &Base {
-        self.repair.ledger()
+    /// Caps the accounted size of the data, whatever [`Config::max`] allows. Local writes are refused above nine tenths of
+    /// `bytes`, and replicated ones above `bytes`, which degrades the replica.
+    pub fn limit_memory(&mut self, bytes: u64) {
+        self.base_mut().limit_memory(bytes);
     }
 
-    /// How much of the database is here.
-    pub fn stage(&self) -> Stage {
-        self.stage
+    /// Persists all entries again, after the storage layer has found damaged records in the log of a running replica. The
+    /// damage row is deleted once they are on disk.
+    pub fn rewrite_log(&mut self, cx: &mut Context<'_, Self>) {
+        self.saver.rewrite();
+        self.poll(cx);
     }
 
-    /// The number of the database.
-    pub fn id(&self) -> u64 {
-        self.origin.id
+    /// Updates what is known about members that are not among the peers. Takes effect in the next turn, or with
+    /// [`poll`](Kv::poll).
+    pub fn set_outlook(&mut self, outlook: Outlook) {
+        self.outlook = outlook;
     }
 
-    /// The most bytes that the database may have.
-    pub fn max(&self) -> u64 {
-        self.config.max
-    }
-
-    /// Peers that have the same database, by id.
-    pub fn friends(&self) -> &[PeerId] {
-        &self.friends
-    }
-
-    /// Peers that have another one, which was written apart.
-    pub fn apart(&self) -> impl Iterator<Item = PeerId> {
-        self.apart.iter().copied()
-    }
-
-    /// What it did so far.
-    pub fn counters(&self) -> Counters {
-        self.counters
-    }
-
-    /// What comparisons did so far.
-    pub fn repairs(&self) -> antientropy::Counters {
-        self.repair.counters()
-    }
-
-    /// Changes that the disk does not have yet; and whether it lost the last ones.
-    pub fn unsaved(&self) -> (usize, bool) {
-        (self.base().unsaved.len(), self.saver.failing)
-    }
-
-    /// Pieces that it holds beside its data, for the laws.
-    pub fn holds(&self) -> usize {
-        self.writes.len() + self.owed.len() + self.friends.len() + self.apart.len()
-    }
-
-    /// The value of a key.
-    ///
-    /// # Errors
-    /// [`Refused::NotWhole`]: it may have one that is not here yet.
-    pub fn get(&self, key: &str) -> Result<Option<&Row>, Refused> {
-        self.must_be_whole()?;
-        Ok(self.base().row(key))
-    }
-
-    /// What changed since a place, of keys that begin like this.
-    pub fn changes(&self, from: Place, prefix: &str, most: usize) -> Changes {
-        self.base().changes(from, prefix, most)
-    }
-
-    /// # Errors
-    /// [`Refused::NotWhole`]: what is not here may be elsewhere.
-    pub fn must_be_whole(&self) -> Result<(), Refused> {
-        if self.stage == Stage::Whole { Ok(()) } else { Err(Refused::NotWhole) }
+    /// Runs a turn without input.
+    pub fn poll(&mut self, cx: &mut Context<'_, Self>) {
+        self.expire(cx);
+        self.flush(cx);
     }
 
     pub(crate) fn base_mut(&mut self) -> &mut Base {
         self.repair.ledger_mut()
     }
 
-    /// This node's own time, in milliseconds.
+    /// Node time in milliseconds: it follows the monotonic clock, and the wall clock only across a restart.
     pub(crate) fn millis(&self, now: Time) -> u64 {
-        self.start.0 + now.since(self.start.1).as_millis() as u64
+        let (start, started) = self.schedule.epoch;
+        start + now.since(started).as_millis() as u64
     }
 
-    /// What expires by itself does so.
-    pub(crate) fn pass(&mut self, cx: Cx<'_, '_>) {
+    /// Advances the clocks and expires entries. Every turn that touches the data starts here.
+    pub(crate) fn expire(&mut self, cx: Cx<'_, '_>) {
         let now = self.millis(cx.now);
-        self.due = self.base_mut().pass(now).map(|after| cx.now + Duration::from_millis(after));
-    }
-
-    /// Those in a segment of the ring are told what this node has of this version.
-    pub(crate) fn publish(&mut self, root: PeerId, segment: Segment, version: Version<Name>) {
-        let Some(item) = self.base().get(version) else { return };
-        if item.size() + crate::message::HEAD > self.config.repair.packet {
-            return self.hurries = true;
-        }
-        self.counters.dropped += self.outbox.add(root, segment, item);
-    }
-
-    /// What is too large for a packet, or a whole database, is had by comparing, and by that at once.
-    fn hurry(&mut self, cx: Cx<'_, '_>) {
-        let mut some = Vec::new();
-        Sorted(&self.friends).pick(cx.rng, HURRY, &|_| false, &mut some);
-        some.into_iter().for_each(|peer| self.in_repair(cx, |repair, cx| repair.begin(cx, peer)));
+        self.base_mut().clock.set_wall(cx.wall);
+        self.base_mut().expire(now);
     }
 
     pub(crate) fn in_repair<R>(
@@ -286,154 +220,152 @@ impl Kv {
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut AntiEntropy<Base>, &mut Context<'_, AntiEntropy<Base>>) -> R,
     ) -> R {
-        let mut dice = cx.rng.clone();
-        let result = cx.lend::<InRepair, _>(&mut self.wiring, &mut dice, &Sorted(&self.friends), |cx| f(&mut self.repair, cx));
-        *cx.rng = dice;
+        let (mut rng, peers) = (cx.rng.clone(), Sorted(self.replicas.active()));
+        let result = cx.lend::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
+        *cx.rng = rng;
         result
     }
 
-    /// News from a friend, which goes on to those that it names.
-    fn on_tell(&mut self, root: PeerId, last: PeerId, items: Vec<Item>) {
-        let ring = Ring { peers: &Sorted(&self.friends), me: self.me, root, fan_out: self.config.fan_out };
-        let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
-        let below = below.filter(|segment| ring.among(*segment, self.me).next().is_some());
-        for item in items {
-            let version = item.version();
-            if self.base_mut().insert(item) {
-                self.counters.heard += 1;
-            } else {
-                self.counters.known += 1;
-            }
-            // Known here is not known there; what has been overtaken is told by whoever overtook it.
-            if let Some(segment) = below {
-                self.publish(root, segment, version);
-            }
+    /// Feeds the sync state machine and carries out the consequences of a transition.
+    pub(crate) fn apply(&mut self, cx: Cx<'_, '_>, input: Input) {
+        let Some(old) = self.sync.apply(input, cx.now) else { return };
+        let is_readable = self.state().is_readable();
+        self.catch_up = CatchUp::default();
+        self.select_replicas();
+        if self.state() == SyncState::Synced {
+            self.abort_transfer();
         }
-    }
-
-    fn on_have(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32, versions: &[Version<Name>]) {
-        // Who lacks something is asked again.
-        if !versions.iter().all(|version| self.base().has(*version)) {
+        if is_readable == old.is_readable() {
             return;
         }
-        if self.saver.is_idle(self.base()) || mutant("kept said before the disk has it") {
-            return cx.send(peer, Message::Kept(id, self.config.disk));
-        }
-        let is_owed = self.owed.iter().any(|owed| (owed.0, owed.1) == (peer, id));
-        if !is_owed && self.owed.len() < OWED {
-            let last = self.base().unsaved.last();
-            self.owed.push_back((peer, id, last));
+        // Transferred data must reach the disk before the log counts as complete.
+        let position = if input == Input::TransferVerified { self.base().unsaved.last() } else { 0 };
+        self.saver.set_complete_at(is_readable.then_some(position));
+        self.discovery.announce();
+        if is_readable {
+            cx.notify(Event::Whole);
         }
     }
 
-    /// All that is due; then what goes to the disk and to others, and the timer. Every entry ends here.
-    pub(crate) fn go_on(&mut self, cx: Cx<'_, '_>) {
-        while let Some(Said::Repair(said)) = self.wiring.next_said() {
-            match said {
-                antientropy::Event::News(item) => self.hurries |= item.size() > self.config.repair.packet,
-                antientropy::Event::Progress { permille, .. } => {
-                    self.served = cx.now;
-                    if let Stage::Filling(share) = &mut self.stage {
-                        *share = permille;
-                    }
-                }
-                // Who was long away fetches, too, and is whole all the while.
-                antientropy::Event::Whole if self.stage == Stage::Whole => {}
-                antientropy::Event::Whole => self.be_whole(cx),
-            }
+    fn select_replicas(&mut self) {
+        self.replicas.accept(match self.state() {
+            SyncState::CatchingUp | SyncState::Synced => Accept::All,
+            SyncState::Degraded(_) if !self.has_data() => Accept::Readable,
+            _ => Accept::WithData,
+        });
+    }
+
+    fn on_repair(&mut self, cx: Cx<'_, '_>, from: From, peer: Option<PeerId>, message: antientropy::Message<Name, Item>) {
+        // An open stream is read to its end even if failure detection drops the peer meanwhile; otherwise it would have gaps.
+        let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
+        if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
+            self.counters.strangers += 1;
+            return;
         }
-        if cx.now.since(self.ticked) >= TICK {
+        let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
+        if let Some(ranges) = compare::matching_ranges(self.base(), &message) {
+            if let Some(peer) = readable {
+                self.catch_up.on_match(peer, ranges);
+                self.on_handover_match(cx, peer, ranges);
+            }
+            return;
+        }
+        if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
+            self.saver.set_unreplicated_writes(false);
+        }
+        match &message {
+            antientropy::Message::Fetch(_) if !peer.is_some_and(|peer| self.may_donate_to(peer)) => return,
+            antientropy::Message::Want(version) if self.expiry.declines(version) => return,
+            // Comparing would only fetch the entries that do not fit, again and again.
+            _ if self.is_over_capacity() && !is_open => return,
+            antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => self.transfer.on_activity(cx.now),
+            _ => {}
+        }
+        self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
+    }
+
+    /// Runs everything that is due, emits the resulting messages, batches and events, and sets the timer. Every turn ends here.
+    pub(crate) fn flush(&mut self, cx: Cx<'_, '_>) {
+        self.peer_count = cx.peers.len() as usize;
+        self.handle_repair_events(cx);
+        if cx.now.since(self.schedule.last_tick) >= TICK {
             self.tick(cx);
         }
-        if self.hurries && cx.now.since(self.hurried_at) >= PATIENCE {
-            (self.hurries, self.hurried_at) = (false, cx.now);
-            // What comes while this node fills itself others have.
-            if !self.repair.is_fetching() {
-                self.hurry(cx);
-            }
-        }
+        let sync = self.advance_sync(cx);
+        let handover = self.advance_handover(cx);
+        let audit = self.audit_expiry(cx);
+        self.announce(cx);
         self.save(cx);
-        self.ask(cx);
-        if !self.outbox.is_empty() && cx.now.since(self.told_at) >= GATHER {
-            self.told_at = cx.now;
-            let (packet, fan_out) = (self.config.repair.packet, self.config.fan_out);
-            for (peer, message) in self.outbox.take(self.me, &Sorted(&self.friends), fan_out, packet) {
-                if let Message::Tell(_, _, items) = &message {
-                    self.counters.told += items.len() as u64;
-                }
-                cx.send(peer, message);
-            }
+        self.send_updates(cx);
+        self.advance_writes(cx);
+        let requested_sync = self.run_requested_sync(cx);
+        self.answer_requests(cx);
+        self.report(cx);
+        let expiry = self.base().next_expiry().map(|after| cx.now + Duration::from_millis(after));
+        let others = [sync, handover, audit, requested_sync, self.outbox.next_send(), expiry];
+        let timeouts = self.writes.iter().map(PendingWrite::next_timeout).chain(others.into_iter().flatten());
+        let next = timeouts.fold(self.schedule.last_tick + TICK, Time::min);
+        if self.schedule.armed.replace(next) != Some(next) {
+            cx.set(Timer::Wake, next.since(cx.now));
         }
-        let place = self.base().place();
-        if place != self.seen {
-            cx.notify(Event::Changed(self.seen));
-            self.seen = place;
-        }
-        self.arm(cx);
     }
 
-    fn arm(&mut self, cx: Cx<'_, '_>) {
-        let gathered = (!self.outbox.is_empty()).then_some(self.told_at + GATHER);
-        let hurries = self.hurries.then_some(self.hurried_at + PATIENCE);
-        let writes = self.writes.iter().map(PendingWrite::next);
-        let next = writes.chain(gathered).chain(hurries).chain(self.due).chain([self.ticked + TICK]).min();
-        if next != self.armed {
-            self.armed = next;
-            next.into_iter().for_each(|at| cx.set(Timer::Wake, at.since(cx.now)));
+    fn handle_repair_events(&mut self, cx: Cx<'_, '_>) {
+        // Before the end of a transfer is accepted: its last entries may not have fitted.
+        if self.base_mut().take_overflow() {
+            self.on_out_of_room(cx);
         }
+        while let Some(Said::Repair(event)) = self.wiring.next_said() {
+            match event {
+                antientropy::Event::News(item) => self.on_repaired(&item),
+                antientropy::Event::Progress { permille, .. } => self.transfer.on_progress(permille),
+                antientropy::Event::Whole => self.on_transferred(cx),
+            }
+        }
+    }
+
+    /// Returns when it must be called again.
+    fn advance_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        // Anti-entropy starts a transfer by itself when a peer holds more than twice as many entries.
+        if self.repair.is_fetching() {
+            self.apply(cx, Input::FellBehind);
+        }
+        match self.state() {
+            SyncState::Discovering => return self.discover(cx),
+            SyncState::CatchingUp => return self.advance_catch_up(cx),
+            SyncState::Bootstrapping | SyncState::Degraded(_) => self.find_donor(cx),
+            SyncState::Synced => {}
+        }
+        None
     }
 
     fn tick(&mut self, cx: Cx<'_, '_>) {
-        self.ticked = cx.now;
-        self.saver.waits = false;
-        self.stop_waiting_if_late(cx);
-        // Who never answers may have no database: it is asked ever more seldom.
-        self.lonely += 1;
-        if !self.lonely.is_power_of_two() && !self.lonely.is_multiple_of(SELDOM) {
-            return;
+        self.schedule.last_tick = cx.now;
+        self.expire(cx);
+        self.saver.resume();
+        if self.saver.detect_clock_step(self.repair.ledger()) {
+            self.expiry.on_clock_step();
         }
-        let known = |peer: &PeerId| self.friends.binary_search(peer).is_ok();
-        let unmet: Vec<PeerId> =
-            (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !known(peer)).take(MEETINGS).collect();
-        unmet.into_iter().for_each(|peer| self.meet(cx, peer));
+        self.abort_stalled_transfer(cx.now);
+        self.retry_handshakes(cx);
     }
 
-    /// Brings what changed to the disk.
     fn save(&mut self, cx: Cx<'_, '_>) {
-        loop {
-            let whose = || Origin { age: self.born, whole: self.stage == Stage::Whole, ..self.origin.clone() };
-            let Some((batch, upto, names)) = self.saver.batch(self.repair.ledger_mut(), whose) else { return };
-            let receipt = cx.persist(batch);
-            self.saver.begun(receipt, upto, names);
+        while let Some((batch, pending)) =
+            self.saver.next_batch(self.repair.ledger_mut(), || Origin { age: self.created_at, ..self.origin.clone() })
+        {
+            let position = self.saver.begin(pending, cx.persist(batch));
             if mutant("write acknowledged before the disk has it") {
-                self.are_here(upto);
+                self.on_persisted(position);
             }
         }
     }
 
-    /// What changed up to there is on this node's disk.
-    fn are_here(&mut self, upto: u64) {
-        for write in self.writes.iter_mut().filter(|write| !write.here && write.place <= upto) {
-            write.here = true;
-            write.safe.add(self.config.disk);
-        }
-    }
-
-    /// Others are asked whether they have what somebody waits for.
-    fn ask(&mut self, cx: Cx<'_, '_>) {
-        for i in 0..self.writes.len() {
-            let write = &mut self.writes[i];
-            let (id, lacks) = (write.id, write.lacks());
-            let Some(versions) = write.ask(cx.now).map(<[_]>::to_vec) else { continue };
-            let mut some = Vec::new();
-            let write = &self.writes[i];
-            // One more than is needed, since one may be busy.
-            Sorted(&self.friends).pick(cx.rng, lacks + 1, &|peer| write.has(peer), &mut some);
-            some.into_iter().for_each(|peer| cx.send(peer, Message::Have(id, versions.clone())));
-        }
-        let now = cx.now;
-        for write in self.writes.extract_if(.., |write| write.is_done() || write.is_late(now)) {
-            cx.notify(Event::Written { id: write.id, safe: write.safe, done: write.is_done() });
+    fn report(&mut self, cx: Cx<'_, '_>) {
+        let now = Reported { cursor: self.base().place(), status: Some((self.state(), self.is_ready(), self.handover())) };
+        let before = std::mem::replace(&mut self.reported, now);
+        if before != now {
+            cx.notify(Event::Changed(before.cursor));
         }
     }
 }
@@ -444,115 +376,96 @@ impl Protocol for Kv {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.start = (cx.wall.0, cx.now);
-        (self.ticked, self.befriended, self.served, self.whole_since) = (cx.now, cx.now, cx.now, cx.now);
-        let process = cx.rng.bits() as u32;
-        let back = self.base_mut().begin(process, cx.wall.0);
-        // With a clock that was set back the process before may have given out stamps above the one on the disk, which were lost with
-        // it: this one begins elsewhere within half a second.
-        let clock = &mut self.base_mut().clock;
-        clock.0 = clock.0.saturating_add(u64::from(process) % (saver::AHEAD / 2));
-        if back > 0 {
-            self.born = self.born.saturating_sub(back);
-            self.saver.origin_changed();
-        }
-        // Who still answers the process before means another write.
-        self.last_write = cx.rng.bits() as u32;
-        self.seen = self.base().place();
+        let (process, salt) = (cx.rng.bits() as u32, cx.rng.bits());
+        let base = self.repair.ledger_mut();
+        base.clock.start(salt);
+        base.start(process, cx.wall);
+        self.saver.detect_clock_step(base);
+        let unverified: Vec<Name> = base.expiring().collect();
+        let expired_while_down = unverified.first().is_some_and(|name| base.remaining(*name) == 0);
+        self.expiry = Expiry::new(unverified, expired_while_down);
+        self.schedule = Schedule { epoch: (base.now, cx.now), last_tick: cx.now, ..Schedule::default() };
+        self.request_ids = RequestIds(cx.rng.bits() as u32);
+        self.reported.cursor = base.place();
+        self.sync.start(cx.now);
+        self.discovery.announce();
         self.in_repair(cx, |repair, cx| repair.on_start(cx));
-        self.pass(cx);
-        if self.stage == Stage::Looking && self.config.alone.is_zero() {
-            self.be_whole(cx);
-        }
-        self.go_on(cx);
+        self.poll(cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
-        self.pass(cx);
-        let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
+        self.expire(cx);
+        let sender = from.peer.filter(|peer| *peer != self.me);
+        let peer = sender.filter(|peer| cx.peers.is_member(*peer));
         self.base_mut().hear(peer);
-        let is_friend = peer.is_some_and(|peer| self.friends.binary_search(&peer).is_ok());
-        match (message, peer) {
-            (Message::Meet(theirs, asks), Some(peer)) => {
-                // Who looks for a database goes by answers alone: they heed how long it has looked.
-                if !asks || self.stage != Stage::Looking {
-                    self.on_meet(cx, peer, &theirs);
+        let replica = peer.filter(|peer| self.replicas.is_active(*peer));
+        match (message, peer, replica) {
+            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_meet(cx, peer, &theirs, is_request),
+            (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(root, last, items),
+            (Message::Have(id, versions), _, Some(peer)) => self.on_have(cx.now, peer, id, versions),
+            (Message::Kept(id, disk), _, Some(peer)) => {
+                self.writes.iter_mut().for_each(|write| write.on_kept(peer, id, disk));
+                self.on_handover_ack(cx, peer, id);
+            }
+            (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
+            (message, ..) => {
+                self.counters.strangers += 1;
+                if let (Message::Meet(..), Some(sender)) = (message, sender) {
+                    self.discovery.on_unlisted(sender);
                 }
-                if asks {
-                    self.answer(cx, peer, &theirs);
-                }
             }
-            (Message::Tell(root, last, items), Some(_)) if is_friend => self.on_tell(root, last, items),
-            (Message::Have(id, versions), Some(peer)) if is_friend => self.on_have(cx, peer, id, &versions),
-            (Message::Kept(id, disk), Some(peer)) if is_friend => {
-                self.writes.iter_mut().filter(|write| write.id == id).for_each(|write| write.on_kept(peer, disk));
-            }
-            (Message::Repair(message), Some(_)) if is_friend => {
-                self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
-            }
-            _ => self.counters.strangers += 1,
         }
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        self.pass(cx);
+        self.expire(cx);
         match timer {
             Timer::Repair(timer) => self.in_repair(cx, |repair, cx| repair.on_timer(cx, timer)),
-            Timer::Wake => self.armed = None,
+            Timer::Wake => self.schedule.armed = None,
         }
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        self.expire(cx);
         match change {
             Change::Up => {
-                self.lonely = 0;
-                self.meet(cx, peer);
+                self.discovery.reset_backoff();
+                self.greet(cx, peer);
             }
-            Change::Down | Change::Left => {
-                self.friends.binary_search(&peer).into_iter().for_each(|at| _ = self.friends.remove(at));
-                self.apart.remove(&peer);
-            }
+            Change::Down | Change::Left => self.replicas.remove(peer),
             Change::Changed | Change::Suspected => {}
         }
         self.in_repair(cx, |repair, cx| repair.on_peer(cx, peer, change));
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
+        self.expire(cx);
         self.wiring.stream(stream, what);
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, what));
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+        self.expire(cx);
         self.saver.on_stored(self.repair.ledger_mut(), receipt, outcome.is_ok());
-        let safe = self.saver.safe;
         if outcome.is_err() {
             self.counters.lost += 1;
-            // What it lost is written anew, after others. Who asked for it asks again.
-            self.owed.clear();
-            // Whoever waits for it is told, although it holds and is tried again.
-            for write in self.writes.extract_if(.., |write| !write.here) {
-                cx.notify(Event::Written { id: write.id, safe: write.safe, done: false });
-            }
+            self.on_batch_lost(cx);
         }
-        self.are_here(safe);
-        while self.owed.front().is_some_and(|owed| owed.2 <= safe) {
-            let owed = self.owed.pop_front();
-            owed.into_iter().for_each(|(peer, id, _)| cx.send(peer, Message::Kept(id, self.config.disk)));
-        }
-        self.go_on(cx);
+        self.on_persisted(self.saver.persisted());
+        self.flush(cx);
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        // Who stood still has waited for nobody.
-        for since in [&mut self.befriended, &mut self.served] {
-            *since = cx.now.min(*since + lost);
-        }
+        self.expire(cx);
+        self.transfer.on_activity(cx.now);
+        // Entries that waited in a socket buffer arrive with too much time remaining.
+        self.expiry.on_clock_step();
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {

@@ -1,23 +1,31 @@
-//! A small database that is whole on every node.
+//! An eventually consistent key-value store, fully replicated on every node.
 //!
-//! [`Kv`] is one node's copy. It is read and written there, cut off or not; of two writes of a key the later [`Stamp`] holds, by
-//! a hybrid logical clock, and so all agree once they are connected.
+//! [`Kv`] is one node's replica. It serves reads and writes locally, also during a partition. Conflicts are resolved by last write
+//! wins, on the [`Stamp`] of a hybrid logical clock.
 //!
-//! 1. **A write** is on this node's disk when it is acknowledged, and at as many others' as was asked for.
-//! 2. **News** goes down a tree that each node cuts from the ring of those it knows, many changes in a packet, in milliseconds.
-//! 3. **What that missed** is found by comparing with another node each second: [`bruit_antientropy`].
-//! 4. **Deletes are kept for good**, in 64 bytes each, so a node may be away for any time and an old backup does no harm. A key
-//!    whose values all had an end needs none once the last of them has passed.
-//! 5. **A new node** asks for all there is, and is read and written when it has it. The first is whole by itself.
-//! 6. **Two databases that were written apart** stay so until somebody says that they belong together.
+//! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as requested (`write`, `acks`).
+//! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`).
+//! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].
+//! 4. **Tombstones are permanent**, 64 bytes each, so a node may be away for any time and an old backup does no harm. A key whose
+//!    values all had a TTL needs none once the last has expired (`expiry`).
+//! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a timeout (`sync`, driven by
+//!    `discovery`, `transfer` and `catch_up`).
+//! 6. **A leaving node hands its data over** first (`handover`).
+//! 7. **Independently created databases** stay separate until the operator merges them (`origin`).
 //!
-//! It is not linearizable: of two concurrent writes one is gone, and there are no locks, elections or unique names.
+//! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
+mod acks;
 mod base;
+mod catch_up;
 mod changes;
+mod clock;
+mod compare;
 mod config;
 mod counters;
-mod handshake;
+mod discovery;
+mod expiry;
+mod handover;
 mod item;
 mod keys;
 mod kv;
@@ -25,27 +33,34 @@ mod message;
 mod name;
 mod origin;
 mod outbox;
-mod pending_write;
+mod read;
 mod refused;
+mod replicas;
+mod replicate;
 mod row;
 mod saver;
 mod shared;
 mod stamp;
+mod sync;
+mod transfer;
 mod unsaved;
 mod write;
 
+pub use acks::Safe;
 pub use base::Base;
 pub use changes::{BadPlace, Change, Changes, Place};
 pub use config::Config;
 pub use counters::Counters;
+pub use handover::HandoverState;
 pub use item::{Gone, Item};
-pub use kv::{Event, Kv, Stage, Timer};
+pub use kv::{Event, Kv, Timer};
 pub use message::Message;
 pub use name::Name;
 pub use origin::Origin;
-pub use pending_write::Safe;
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};
+pub use replicas::Outlook;
 pub use row::{MAX_KEY, MAX_VALUE, Row};
 pub use shared::{Done, SHARED};
 pub use stamp::{BadStamp, Stamp};
+pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
 pub use write::{Accepted, Ack, Expected, Order};

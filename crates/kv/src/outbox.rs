@@ -1,19 +1,22 @@
 use crate::item::Item;
 use crate::message::{HEAD, MANY, Message};
 use bruit_kit::{Ring, Segment};
-use bruit_proto::{PeerId, Peers, Wire};
+use bruit_proto::{Duration, PeerId, Peers, Time, Wire};
 use std::collections::VecDeque;
 
 /// The most bytes that wait to be passed on: 4 MiB, a second of the fastest writers. What is dropped is found by comparing.
 const MOST: usize = 4 << 20;
 /// What one turn passes on at most, over all that are told: what sockets have buffers for.
 const BURST: usize = 128 << 10;
+/// Under load, updates are batched for this long.
+const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
 /// News on its way down a tree, as each node cuts it from the ring of those that it knows.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     waiting: VecDeque<News>,
     bytes: usize,
+    not_before: Time,
 }
 
 #[derive(Debug)]
@@ -39,12 +42,21 @@ impl Outbox {
         dropped
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+    /// When the next updates are due, if any are queued.
+    pub(crate) fn next_send(&self) -> Option<Time> {
+        (!self.waiting.is_empty()).then_some(self.not_before)
     }
 
     /// What goes out now, packed as tightly as packets of this size allow. `peers` and `fan_out` make the tree.
-    pub(crate) fn take(&mut self, me: PeerId, peers: &dyn Peers, fan_out: u32, packet: usize) -> Vec<(PeerId, Message)> {
+    pub(crate) fn take(
+        &mut self,
+        now: Time,
+        me: PeerId,
+        peers: &dyn Peers,
+        fan_out: u32,
+        packet: usize,
+    ) -> Vec<(PeerId, Message)> {
+        self.not_before = now + BATCH_INTERVAL;
         let (mut out, mut room) = (Vec::new(), BURST);
         while let Some(News { root, segment, .. }) = self.waiting.front() {
             let (root, segment) = (*root, *segment);

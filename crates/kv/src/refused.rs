@@ -26,7 +26,7 @@ pub enum Refused {
     Busy,
     /// The disk lost what was written last: it is full, or broken.
     Disk,
-    /// This node does not have all of the database yet.
+    /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or use another node.
     NotWhole,
     /// The key has another version than expected; nothing: it has no value.
     Changed(String, Option<Stamp>),
@@ -48,11 +48,14 @@ impl fmt::Display for Refused {
             Refused::Twice(key) => write!(f, "{key:?} is changed twice in one write"),
             Refused::Life => f.write_str("a value lasts a millisecond to a hundred years, or for good"),
             Refused::Full(bytes) => {
-                write!(f, "the database is full, at {bytes} bytes: delete what is not needed, or raise its limit on all nodes")
+                let remedy = "raise its size limit on all nodes, or delete values (each leaves a 64-byte tombstone)";
+                write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
             Refused::Busy => f.write_str("the disk has not taken yet what was written before: try again"),
             Refused::Disk => f.write_str("the disk does not take what is written: is it full?"),
-            Refused::NotWhole => f.write_str("this node does not have all of the database yet: wait, or ask another"),
+            Refused::NotWhole => {
+                f.write_str("this node's key-value store is not synced, or the node is leaving: retry, or use another node")
+            }
             Refused::Changed(key, Some(stamp)) => write!(f, "{key:?} has version {stamp} by now"),
             Refused::Changed(key, None) => write!(f, "{key:?} has no value"),
             Refused::Unknown(key) => write!(f, "there is no key {key:?}"),

@@ -1,154 +1,267 @@
+//! Persists changes in order, and restores them at start.
+//!
+//! | row | value |
+//! |---|---|
+//! | `v` + name | an [`Item`], with deadlines in node time |
+//! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy |
+//! | `c` | a timestamp above all that the clock has issued |
+//! | `t` | node time at the last batch, in milliseconds |
+//! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated |
+//! | `d` | present while the log is known to have lost records; written by the storage layer |
+
 use crate::base::Base;
+use crate::clock::RESERVATION;
 use crate::item::Item;
 use crate::name::Name;
 use crate::origin::Origin;
 use crate::unsaved::Unwritten;
-use bruit_kit::Hlc;
-use bruit_proto::{Batch, Reader, Receipt, Restored, Wire, mutant};
+use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_proto::{Batch, Reader, Receipt, Restored, Wire};
 use std::collections::VecDeque;
 
-/// What one batch has at most: 256 KiB, which take a millisecond to put together, and the rest of a write that began in it.
-const BATCH: usize = 256 << 10;
-/// Batches that the disk has at once: one that it writes, and one that waits.
-const AT_ONCE: usize = 2;
-/// So far ahead of the last stamp lies the one on the disk, a second: others hear of a write before the disk has it, and the next
-/// process must not use its stamp again.
-pub(crate) const AHEAD: u64 = 1000 << 16;
+/// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began in it.
+const BATCH_BYTES: usize = 256 << 10;
+/// Batches in flight: one being written and one waiting.
+const MAX_IN_FLIGHT: usize = 2;
+/// A rewrite queues this many entries at a time, so that it neither doubles the memory nor crowds out writes.
+const REWRITE_STEP: usize = 1000;
+/// A change of this many milliseconds in the offset between wall time and node time is a clock step.
+const CLOCK_STEP_MS: u64 = 500;
 
 const ITEM: u8 = b'v';
 const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
-/// This node's own time when it wrote last: a clock that is behind it was set back.
 const TIME: u8 = b't';
+const STATUS: u8 = b's';
+const DAMAGE: u8 = b'd';
 
-/// Brings what changed to the disk, in order.
+/// Turns unsaved changes into batches. Positions count changes, as in [`Unsaved`](crate::unsaved::Unsaved).
 #[derive(Debug, Default)]
 pub(crate) struct Saver {
-    under_way: VecDeque<Batched>,
-    /// The stamp on the disk.
+    in_flight: VecDeque<InFlight>,
+    /// All changes up to this position are on disk.
+    persisted: u64,
+    /// The timestamp in the clock row.
     clock: Hlc,
-    /// All that took place up to here is safe.
-    pub(crate) safe: u64,
-    /// What the node had when it became whole took place up to here: a disk that has less must not say that it has all.
-    whole: u64,
-    origin_changed: bool,
-    /// The disk lost the last batch that came back.
-    pub(crate) failing: bool,
-    /// Nothing more is given to it until it is tried again.
-    pub(crate) waits: bool,
+    /// Wall time minus node time in the status row, wrapping.
+    wall_offset: u64,
+    /// The log holds a complete copy once it has reached this position; `None` while the replica is incomplete.
+    complete_at: Option<u64>,
+    /// The origin row marks the log as complete.
+    marked_complete: bool,
+    damage: Damage,
+    has_unreplicated_writes: bool,
+    metadata_changed: bool,
+    /// The last batch that came back was lost.
+    is_failing: bool,
+    /// No batch is started until [`resume`](Saver::resume).
+    is_paused: bool,
 }
 
+/// The state of the damage row.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Damage {
+    #[default]
+    None,
+    /// The entries in this range must still be queued for writing.
+    Rewriting(Span),
+    /// The row can be deleted once the log is complete and has reached this position.
+    RepairedAt(u64),
+}
+
+/// A batch that has been handed to the disk.
 #[derive(Debug)]
-struct Batched {
+pub(crate) struct InFlight {
     receipt: Receipt,
-    upto: u64,
+    /// The position of its last change.
+    position: u64,
     names: Vec<Name>,
-    done: bool,
+    clears_damage: bool,
+    is_done: bool,
 }
 
 impl Saver {
-    pub(crate) fn origin_changed(&mut self) {
-        self.origin_changed = true;
+    /// Loads the rows into `base`, freeing each as it is read. Returns the saver and the database that the log belongs to.
+    pub(crate) fn restore(base: &mut Base, restored: Restored) -> (Saver, Option<Origin>) {
+        let (mut saver, mut origin, mut time, mut status) = (Saver::default(), None, None, None);
+        for (key, value) in restored.into_rows() {
+            let mut input = Reader::new(&value);
+            match key.first() {
+                Some(&ITEM) => match Item::decode(&mut input) {
+                    Ok(item) => base.restore(item),
+                    Err(_) => saver.damage = Damage::RepairedAt(0),
+                },
+                Some(&CLOCK) => base.clock.restore(Hlc(input.u64().unwrap_or_default())),
+                Some(&TIME) => time = input.u64().ok(),
+                Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
+                Some(&ORIGIN) => origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0),
+                Some(&DAMAGE) => saver.damage = Damage::RepairedAt(0),
+                _ => {}
+            }
+        }
+        if let Some(now) = time {
+            // Releases without the status row kept node time equal to wall time.
+            let (_, wall, unreplicated) = status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
+            base.restore_time(now, wall);
+            (saver.wall_offset, saver.has_unreplicated_writes) = (wall.wrapping_sub(now), unreplicated != 0);
+        }
+        saver.marked_complete = origin.as_ref().is_some_and(|origin| origin.whole);
+        saver.complete_at = (saver.marked_complete && !saver.is_damaged()).then_some(0);
+        (saver, origin)
     }
 
-    /// The node has all of the database now; the disk will when it has all that changed so far.
-    pub(crate) fn became_whole(&mut self, base: &Base) {
-        (self.whole, self.origin_changed) = (base.unsaved.last(), true);
+    pub(crate) fn persisted(&self) -> u64 {
+        self.persisted
     }
 
-    /// Whether nothing is on its way to the disk.
-    pub(crate) fn is_idle(&self, base: &Base) -> bool {
-        self.under_way.is_empty() && base.unsaved.len() == 0
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing
     }
 
-    /// The next batch, if the disk takes one and there is something; hand its receipt to [`begun`](Saver::begun).
-    pub(crate) fn batch(&mut self, base: &mut Base, whose: impl FnOnce() -> Origin) -> Option<(Batch, u64, Vec<Name>)> {
-        if self.waits || self.under_way.len() >= AT_ONCE || (base.unsaved.len() == 0 && !self.origin_changed) {
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.damage != Damage::None
+    }
+
+    /// Whether this node has accepted writes since its copy last matched a peer's.
+    pub(crate) fn has_unreplicated_writes(&self) -> bool {
+        self.has_unreplicated_writes
+    }
+
+    pub(crate) fn set_unreplicated_writes(&mut self, unreplicated: bool) {
+        self.metadata_changed |= std::mem::replace(&mut self.has_unreplicated_writes, unreplicated) != unreplicated;
+    }
+
+    pub(crate) fn save_metadata(&mut self) {
+        self.metadata_changed = true;
+    }
+
+    pub(crate) fn set_complete_at(&mut self, position: Option<u64>) {
+        self.complete_at = position;
+    }
+
+    /// Persists every entry again.
+    pub(crate) fn rewrite(&mut self) {
+        self.damage = Damage::Rewriting(Span::ALL);
+    }
+
+    /// Retries after a lost batch.
+    pub(crate) fn resume(&mut self) {
+        self.is_paused = false;
+    }
+
+    /// Returns whether the wall clock has been stepped. The next process needs the new offset to measure its downtime.
+    pub(crate) fn detect_clock_step(&mut self, base: &Base) -> bool {
+        let offset = base.clock.wall().0.wrapping_sub(base.now);
+        let stepped = (offset.wrapping_sub(self.wall_offset) as i64).unsigned_abs() > CLOCK_STEP_MS;
+        if stepped {
+            (self.wall_offset, self.metadata_changed) = (offset, true);
+        }
+        stepped
+    }
+
+    /// The next batch, if there is something to write and the disk can take it. Pass its receipt to [`begin`](Saver::begin).
+    pub(crate) fn next_batch(&mut self, base: &mut Base, origin: impl FnOnce() -> Origin) -> Option<(Batch, InFlight)> {
+        if self.is_paused || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let (mut batch, mut names, mut size, mut upto, mut with) = (Batch::new(), Vec::new(), 0, self.last(), 0);
-        while (size < BATCH || upto < with)
-            && let Some((place, Unwritten { name, with: also })) = base.unsaved.pop()
+        self.continue_rewrite(base);
+        let mut position = self.in_flight.back().map_or(self.persisted, |batch| batch.position);
+        let (mut batch, mut names, mut size, mut tied) = (Batch::new(), Vec::new(), 0, 0);
+        while (size < BATCH_BYTES || position < tied)
+            && let Some((next, Unwritten { name, with })) = base.unsaved.pop()
         {
-            (upto, with) = (place, also.max(with));
+            (position, tied) = (next, with.max(tied));
             names.push(name);
-            let value = base.saved(name).map(|item| written(&item));
+            let value = base.saved(name).map(|item| encoded(Vec::with_capacity(item.size()), &item));
             size += 17 + value.as_ref().map_or(0, Vec::len);
-            batch.push((key(ITEM, &name), value));
+            batch.push((encoded(vec![ITEM], &name), value));
         }
-        if base.clock > self.clock {
-            self.clock = Hlc(base.clock.0.saturating_add(AHEAD));
+        // An earlier batch can still be lost while this one is kept.
+        let reached = if self.in_flight.is_empty() { position } else { self.persisted };
+        let is_complete = self.complete_at.is_some_and(|at| at <= reached);
+        let clears_damage = is_complete && matches!(self.damage, Damage::RepairedAt(at) if at <= reached);
+        if clears_damage {
+            self.damage = Damage::None;
+            batch.push((vec![DAMAGE], None));
+        }
+        if std::mem::take(&mut self.metadata_changed) || self.marked_complete != is_complete {
+            self.marked_complete = is_complete;
+            batch.push((vec![ORIGIN], Some(encoded(Vec::new(), &Origin { whole: is_complete, ..origin() }))));
+        }
+        if batch.is_empty() {
+            return None;
+        }
+        self.add_clocks(base, &mut batch);
+        Some((batch, InFlight { receipt: Receipt::default(), position, names, clears_damage, is_done: false }))
+    }
+
+    fn add_clocks(&mut self, base: &Base, batch: &mut Batch) {
+        let clock = base.clock.now();
+        if clock > self.clock || self.clock.0 - clock.0 > RESERVATION {
+            self.clock = Hlc(clock.0.saturating_add(RESERVATION));
             batch.push((vec![CLOCK], Some(self.clock.0.to_be_bytes().to_vec())));
         }
-        let (was_whole, is_whole) = (self.last() >= self.whole, upto >= self.whole);
-        if std::mem::take(&mut self.origin_changed) || was_whole != is_whole {
-            let (mut origin, mut value) = (whose(), Vec::new());
-            origin.whole &= is_whole;
-            origin.encode(&mut value);
-            batch.push((vec![ORIGIN], Some(value)));
+        let (now, wall) = (base.now.to_be_bytes(), base.clock.wall().0.to_be_bytes());
+        batch.push((vec![TIME], Some(now.to_vec())));
+        batch.push((vec![STATUS], Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat())));
+    }
+
+    fn continue_rewrite(&mut self, base: &mut Base) {
+        let Damage::Rewriting(rest) = self.damage else { return };
+        if base.unsaved.len() >= REWRITE_STEP {
+            return;
         }
-        batch.push((vec![TIME], Some(base.now.to_be_bytes().to_vec())));
-        Some((batch, upto, names))
-    }
-
-    fn last(&self) -> u64 {
-        self.under_way.back().map_or(self.safe, |batched| batched.upto)
-    }
-
-    pub(crate) fn begun(&mut self, receipt: Receipt, upto: u64, names: Vec<Name>) {
-        self.under_way.push_back(Batched { receipt, upto, names, done: false });
-    }
-
-    /// What became of a batch. If it is lost, all that was in it has changed anew.
-    pub(crate) fn on_stored(&mut self, base: &mut Base, receipt: Receipt, is_safe: bool) {
-        let Some(i) = self.under_way.iter().position(|batched| batched.receipt == receipt) else { return };
-        self.failing = !is_safe;
-        if is_safe {
-            self.under_way[i].done = true;
-            while self.under_way.front().is_some_and(|batched| batched.done) {
-                self.safe = self.under_way.pop_front().map_or(self.safe, |batched| batched.upto);
+        let names: Vec<Name> = base.versions(Order::Place, rest).take(REWRITE_STEP + 1).map(|version| version.key).collect();
+        for name in names.iter().take(REWRITE_STEP) {
+            base.unsaved.add(*name);
+        }
+        self.damage = match names.get(REWRITE_STEP) {
+            Some(next) => Damage::Rewriting(Span { from: next.mark(), ..rest }),
+            None => {
+                self.metadata_changed = true;
+                Damage::RepairedAt(base.unsaved.last())
             }
-        } else {
-            let lost = self.under_way.remove(i);
-            let names = lost.map_or(Vec::new(), |batched| batched.names);
-            names.iter().for_each(|name| _ = base.unsaved.add(*name));
-            base.unsaved.tie(names.iter().copied());
-            if self.safe < self.whole {
-                self.whole = base.unsaved.last();
-            }
-            (self.waits, self.origin_changed, self.clock) = (true, true, Hlc::default());
+        };
+    }
+
+    /// Records that the disk has been given a batch, and returns the position of its last change.
+    pub(crate) fn begin(&mut self, batch: InFlight, receipt: Receipt) -> u64 {
+        let position = batch.position;
+        self.in_flight.push_back(InFlight { receipt, ..batch });
+        position
+    }
+
+    /// Records the outcome of a batch. The entries of a lost one are queued again.
+    pub(crate) fn on_stored(&mut self, base: &mut Base, receipt: Receipt, is_stored: bool) {
+        let Some(i) = self.in_flight.iter().position(|batch| batch.receipt == receipt) else { return };
+        self.is_failing = !is_stored;
+        if is_stored {
+            self.in_flight[i].is_done = true;
+        } else if let Some(lost) = self.in_flight.remove(i) {
+            self.requeue(base, &lost);
+        }
+        while self.in_flight.front().is_some_and(|batch| batch.is_done) {
+            self.persisted = self.in_flight.pop_front().map_or(self.persisted, |batch| batch.position);
         }
     }
-}
 
-fn key(of: u8, name: &Name) -> Vec<u8> {
-    let mut key = vec![of];
-    name.encode(&mut key);
-    key
-}
-
-fn written(item: &Item) -> Vec<u8> {
-    let mut value = Vec::with_capacity(item.size());
-    item.encode(&mut value);
-    value
-}
-
-/// What earlier processes kept; each row is freed as it is taken, for of many there is no room twice. One that cannot be read is
-/// passed over: others have it. Which database it is: its age stands for when it began, in milliseconds of this node's time.
-pub(crate) fn restore(base: &mut Base, restored: Restored) -> Option<Origin> {
-    let mut whose = None;
-    for (key, value) in restored.into_rows() {
-        let mut input = Reader::new(&value);
-        match key.first() {
-            Some(&ITEM) => Item::decode(&mut input).into_iter().for_each(|item| base.restore(item)),
-            Some(&CLOCK) => input.u64().into_iter().for_each(|clock| base.clock = base.clock.max(Hlc(clock))),
-            Some(&TIME) => input.u64().into_iter().for_each(|now| base.now = now),
-            Some(&ORIGIN) => whose = Origin::decode(&mut input).ok(),
-            _ => {}
+    fn requeue(&mut self, base: &mut Base, lost: &InFlight) {
+        for name in &lost.names {
+            base.unsaved.add(*name);
         }
+        base.unsaved.tie(lost.names.iter().copied());
+        if lost.clears_damage && self.damage == Damage::None {
+            self.damage = Damage::RepairedAt(lost.position);
+        }
+        let repaired_at = if let Damage::RepairedAt(at) = &mut self.damage { Some(at) } else { None };
+        for at in [self.complete_at.as_mut(), repaired_at].into_iter().flatten().filter(|at| **at > self.persisted) {
+            *at = base.unsaved.last();
+        }
+        (self.is_paused, self.metadata_changed, self.clock) = (true, true, Hlc::default());
     }
-    if mutant("stamps begin anew with each process") {
-        base.clock = Hlc::default();
-    }
-    whose
+}
+
+fn encoded(mut out: Vec<u8>, value: &impl Wire) -> Vec<u8> {
+    value.encode(&mut out);
+    out
 }

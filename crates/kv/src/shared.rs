@@ -26,7 +26,7 @@ impl Kv {
     /// Takes what was written outside of the database, under its old stamp, also before all of it is here; and gives back what is here
     /// instead, where that is later.
     pub fn adopt(&mut self, cx: &mut Context<'_, Self>, done: Vec<Done>) -> Vec<Done> {
-        self.pass(cx);
+        self.expire(cx);
         self.base_mut().hear(None);
         let mut later = Vec::new();
         for Done { key, stamp, value } in done {
@@ -45,7 +45,7 @@ impl Kv {
                 later.extend(self.base().done(&key).filter(|done| done.stamp != stamp));
             }
         }
-        self.go_on(cx);
+        self.flush(cx);
         later
     }
 }

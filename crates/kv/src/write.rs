@@ -1,8 +1,9 @@
 //! What a user writes at this node.
 
+use crate::acks::{MAX_PENDING_WRITES, PendingWrite, versions_per_request};
 use crate::item::is_key;
 use crate::kv::{Cx, Kv};
-use crate::pending_write::{self, PendingWrite};
+use crate::name::Name;
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
 use crate::stamp::Stamp;
@@ -12,6 +13,9 @@ use std::collections::BTreeSet;
 
 /// Changes that wait for the disk; of more it is too slow.
 const UNSAVED: usize = 50_000;
+/// A write that waits for acknowledgements is also sent by stream if it is larger than this. A burst of datagrams can overflow the
+/// receiver's socket buffer, and anti-entropy would take a second to repair that.
+const MAX_DATAGRAM_BURST: usize = 32 << 10;
 /// The longest that a value with an end lasts: a hundred years.
 const LONGEST: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
@@ -61,21 +65,23 @@ impl Kv {
     /// # Errors
     /// [`Refused`]; nothing was written.
     pub fn write(&mut self, cx: &mut Context<'_, Self>, orders: &[Order], ack: Option<Ack>) -> Result<Accepted, Refused> {
-        self.pass(cx);
+        self.expire(cx);
         let accepted = self.accept(cx, orders, ack);
-        // What ended until now is told also if this was refused.
-        self.go_on(cx);
+        // Also after a refusal, to report the entries that have just expired.
+        self.flush(cx);
         accepted
     }
 
     fn accept(&mut self, cx: Cx<'_, '_>, orders: &[Order], ack: Option<Ack>) -> Result<Accepted, Refused> {
         self.check(orders)?;
-        if self.writes.len() >= pending_write::MOST {
+        if self.writes.len() >= MAX_PENDING_WRITES {
             return Err(Refused::Busy);
         }
         self.base_mut().hear(None);
-        let stamp = Stamp { at: self.base_mut().clock.tick(cx.wall), by: self.me };
-        let (mut versions, mut place) = (Vec::new(), 0);
+        let replaced = orders.iter().filter_map(|order| self.base().version_of(Name::of(&order.key)));
+        let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
+        let stamp = Stamp { at: self.base_mut().clock.next(replaced), by: self.me };
+        let (mut versions, mut place, mut burst) = (Vec::new(), 0, Some(0));
         for order in orders {
             let ttl = order.ttl.map(|ttl| ttl.as_millis() as u64);
             let (version, at) = match &order.value {
@@ -84,18 +90,24 @@ impl Kv {
             };
             place = place.max(at);
             versions.push(version);
-            self.publish(self.me, Segment::ALL, version);
+            burst = self.publish(self.me, Segment::ALL, version).zip(burst).map(|(size, sum)| size + sum);
         }
         self.base_mut().unsaved.tie(versions.iter().map(|version| version.key));
         self.counters.written += orders.len() as u64;
-        self.last_write = self.last_write.wrapping_add(1);
-        let (id, ack) = (self.last_write, ack.unwrap_or(Ack { nodes: 1, within: Duration::from_secs(60) }));
-        self.writes.push(PendingWrite::new(id, place, ack.nodes, versions, (cx.now, cx.now + ack.within)));
+        self.saver.set_unreplicated_writes(true);
+        let requests: Vec<_> = versions.chunks(versions_per_request(self.config.repair.packet)).map(<[_]>::to_vec).collect();
+        let id = self.request_ids.take(requests.len());
+        let ack = ack.unwrap_or(Ack { nodes: 1, within: Duration::from_secs(60) });
+        let needs_stream = burst.is_none_or(|bytes| bytes > MAX_DATAGRAM_BURST);
+        self.writes.push(PendingWrite::new(id, place, requests, cx.now, ack).by_stream(needs_stream));
         Ok(Accepted { id, stamp })
     }
 
     fn check(&self, orders: &[Order]) -> Result<(), Refused> {
         self.must_be_whole()?;
+        if self.is_leaving() {
+            return Err(Refused::NotWhole);
+        }
         if !(1..=MAX_CHANGES).contains(&orders.len()) {
             return Err(Refused::TooMany(orders.len()));
         }
@@ -130,11 +142,11 @@ impl Kv {
                 None => {}
             }
         }
-        if grows > 0 && base.bytes() + grows > self.config.max {
+        if grows > 0 && base.bytes() + grows > base.write_limit() {
             return Err(Refused::Full(base.bytes()));
         }
         // A delete may be what makes room. It is not on the disk before that takes it.
-        if self.saver.failing && orders.iter().any(|order| order.value.is_some()) {
+        if self.saver.is_failing() && orders.iter().any(|order| order.value.is_some()) {
             return Err(Refused::Disk);
         }
         if base.unsaved.len() >= UNSAVED { Err(Refused::Busy) } else { Ok(()) }

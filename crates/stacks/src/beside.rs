@@ -1,5 +1,6 @@
 //! Everything that a node may run, as one table: Core's parts, a protocol or two beside them, and a user's own.
 
+mod outlook;
 pub(crate) mod shared;
 
 use crate::carrier::{self, Carrier};
@@ -11,7 +12,7 @@ use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::guest::Guest;
-use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Wiring, compose};
+use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring, compose};
 use bruit_ring::agreement::Agreement;
 use bruit_swim::Swim;
 use bruit_unicast::{self as unicast, Letter, Undelivered, Unicast};
@@ -38,6 +39,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     kv: Option<Kv>,
     /// Who has the database.
     keepers: Participants,
+    /// When the outlook of the store may next be refreshed in a large cluster.
+    next_outlook: Time,
     /// Who hears what becomes of it.
     watcher: Option<Watcher>,
     /// Whether others have the same ring.
@@ -203,6 +206,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             listener: None,
             kv: None,
             keepers: Participants::default(),
+            next_outlook: Time::ZERO,
             watcher: None,
             agreement: None,
             unicast: None,
@@ -240,6 +244,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
         self.keepers = Participants::of((KV, "1".into()));
         (self.kv, self.watcher) = (Some(kv), Some(watcher));
+        self.invalidate_outlook();
         self
     }
 
@@ -381,10 +386,19 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.hand_over(cx);
         self.count_others();
         self.introduce(cx);
+        self.admit_unlisted(cx);
         self.share(cx);
         if let Some(aggregate) = &mut self.aggregate {
             aggregate.set_record(&self.core.swim().me().record);
         }
+        self.dispatch(cx);
+        if self.refresh_outlook(cx) {
+            self.dispatch(cx);
+        }
+    }
+
+    /// Passes the events of the parts on, to each other and to the user.
+    fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(said) = self.wiring.next_said() {
             let event = match said {
                 Said::Swim(event) => Event::Core(self.on_swim(cx, event)),
@@ -422,6 +436,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             match &event {
                 Event::Core(core::Event::Member { peer, change }) => self.tell_of_peer(cx, *peer, *change),
                 Event::Core(core::Event::Suspected { peer, .. }) => self.tell_of_peer(cx, *peer, Change::Suspected),
+                Event::Core(core::Event::Joined { .. }) => self.on_joined(cx),
                 Event::Also(event) => self.read_board(cx, event),
                 _ => {}
             }
@@ -430,6 +445,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn tell_of_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        self.invalidate_outlook();
         self.lend_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.lend_also(cx, |also, cx| also.on_peer(cx, peer, change));
         Rare::ALL.into_iter().for_each(|part| self.tell_rare(cx, part, peer, change));
@@ -460,6 +476,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Somebody said something about itself: maybe that it speaks such a protocol, or that it does not any more.
     fn read_board(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
         let Some(peer) = self.board.as_ref().and_then(|board| (board.about)(event, &[GUESTS, AGGREGATE, KV])) else { return };
+        self.invalidate_outlook();
         for part in Rare::ALL {
             let change = if self.speaks(part, peer) { Change::Up } else { Change::Left };
             self.tell_rare(cx, part, peer, change);
@@ -483,10 +500,15 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Whether a member has this part, as far as this node can know; nobody has what this node has not.
-    fn speaks(&mut self, part: Rare, peer: PeerId) -> bool {
-        let Some(spoken) = self.company(part).spoken().cloned() else { return false };
+    fn speaks(&self, part: Rare, peer: PeerId) -> bool {
+        let participants = match part {
+            Rare::Guest => &self.company,
+            Rare::Aggregate => &self.adders,
+            Rare::Kv => &self.keepers,
+        };
+        let Some(spoken) = participants.spoken() else { return false };
         let (Some(also), Some(board)) = (&self.also, &self.board) else { return true };
-        (board.says)(also, peer, &spoken)
+        (board.says)(also, peer, spoken)
     }
 }
 

@@ -65,6 +65,8 @@ pub(crate) struct Board<R: Protocol> {
     pub(crate) say: fn(&mut R, &mut Context<'_, R>, &Spoken),
     /// Whether a peer says so.
     pub(crate) says: fn(&R, PeerId, &Spoken) -> bool,
+    /// Whether any endpoint state of a peer has arrived.
+    pub(crate) knows: fn(&R, PeerId) -> bool,
     /// Who may have said something else now, under one of these keys.
     pub(crate) about: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
     /// What keeps shared keys in the database.

@@ -185,6 +185,12 @@ impl Swim {
         }
     }
 
+    /// Whether the node is alone and its first attempt to join, through its contacts or the members of an earlier process, has not
+    /// failed yet.
+    pub fn is_joining(&self) -> bool {
+        self.members.live_count() == 0 && self.active.join.failures == 0 && self.active.join.round.is_some()
+    }
+
     /// Everybody else is gone: the way back leads through the seeds, one of which may be there again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
         if self.members.live_count() == 0 && self.active.join.joined && !self.active.join.pausing {

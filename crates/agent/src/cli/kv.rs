@@ -82,7 +82,8 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         ack: AckOptions,
     },
-    /// Make one of this database and another that was written apart: of a key that both have, the latest write holds.
+    /// Merge two independently created databases, in which the last write wins. On an agent that is waiting for data, accept its
+    /// copy as complete.
     Merge {
         /// Confirm it: it cannot be taken back.
         #[arg(long, required = true)]

@@ -24,7 +24,7 @@ pub(super) fn text(command: &Client, value: &Value) {
         Client::Info => info(value),
         Client::Health => health(value),
         Client::Join { .. } => println!("joined: {} live members", value["live"]),
-        Client::Leave => println!("left"),
+        Client::Leave { .. } => println!("left"),
         Client::ForceLeave { name, prune, .. } => println!("{name} has left{}", if *prune { " and is forgotten" } else { "" }),
         Client::Event { of: None, say } if say.wait.is_none() => {
             println!("{} is on its way", say.name.as_deref().unwrap_or_default())

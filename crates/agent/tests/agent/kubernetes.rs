@@ -56,8 +56,11 @@ impl Set<'_> {
     /// Runs the command of the file, at an address of its own.
     fn start(&mut self, i: u8) {
         let words = self.pod["command"].as_vec().expect("a command").iter().map(|word| word.as_str().expect("a word"));
-        let here =
-            |word: &str| word.replace("0.0.0.0", &format!("{}.{i}", self.net)).replace("/etc/bruit/cluster.key", &self.key);
+        let here = |word: &str| {
+            word.replace("0.0.0.0", &format!("{}.{i}", self.net))
+                .replace("/etc/bruit/cluster.key", &self.key)
+                .replace("/var/lib/bruit", &self.machine.path(&format!("volume-{i}")))
+        };
         let words: Vec<String> = words.skip(1).map(here).collect();
         let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
         let name = format!("bruit-{i}");
@@ -149,6 +152,9 @@ fn the_parts_of_the_file_fit_each_other() {
     let pod = &spec["template"]["spec"];
     assert!(pod["terminationGracePeriodSeconds"].as_i64().is_some_and(|s| s > 10), "longer than a leave");
     let command = format!("{:?}", pod["containers"][0]["command"]);
+    let claim = &spec["volumeClaimTemplates"][0]["metadata"]["name"];
+    let mount = pod["containers"][0]["volumeMounts"].as_vec().expect("mounts").iter().find(|mount| mount["name"] == *claim);
+    assert!(command.contains(&format!("String(\"--data-dir\"), {:?}", mount.expect("a volume")["mountPath"])), "{command}");
     for port in service["spec"]["ports"].as_vec().expect("ports") {
         let (host, port) = (name.as_str().expect("a name"), port["port"].as_i64().expect("a port"));
         assert!(command.contains(&format!("\"{host}:{port}\"")) && command.contains(&format!("\"0.0.0.0:{port}\"")), "{command}");

@@ -203,15 +203,17 @@ fn a_watch_tells_each_change() {
     ends(&machine.bruit(&["kv", "watch", "--from", "here"]), 2);
 }
 
-/// Who asks too early waits: a node with seeds is the first only after it found nobody.
+/// A command waits for a node that is not synced yet, here until the operator accepts its empty copy.
 #[test]
 fn a_node_that_is_not_whole_yet_is_waited_for() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
-    assert!(text(&health.stdout).contains("not all of the database is here yet"), "{}", text(&health.stdout));
-    ends(&machine.bruit(&["kv", "put", "k", "v"]), 0);
+    assert!(text(&health.stdout).contains("the key-value store is discovering"), "{}", text(&health.stdout));
+    let mut put = machine.command(&["kv", "put", "k", "v"]).stdout(Stdio::null()).spawn().expect("it runs");
+    assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes"]).stdout), "this agent's copy is accepted as complete\n");
+    assert!(put.wait().is_ok_and(|status| status.success()));
 }
 
 /// Two clusters, each with its data, that are joined: nothing is mixed before somebody says so.
@@ -230,7 +232,7 @@ fn databases_that_were_written_apart_are_merged_on_demand() {
     machine.until(&["kv", "status", "--agent", "a"], |status| status["apart"] == json!(["b"]));
     let health = machine.bruit(&["health", "--agent", "a"]);
     ends(&health, 1);
-    assert!(text(&health.stdout).contains("b have a database that was written apart"), "{}", text(&health.stdout));
+    assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
     ends(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "one database with b\n");
     has(&machine, "a", "of/b", b"1");

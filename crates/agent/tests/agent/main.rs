@@ -20,6 +20,7 @@ mod kv;
 mod kv_faults;
 mod kv_http;
 mod kv_import;
+mod kv_sync;
 mod life;
 mod machine;
 mod manager;

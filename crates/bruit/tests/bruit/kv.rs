@@ -93,3 +93,50 @@ async fn a_watch_tells_what_comes_and_goes_on_where_it_stopped() {
     assert!(matches!(lost.next().await, Some(Seen::Put(entry)) if entry.key == "x/3"));
     assert_eq!(lost.next().await, Some(Seen::Caught));
 }
+
+#[tokio::test]
+async fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
+    let a = start("a", &[], None).await;
+    a.kv().write((0..500).fold(Write::new(), |write, i| write.put(format!("k/{i}"), vec![0; 2000]))).await.unwrap();
+    for i in 0..5 {
+        let b = start(&format!("b{i}"), &[], None).await;
+        b.join([a.local_addr().to_string()]).await.unwrap();
+        let early = b.kv().get("k/7").await;
+        assert!(matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))), "{early:?}");
+        assert!(b.kv().ready(TIMEOUT).await.unwrap());
+        assert_eq!(b.kv().status().await.unwrap().keys, 500);
+        b.leave().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_leave_hands_unreplicated_writes_over() {
+    let a = start("a", &[], None).await;
+    let b = start("b", &[&a], None).await;
+    for i in 0..20 {
+        b.kv().put(&format!("k/{i}"), vec![0; 500_000]).await.unwrap();
+    }
+    b.kv().hand_over(TIMEOUT).await.unwrap();
+    assert_eq!(a.kv().status().await.unwrap().keys, 20);
+    assert!(matches!(b.kv().put("late", "1").await, Err(CallError::Kv(Refused::NotWhole))));
+}
+
+/// Agents enable endpoint state and find the other features there.
+#[cfg(feature = "aggregate")]
+#[tokio::test]
+async fn nodes_with_and_without_explicit_state_interoperate() {
+    let with =
+        |name: &str| Node::bind("127.0.0.1:0").name(name).kv(Config::default()).aggregate(bruit::AggregateConfig::default());
+    let agent = with("agent").state(bruit::StateConfig::default()).start().await.unwrap();
+    agent.kv().put("k", "v").await.unwrap();
+    let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
+    assert!(program.kv().ready(TIMEOUT).await.unwrap());
+    assert!(program.kv().get("k").await.unwrap().is_some());
+    let is_included = || agent.handle().look(|full| full.adds(bruit::PeerId::named("program")));
+    let included = async {
+        while !is_included().await.unwrap() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, included).await.expect("aggregates include the program");
+}

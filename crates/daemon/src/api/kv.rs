@@ -40,7 +40,14 @@ pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -
         Stage::Filling(_) => "filling",
         Stage::Whole => "whole",
     };
+    let sync = agent.node.kv().sync_status().await?;
     Ok(Json(json!({
+        "state": sync.state.name(),
+        "ready": sync.ready,
+        "reason": crate::kv_health::sync_problem(&sync),
+        "progress": sync.progress.map(|permille| f64::from(permille) / 1000.0),
+        "lag": sync.lag,
+        "last_comparison_ms": sync.last_comparison.map(|ago| ago.as_millis() as u64),
         "stage": stage,
         "id": format!("{:016x}", status.id),
         "sum": format!("{:016x}", status.sum),
@@ -64,5 +71,6 @@ pub(super) async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) ->
     }
     agent.node.kv().merge().await?;
     let names = Names::of(&agent.node).await?;
-    Ok(Json(json!({ "with": apart.iter().map(|peer| names.name(*peer)).collect::<Vec<_>>() })))
+    let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
+    Ok(Json(json!({ "with": with })))
 }

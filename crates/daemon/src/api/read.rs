@@ -89,14 +89,17 @@ pub(super) struct Ready {
     verbose: Option<String>,
 }
 
-/// It is in contact with the cluster and stays; `?verbose` lists each check.
+/// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
 pub(super) async fn readyz(State(agent): State<Arc<Agent>>, Query(how): Query<Ready>) -> Result<String, Problem> {
     let condition = Health::of(&agent).await?;
     let listed = condition.checks.map(|(name, holds)| format!("{name} {}", if holds { "ok" } else { "failed" }));
     match (condition.ready, how.verbose) {
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
-        (false, _) => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", listed.join(", "))),
+        (false, _) => {
+            let detail = listed.join(", ") + &condition.database.map(|problem| format!("; {problem}")).unwrap_or_default();
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
+        }
     }
 }
 

@@ -6,12 +6,13 @@ use crate::settings::{listing, log_filter, seed};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use bruit::{Node, Status};
-use bruit_http::{Answer, Body, Caller, Problem, body_json};
+use bruit::{CallError, Node, Status};
+use bruit_http::{Answer, Body, Caller, NOT_SAFE, Problem, body_json};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 use tracing::info;
@@ -37,10 +38,31 @@ pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Ext
     Ok(Json(json!({ "joined": true, "live": live })))
 }
 
-/// Answers when the goodbye is said.
-pub(super) async fn leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>) -> Answer {
-    let _ = agent.leave_asked_by.set(caller.who());
-    agent.turn_to(Phase::Leaving);
+#[derive(Default, Deserialize)]
+struct Leave {
+    #[serde(default)]
+    force: bool,
+}
+
+/// Answers when the agent has left. An agent that cannot hand its data over keeps running, unless the leave is forced.
+pub(super) async fn leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+    // Earlier releases ignored the body.
+    let Leave { force } = body_json(&body).unwrap_or_default();
+    let leaving = Arc::clone(&agent);
+    // In a task of its own: a completed handover must end in the leave, even if the client has disconnected.
+    let started = tokio::spawn(async move {
+        if !force {
+            leaving.hand_over().await?;
+        }
+        leaving.skips_handover.store(true, Ordering::Relaxed);
+        let _ = leaving.leave_asked_by.set(caller.who());
+        leaving.turn_to(Phase::Leaving);
+        Ok(())
+    });
+    if let Ok(Err(error @ CallError::NotHandedOver { .. })) = started.await {
+        let remedy = "The agent keeps running: retry when another replica is reachable, raise leave_within, or use --force";
+        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, NOT_SAFE, format!("{error}. {remedy}")));
+    }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
     Ok(Json(json!({ "left": true })))

@@ -4,6 +4,9 @@ use super::{Exposition, Problem};
 use crate::agent::Agent;
 use bruit::CallError;
 use bruit::kv::{Stage, Status};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const STATES: [&str; 5] = ["discovering", "bootstrapping", "degraded", "catching-up", "synced"];
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = match agent.node.kv().status().await
@@ -14,6 +17,15 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     };
     let refused = agent.node.handle().look(|full| full.kv().map(|kv| kv.base().refused())).await?;
     page.gauge("kv_whole", "Whether all of the database is here.", u8::from(stage == Stage::Whole));
+    let sync = agent.node.kv().sync_status().await?;
+    let states = STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
+    page.family("kv_sync_state", "gauge", "1 for the current sync state of this replica.", states);
+    let progress = sync.progress.map_or(f64::from(u8::from(stage == Stage::Whole)), |permille| f64::from(permille) / 1000.0);
+    page.gauge("kv_transfer_progress_ratio", "Progress of the running transfer; 1 if the copy is complete.", progress);
+    page.gauge("kv_lag_entries", "Estimated entries that this replica lacked at its last comparison.", sync.lag);
+    let compared = sync.last_comparison.and_then(|ago| (SystemTime::now() - ago).duration_since(UNIX_EPOCH).ok());
+    let help = "When this replica last matched a peer; 0 if it has not since its start.";
+    page.gauge("kv_last_comparison_timestamp_seconds", help, compared.unwrap_or_default().as_secs());
     page.gauge("kv_keys", "Keys of the database that have a value.", keys);
     page.gauge("kv_deleted_keys", "Deleted keys that are remembered.", deleted);
     page.gauge("kv_bytes", "Bytes that the database takes in memory.", bytes);

@@ -62,7 +62,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .help("The log format: text or json"),
     Setting::new("leave_within", Text, |s, v| span(v).map(|x| s.leave_within = x))
         .flag("--leave-within", "TIME").default("10s").takes("a time").reloads(|s, new| s.leave_within = new.leave_within)
-        .help("The longest time that a goodbye takes at SIGTERM"),
+        .help("The time limit of a graceful leave. Four fifths of it may be spent on handing key-value data over"),
     Setting::new("ring", Word, |s, v| choice(v, &BEGINS).map(|x| s.ring = x))
         .flag("--ring", "RING").default("off").takes("`off`, `joining`, `ready`")
         .help("Whether the agent shares the ring: off; ready, as soon as it has found the others; or joining, where it owns \

@@ -20,6 +20,7 @@ fn what_is_lost_on_the_way_is_found_by_comparing() {
     let mut cluster = Cluster::new(8, 2, 300_000);
     for i in 0..200 {
         cluster.put(1 + i % 8, &format!("key/{}", i % 50), &i.to_string());
+        cluster.h.run(millis(1));
     }
     assert!(cluster.until_whole(millis(30_000)).is_some());
     assert_eq!(cluster.h.site(5).base().len(), 50);
@@ -265,6 +266,8 @@ fn two_that_were_written_apart_are_merged_only_when_told_to() {
         cluster.h.cut(a, b);
         cluster.h.cut(b, a);
     }
+    // Neither side may create a database while the other is silent, unless the operator says so.
+    [1, 3].into_iter().for_each(|i| cluster.h.turn(i, |kv, cx| kv.merge(cx)));
     cluster.h.run(millis(5000));
     cluster.put(1, "a", "1");
     cluster.put(3, "b", "1");
@@ -293,10 +296,7 @@ fn values_larger_than_a_packet_go_everywhere_too() {
 fn a_clock_that_is_a_year_ahead_is_named_and_loses_no_write() {
     let mut cluster = Cluster::new(2, 14, 0);
     let year = Duration::from_secs(366 * 24 * 3600);
-    // A stamp that this node follows from now on, as if its clock had been so far ahead once.
-    let ahead = Restored::new([(b"c".to_vec(), (((year.as_millis() as u64) << 16).to_be_bytes()).to_vec())].into());
-    cluster.restart_with(2, ahead);
-    cluster.until_whole(millis(20_000)).unwrap();
+    cluster.h.set_clock(2, year);
     cluster.put(2, "a", "by the fast clock");
     cluster.h.run(millis(20));
     let fast = cluster.h.site(1).base().fast_clock();

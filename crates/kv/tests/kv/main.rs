@@ -1,6 +1,9 @@
 //! Integration tests of `bruit-kv`.
 
+mod acks;
 mod behaviour;
+mod clocks;
 mod common;
-mod filling;
+mod handover;
 mod laws;
+mod sync;

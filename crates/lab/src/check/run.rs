@@ -197,7 +197,7 @@ impl<'a> Run<'a> {
             Some(self.case.end()),
         ];
         let until = edges.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
-        self.wait_for_donors(until - now);
+        self.check_seeds();
         self.world.run(until - now);
         self.hear()?;
         self.look(now)?;
@@ -328,6 +328,7 @@ impl<'a> Run<'a> {
         self.told_up[node as usize].clear();
         self.world.start(node);
         self.begins(node);
+        self.check_seeds_of(node);
         self.step_in_ring(node);
         self.left.retain(|left| *left != id(named));
         self.facts.forget(id(named));

@@ -33,8 +33,8 @@ invariants! {
     H1: "after the faults all histories are equal, and nothing that was acknowledged is missing",
     A1: "an answer is the sum of the numbers of the members that it says it covers",
     A2: "after the faults, what some node has asked each second is the sum of all, at all nodes",
-    K1: "a node that says it has all of the database has what the others had when it started; after the faults all members have \
-         all of it, and the same",
+    K1: "a replica that becomes readable has what the others had when it started, unless the operator accepted its copy; after the \
+         faults all members are ready and have the same data",
     K2: "a write is on as many disks as its user is told; after the faults it is at all members, or a later write of its key \
          is, unless every disk that had it was lost",
     K3: "what follows from the changes that a watcher reads is what its node holds",

@@ -334,3 +334,17 @@ fn live(seed: u64) {
 fn in_random_lives_the_last_word_holds() {
     (0..60).for_each(live);
 }
+
+/// Programs built against earlier releases can run the store without endpoint state, and so cannot announce it.
+#[test]
+fn a_replica_without_endpoint_state_shares_the_database() {
+    let stateless = |site| {
+        let full = Full::full(1, CoreConfig::default(), history::Config::default(), record(site, 1), &Restored::default());
+        and_kv(full, &Disk::new())
+    };
+    let mut cluster = Cluster::of(|site| if site == N { stateless(site) } else { new(site, 1, &Disk::new()) });
+    cluster.put(1, "a", "1").unwrap();
+    cluster.put(N, "b", "1").unwrap();
+    cluster.run(1);
+    assert!((1..=N).all(|i| cluster.0.site(i).kv().unwrap().base().len() == 2));
+}

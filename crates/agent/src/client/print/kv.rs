@@ -78,7 +78,10 @@ pub(in crate::client) fn deleted(key: &str, done: &Value) {
 }
 
 pub(in crate::client) fn merged(done: &Value) {
-    println!("one database with {}", names(&done["with"]));
+    match done["with"].as_array() {
+        Some(with) if with.is_empty() => println!("this agent's copy is accepted as complete"),
+        _ => println!("one database with {}", names(&done["with"])),
+    }
 }
 
 /// One line for one change.
@@ -93,13 +96,17 @@ pub(in crate::client) fn change(change: &Value) -> String {
 }
 
 pub(in crate::client) fn status(status: &Value) {
-    let stage = match word(&status["stage"]) {
-        "whole" => "all of it is here",
-        "filling" => "some of it is still to come",
-        _ => "nobody was met yet who has it",
-    };
     let bytes = |name: &str| BinaryBytes(status[name].as_u64().unwrap_or_default());
-    println!("{:<12} {stage}", "stage");
+    // Older agents report only the stage.
+    println!("{:<12} {}", "state", status["state"].as_str().unwrap_or_else(|| word(&status["stage"])));
+    if let Some(reason) = status["reason"].as_str() {
+        println!("{:<12} {}", "reason", shown(reason.split_once(": ").map_or(reason, |(_, reason)| reason)));
+    }
+    if let Some(lag) = status["lag"].as_u64() {
+        let ago = |ms: u64| format!("{} ago", humantime::format_duration(Duration::from_secs(ms / 1000)));
+        println!("{:<12} {}", "compared", status["last_comparison_ms"].as_u64().map_or_else(|| "never".into(), ago));
+        println!("{:<12} {lag}", "lag");
+    }
     println!("{:<12} {}", "keys", status["keys"]);
     println!("{:<12} {}", "deleted", status["deleted"]);
     println!("{:<12} {} of {}", "size", bytes("bytes"), bytes("max"));

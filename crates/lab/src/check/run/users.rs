@@ -8,7 +8,7 @@ use crate::check::watch::Watcher;
 use crate::cluster::{copy, id};
 use bruit_kit::Order::Place;
 use bruit_kit::{Ledger, Span, Version};
-use bruit_kv::{Ack, Event, Expected, Kv, Name, Order, Row, Stage};
+use bruit_kv::{Ack, Event, Expected, Kv, Name, Order, Row, Stage, SyncState};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -17,8 +17,6 @@ use std::time::Duration;
 const WAIT: Duration = Duration::from_secs(5);
 /// How often an operator looks, in the calm, whether there are several databases.
 const OPERATOR: u64 = 2_000;
-/// Who finds no donor goes on with what it has after a minute, which it counts in whole seconds of its own clock.
-const ORPHANED: Duration = Duration::from_secs(58);
 
 /// All of them.
 pub(super) struct Users {
@@ -27,8 +25,8 @@ pub(super) struct Users {
     pub(super) data: Data,
     /// One at each host.
     watchers: Vec<Watcher>,
-    /// For how long each host's process has been looking for a donor, pauses aside.
-    unserved: Vec<Duration>,
+    /// Hosts whose incomplete copy the operator has just accepted.
+    accepted: BTreeSet<u32>,
     /// Hosts whose clock was set.
     set: BTreeSet<u32>,
     /// Hosts on whose disk something flipped since their last start.
@@ -42,7 +40,7 @@ impl Users {
         let (ear, heard) = channel();
         let watchers = (0..hosts).map(|_| Watcher::default()).collect();
         let (data, set, damaged) = (Data::default(), BTreeSet::new(), BTreeSet::new());
-        Users { ear, heard, data, watchers, unserved: vec![Duration::ZERO; hosts as usize], set, damaged, wrong: None }
+        Users { ear, heard, data, watchers, accepted: BTreeSet::new(), set, damaged, wrong: None }
     }
 
     pub(super) fn ear(&self) -> Sender<(u32, Event)> {
@@ -128,34 +126,65 @@ impl Run<'_> {
         let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
         let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::base).collect();
         self.users.data.begins(node, &others);
-        self.users.unserved[node as usize] = Duration::ZERO;
+        self.users.accepted.remove(&node);
         if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
             self.users.data.comes_back(kv);
         }
     }
 
-    /// So much time is about to pass.
-    pub(super) fn wait_for_donors(&mut self, span: Duration) {
-        for node in (0..self.case.nodes).filter(|node| self.case.kv && !self.world.is_paused(*node)) {
-            let looks = self.kv(node).is_some_and(|kv| kv.stage() != Stage::Whole && kv.friends().is_empty());
-            let unserved = &mut self.users.unserved[node as usize];
-            *unserved = if looks { *unserved + span } else { Duration::ZERO };
+    /// Tells each replica that is not synced whether its seeds have been reached, as the library does.
+    pub(super) fn check_seeds(&mut self) {
+        if self.case.kv {
+            (0..self.case.nodes).for_each(|node| self.check_seeds_of(node));
         }
     }
 
-    /// A node says that it is whole. Who met nobody is so by itself, with a database of its own, and may have left that for another by
-    /// now; and what is for one of two that go by one name may come to the other.
-    fn is_whole(&self, node: u32) -> Result<(), Violation> {
-        let Some(kv) = self.kv(node).filter(|kv| kv.stage() == Stage::Whole) else { return Ok(()) };
-        let is_like = |other: &&Kv| other.id() == kv.id() && other.stage() == Stage::Whole;
-        let others = (0..self.case.nodes).filter(|other| *other != node).filter_map(|other| self.kv(other));
-        let others: Vec<_> = others.filter(is_like).map(Kv::base).collect();
-        let alone = self.known[node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
-        if !alone || others.is_empty() || self.users.unserved[node as usize] >= ORPHANED {
+    pub(super) fn check_seeds_of(&mut self, node: u32) {
+        let Some(kv) = self.kv(node).filter(|kv| kv.state() != SyncState::Synced && self.can_act(node)) else { return };
+        let swim = self.world.protocol(node).swim();
+        let is_reached = |seed: &u32| *seed == node || swim.member(id(*seed)).is_some_and(|member| member.is_live());
+        let is_awaiting = !self.case.seeds.iter().all(is_reached);
+        if is_awaiting != kv.is_awaiting_seeds() {
+            self.world.command(node, |full, cx| full.in_kv(cx, |kv, _| kv.set_awaiting_seeds(is_awaiting)));
+        }
+    }
+
+    /// K1: a replica has become readable. The witnesses are the readable replicas of its database: the running ones, or else those on
+    /// disks. If there are none it has created the database, and its seeds are the witnesses.
+    fn is_whole(&mut self, node: u32) -> Result<(), Violation> {
+        // Messages for one of two processes with the same name may reach the other.
+        let is_unique = self.known[node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
+        let Some(database) = self.kv(node).filter(|kv| kv.state().is_readable()).map(Kv::id) else { return Ok(()) };
+        if self.users.accepted.remove(&node) || !is_unique {
             return Ok(());
         }
-        let found = self.users.data.is_whole(node, kv, &others);
+        let hosts = self.case.nodes;
+        let others = || (0..hosts).filter(|other| *other != node);
+        let is_replica = |kv: &&Kv| kv.id() == database && kv.state().is_readable();
+        let mut disks: Vec<(u32, Kv)> = Vec::new();
+        if !others().filter_map(|other| self.kv(other)).any(|kv| is_replica(&kv)) {
+            disks = others().map(|host| (host, copy(id(host), self.world.disk(host)))).collect();
+        }
+        let running = others().filter_map(|other| self.kv(other));
+        let mut witnesses: Vec<&Kv> = running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
+        if witnesses.is_empty() {
+            let seeds = disks.iter().filter(|(host, kv)| self.case.seeds.contains(host) && kv.state().is_readable());
+            witnesses.extend(seeds.map(|(_, kv)| kv));
+        }
+        let (Some(kv), false) = (self.kv(node), witnesses.is_empty()) else { return Ok(()) };
+        let found = self.users.data.is_whole(node, kv, &witnesses.into_iter().map(Kv::base).collect::<Vec<_>>());
         found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
+    }
+
+    /// Whether a replica waits for data that no running node has, so that only the operator can help.
+    fn is_orphaned(&self, node: u32) -> bool {
+        let Some(kv) = self.kv(node).filter(|kv| !kv.state().is_readable()) else { return false };
+        let mut readable = (0..self.case.nodes).filter_map(|other| self.kv(other)).filter(|kv| kv.state().is_readable());
+        let has_data = |kv: &Kv| !kv.base().is_empty() || kv.base().gone() > 0;
+        match kv.state() {
+            SyncState::Discovering => readable.next().is_none() && (kv.is_awaiting_seeds() || kv.outlook().failed_members),
+            _ => !readable.any(|other| (kv.id() == 0 || other.id() == kv.id()) && has_data(other)),
+        }
     }
 
     /// Its process ends, and may be the last of its host.
@@ -188,16 +217,21 @@ impl Run<'_> {
         Err(self.violation(Invariant::K6, Some(node), what))
     }
 
-    /// In the calm somebody sees that there are several databases, and says that they belong together.
+    /// After the faults an operator merges independent databases, and accepts a copy whose donors are gone.
     pub(super) fn operate(&mut self, before: Duration) {
         let turn = |at: Duration| at.as_millis() as u64 / OPERATOR;
         if !self.calm || turn(before) == turn(self.world.now()) {
             return;
         }
-        let is_apart = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(|kv| kv.apart().next().is_some());
-        if let Some(node) = (0..self.case.nodes).find(is_apart) {
-            self.note(None, || format!("{node} is told to merge"));
-            let _ = self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
+        let has_conflict = |kv: &Kv| kv.state().is_readable() && kv.apart().next().is_some();
+        let is_apart = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
+        let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
+        let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(is_apart)) else { return };
+        self.note(None, || format!("{node} is told to merge"));
+        let _ = self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
+        if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
+            self.users.accepted.insert(node);
+            self.users.data.comes_back(kv);
         }
     }
 
@@ -212,8 +246,8 @@ impl Run<'_> {
         };
         let (rows, ending) = (lasting(one), self.users.data.ending());
         for (node, kv) in &copies {
-            let what = if kv.stage() != Stage::Whole {
-                format!("has not all of the database, but is {:?}", kv.stage())
+            let what = if kv.stage() != Stage::Whole || !kv.is_ready() {
+                format!("is {} and not ready", kv.state())
             } else if kv.id() != one.id() {
                 format!("has another database than node {first}")
             } else if let Some(key) = differing(kv, one).find(|key| !ending.contains(key)) {

@@ -1,0 +1,98 @@
+//! Tells a new replica whether all of its seeds have been reached. One that has not may hold the cluster's data.
+
+use crate::error::Stopped;
+use crate::event::Event;
+use crate::handle::Orders;
+use crate::node::Node;
+use crate::seeds::{OwnAddresses, join, resolve_all};
+use crate::subscribers::Events;
+use bruit_stacks::Full;
+use bruit_stacks::kv::SyncState;
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// The interval between checks against the member list.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval between lookups, and between direct attempts to reach a seed.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct SeedCheck {
+    orders: Orders<Full>,
+    events: Events<Event>,
+    own: OwnAddresses,
+    seeds: Vec<String>,
+    /// Addresses through which a join has succeeded.
+    joined: BTreeSet<SocketAddr>,
+}
+
+/// Runs until the replica is synced or the node stops.
+pub(crate) fn run(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
+    let (orders, own) = (node.handle().orders().clone(), OwnAddresses::of(node));
+    let mut check = SeedCheck { orders, events: node.events(), own, seeds, joined: BTreeSet::new() };
+    async move { while check.round().await == Ok(true) {} }
+}
+
+impl SeedCheck {
+    /// Looks the seeds up and checks them until the next lookup is due. Returns whether to continue.
+    async fn round(&mut self) -> Result<bool, Stopped> {
+        let lookups = resolve_all(&self.seeds, Instant::now() + LOOKUP_TIMEOUT).await;
+        // Only the answer that a name does not exist rules out a node behind it.
+        let is_unresolved = lookups.iter().any(|lookup| lookup.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound));
+        let mut seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().flatten().collect();
+        seeds.iter_mut().for_each(|addresses| addresses.retain(|address| !self.own.contains(*address)));
+        let (end, mut has_asked) = (Instant::now() + LOOKUP_INTERVAL, false);
+        while Instant::now() < end {
+            let members = self.member_addresses().await?;
+            let is_reached = |address: &SocketAddr| members.contains(address) || self.joined.contains(address);
+            let unreached: Vec<_> = seeds.iter().filter(|seed| !seed.is_empty() && !seed.iter().any(is_reached)).collect();
+            let state = self.report(is_unresolved || !unreached.is_empty()).await?;
+            if state == Some(SyncState::Synced) {
+                return Ok(false);
+            }
+            // A seed may be a member that advertises another address. Only a join through it can tell.
+            if state == Some(SyncState::Discovering) && !members.is_empty() && !std::mem::replace(&mut has_asked, true) {
+                for seed in unreached {
+                    join(&self.orders, seed.clone()).await?;
+                }
+            }
+            self.note_joins(Instant::now() + CHECK_INTERVAL).await?;
+        }
+        Ok(true)
+    }
+
+    async fn member_addresses(&self) -> Result<BTreeSet<SocketAddr>, Stopped> {
+        self.orders
+            .order(|node, _| {
+                let others = node.protocol().swim().members().skip(1).filter(|member| member.is_live());
+                others.flat_map(|member| member.record.addresses()).copied().collect()
+            })
+            .await
+    }
+
+    async fn report(&self, is_awaiting: bool) -> Result<Option<SyncState>, Stopped> {
+        self.orders
+            .order(move |node, now| {
+                node.command(now, |full, cx| {
+                    full.in_kv(cx, |kv, cx| {
+                        kv.set_awaiting_seeds(is_awaiting);
+                        kv.poll(cx);
+                    })
+                });
+                node.protocol().kv().map(|kv| kv.state())
+            })
+            .await
+    }
+
+    async fn note_joins(&mut self, until: Instant) -> Result<(), Stopped> {
+        while let Ok(event) = timeout_at(until, self.events.next()).await {
+            if let Event::Joined { contact } = event.ok_or(Stopped)? {
+                self.joined.extend(self.orders.order(move |node, _| node.address(contact)).await?);
+            }
+        }
+        Ok(())
+    }
+}

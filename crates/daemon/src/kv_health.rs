@@ -1,0 +1,120 @@
+//! The health of the key-value store, with the cause and remedy of each problem.
+
+use crate::LOG;
+use bruit::kv::{Awaiting, Degradation, SyncState, SyncStatus};
+use bruit::proto::Time;
+use bruit::stacks::Full;
+use bruit::{Node, PeerId, Stopped};
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// The share of its limit, in percent, from which the store counts as nearly full.
+const NEARLY_FULL: u64 = 90;
+/// How often the sync state is checked for the log.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// A node that waits for less than this is just starting, which is not worth a warning.
+const QUIET_START: u32 = 5;
+
+/// The checks of the key-value store. All hold on a node without one.
+pub(crate) struct KvHealth {
+    /// The replica has a complete copy and has caught up after its start.
+    pub(crate) is_ready: bool,
+    pub(crate) has_room: bool,
+    /// No member has an independently created database.
+    pub(crate) is_united: bool,
+    pub(crate) problems: Vec<String>,
+}
+
+impl KvHealth {
+    pub(crate) async fn of(node: &Node) -> Result<KvHealth, Stopped> {
+        let now = node.now();
+        node.handle().look(move |full| KvHealth::read(full, now)).await
+    }
+
+    fn read(full: &Full, now: Time) -> KvHealth {
+        let Some(kv) = full.kv() else {
+            return KvHealth { is_ready: true, has_room: true, is_united: true, problems: Vec::new() };
+        };
+        let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
+        let (status, apart) = (kv.sync_status(now), kv.apart().map(name).collect::<Vec<_>>().join(", "));
+        let space = space_problem(kv.base().bytes(), kv.base().tombstone_bytes(), kv.max());
+        let (has_room, is_united) = (space.is_none(), apart.is_empty());
+        let problems = [
+            sync_problem(&status).filter(|_| !status.ready),
+            space,
+            (!is_united)
+                .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
+            kv.base().fast_clock().map(|(peer, ahead)| {
+                let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
+                let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
+                format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))
+            }),
+        ];
+        KvHealth { is_ready: status.ready, has_room, is_united, problems: problems.into_iter().flatten().collect() }
+    }
+}
+
+/// Why the replica is not synced, and what to do about it.
+pub(crate) fn sync_problem(status: &SyncStatus) -> Option<String> {
+    const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
+    let cause = match status.state {
+        SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
+        _ => "",
+    };
+    let waiting = match status.awaiting? {
+        Awaiting::Seeds => format!("a seed that may hold the cluster's data has not been reached; {NEW_CLUSTER}"),
+        Awaiting::FailedMembers => format!("a failed member may hold the cluster's data; {NEW_CLUSTER}"),
+        Awaiting::Members => "waiting for the members to report whether they hold data".into(),
+        Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
+        Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and restart the agent".into(),
+        Awaiting::Donor if status.state.is_readable() => "no other replica is reachable, so reads may be stale".into(),
+        Awaiting::Donor => {
+            "no replica with a complete copy is reachable; start one, or accept this copy with `bruit kv merge --yes`".into()
+        }
+        _ => "comparing with its peers".into(),
+    };
+    Some(format!("the key-value store is {}{cause}: {waiting}", status.state.name().replace('-', " ")))
+}
+
+fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String> {
+    let percent = bytes.saturating_mul(100) / limit.max(1);
+    let remedy = if tombstone_bytes > bytes / 2 {
+        "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the data into a new cluster"
+    } else {
+        "raise kv.max on all nodes, or delete values"
+    };
+    (percent >= NEARLY_FULL).then(|| format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}"))
+}
+
+/// Logs why the store is unavailable whenever the reason changes, and when it is available again.
+pub(crate) async fn log_sync_state(node: Node) {
+    let (mut logged, mut rounds) = (None, 0);
+    while let Ok(status) = node.kv().sync_status().await {
+        let reason = Some((status.state, status.awaiting)).filter(|_| !status.state.is_readable());
+        rounds = if reason.is_some() { rounds + 1 } else { 0 };
+        if reason != logged && (reason.is_none() || rounds > QUIET_START || matches!(status.state, SyncState::Degraded(_))) {
+            logged = reason;
+            match sync_problem(&status).filter(|_| reason.is_some()) {
+                Some(problem) if status.awaiting == Some(Awaiting::Transfer) => info!(target: LOG, "{problem}"),
+                Some(problem) => warn!(target: LOG, "{problem}"),
+                None => info!(target: LOG, "the key-value store is available"),
+            }
+        }
+        tokio::time::sleep(LOG_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_full_of_tombstones_is_not_told_to_delete() {
+        assert_eq!(space_problem(899, 0, 1000), None);
+        assert!(
+            space_problem(900, 100, 1000).is_some_and(|problem| problem.contains("90 %") && problem.contains("delete values"))
+        );
+        let problem = space_problem(950, 900, 1000).expect("nearly full");
+        assert!(problem.contains("tombstones") && problem.contains("raise kv.max") && !problem.contains("delete"), "{problem}");
+    }
+}

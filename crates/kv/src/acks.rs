@@ -1,0 +1,249 @@
+//! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to answer.
+//!
+//! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A replica answers a request with
+//! [`Message::Kept`] once it has received and persisted all of its versions, whether the request or the data arrived first.
+
+use crate::base::Base;
+use crate::kv::{Cx, Event, Kv};
+use crate::message::Message;
+use crate::name::Name;
+use crate::replicas::choose;
+use bruit_kit::{Set, Version};
+use bruit_proto::{Duration, PeerId, Time, mutant};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most writes that wait for acknowledgements.
+pub(crate) const MAX_PENDING_WRITES: usize = 1024;
+/// The most requests of peers that wait for an answer, at most 1,000 versions each. Further ones are dropped and sent again.
+const MAX_REQUESTS: usize = 1024;
+/// The interval at which unanswered requests are sent again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// A request whose data has not arrived is dropped this long after it was last received.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How many versions fit into one request: each takes 33 bytes, after a tag, an id of up to 5 bytes and a count of up to 2.
+pub(crate) fn versions_per_request(packet: usize) -> usize {
+    ((packet - 8) / 33).min(crate::message::MANY)
+}
+
+/// The copies of a write that have been acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Safe {
+    /// Copies on disk.
+    pub disks: u32,
+    /// Copies in the memory of nodes that have no disk.
+    pub memories: u32,
+}
+
+impl Safe {
+    fn add(&mut self, disk: bool) {
+        if disk { self.disks += 1 } else { self.memories += 1 }
+    }
+
+    /// The total number of copies.
+    pub fn nodes(self) -> u32 {
+        self.disks + self.memories
+    }
+}
+
+/// Allocates request ids. They start at random, so that late answers to the previous process do not match.
+#[derive(Debug, Default)]
+pub(crate) struct RequestIds(pub(crate) u32);
+
+impl RequestIds {
+    /// Returns the first of `count` consecutive ids.
+    pub(crate) fn take(&mut self, count: usize) -> u32 {
+        let first = self.0;
+        self.0 = first.wrapping_add(count as u32);
+        first
+    }
+}
+
+/// A write whose caller is waiting.
+#[derive(Debug)]
+pub(crate) struct PendingWrite {
+    /// The id of the write and of its first request.
+    id: u32,
+    /// The write is on the local disk once the log has reached this position.
+    position: u64,
+    is_persisted: bool,
+    safe: Safe,
+    /// The number of copies to wait for, including the local one.
+    wanted: u32,
+    /// The versions of each request.
+    requests: Vec<Vec<Version<Name>>>,
+    /// The requests that each peer has answered.
+    answered: BTreeMap<PeerId, BTreeSet<usize>>,
+    /// The data is too large to arrive reliably in datagrams, and has not been sent by stream yet.
+    needs_stream: bool,
+    /// The peers that it is to be sent to as soon as a stream is free.
+    stream_to: Vec<PeerId>,
+    deadline: Time,
+    retry_at: Time,
+}
+
+impl PendingWrite {
+    pub(crate) fn new(id: u32, position: u64, requests: Vec<Vec<Version<Name>>>, now: Time, ack: crate::Ack) -> PendingWrite {
+        PendingWrite {
+            id,
+            position,
+            is_persisted: false,
+            safe: Safe::default(),
+            wanted: ack.nodes,
+            requests,
+            answered: BTreeMap::new(),
+            needs_stream: false,
+            stream_to: Vec::new(),
+            deadline: now + ack.within,
+            retry_at: now,
+        }
+    }
+
+    pub(crate) fn by_stream(self, needs_stream: bool) -> PendingWrite {
+        PendingWrite { needs_stream, ..self }
+    }
+
+    fn is_done(&self) -> bool {
+        self.is_persisted && self.safe.nodes() >= self.wanted
+    }
+
+    /// The number of peers that must still acknowledge it.
+    fn missing(&self) -> u32 {
+        self.wanted.saturating_sub(self.safe.nodes() + u32::from(!self.is_persisted))
+    }
+
+    pub(crate) fn next_timeout(&self) -> Time {
+        if self.missing() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
+    }
+
+    pub(crate) fn on_kept(&mut self, peer: PeerId, id: u32, disk: bool) {
+        let index = id.wrapping_sub(self.id) as usize;
+        if index < self.requests.len() {
+            let answered = self.answered.entry(peer).or_default();
+            if answered.insert(index) && answered.len() == self.requests.len() {
+                self.safe.add(disk);
+            }
+        }
+    }
+
+    /// Sends the unanswered requests, and returns the peers that were asked.
+    fn send_requests(&mut self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
+        self.retry_at = cx.now + RETRY_INTERVAL;
+        // Peers that have answered in part come first. One more than needed is asked, since one may be slow.
+        let partial = self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
+        let mut peers: Vec<PeerId> = partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
+        let skip = |peer| peers.contains(&peer) || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len());
+        peers.extend(choose(cx.rng, replicas, (self.missing() as usize).saturating_add(1) - peers.len(), skip));
+        for peer in &peers {
+            let is_answered = |index: &usize| self.answered.get(peer).is_some_and(|answered| answered.contains(index));
+            for index in (0..self.requests.len()).filter(|index| !is_answered(index)) {
+                cx.send(*peer, Message::Have(self.id.wrapping_add(index as u32), self.requests[index].clone()));
+            }
+        }
+        peers
+    }
+}
+
+/// A peer's request that cannot be answered yet.
+#[derive(Debug)]
+pub(crate) struct Request {
+    peer: PeerId,
+    id: u32,
+    waits_for: WaitsFor,
+}
+
+#[derive(Debug)]
+enum WaitsFor {
+    /// These versions, until a deadline.
+    Data(Vec<Version<Name>>, Time),
+    /// The log to reach this position.
+    Disk(u64),
+}
+
+impl Request {
+    /// Returns whether the request can be answered. `persisted` is the position that the log has reached.
+    fn advance(&mut self, base: &Base, persisted: u64) -> bool {
+        if let WaitsFor::Data(missing, _) = &mut self.waits_for {
+            while missing.pop_if(|version| base.has(*version)).is_some() {}
+            if missing.is_empty() {
+                self.waits_for = WaitsFor::Disk(base.unsaved.last());
+            }
+        }
+        matches!(self.waits_for, WaitsFor::Disk(position) if position <= persisted || mutant("kept said before the disk has it"))
+    }
+}
+
+impl Kv {
+    pub(crate) fn on_have(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<Version<Name>>) {
+        if !self.may_acknowledge(peer, versions.is_empty()) {
+            return;
+        }
+        let known = self.requests.iter_mut().find(|request| (request.peer, request.id) == (peer, id));
+        match known.map(|request| &mut request.waits_for) {
+            Some(WaitsFor::Data(_, deadline)) => *deadline = now + REQUEST_TIMEOUT,
+            Some(WaitsFor::Disk(_)) => {}
+            None => {
+                if self.requests.len() < MAX_REQUESTS {
+                    self.requests.push(Request { peer, id, waits_for: WaitsFor::Data(versions, now + REQUEST_TIMEOUT) });
+                }
+            }
+        }
+    }
+
+    /// Answers the requests whose versions are now persisted, and drops those that have timed out.
+    pub(crate) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
+        let (base, persisted, disk) = (self.repair.ledger(), self.saver.persisted(), self.config.disk);
+        self.requests.retain_mut(|request| {
+            if request.advance(base, persisted) {
+                cx.send(request.peer, Message::Kept(request.id, disk));
+                return false;
+            }
+            !matches!(request.waits_for, WaitsFor::Data(_, deadline) if deadline <= cx.now)
+        });
+    }
+
+    /// The local log has reached `position`.
+    pub(crate) fn on_persisted(&mut self, position: u64) {
+        for write in self.writes.iter_mut().filter(|write| !write.is_persisted && write.position <= position) {
+            write.is_persisted = true;
+            write.safe.add(self.config.disk);
+        }
+    }
+
+    /// The disk has lost a batch. Its entries are written again at later positions, so no earlier position proves anything.
+    pub(crate) fn on_batch_lost(&mut self, cx: Cx<'_, '_>) {
+        self.requests.clear();
+        for write in self.writes.extract_if(.., |write| !write.is_persisted) {
+            cx.notify(Event::Written { id: write.id, safe: write.safe, done: false });
+        }
+    }
+
+    /// Sends the requests that are due, and reports the writes that are complete or have timed out.
+    pub(crate) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
+        let now = cx.now;
+        for write in self.writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
+            cx.notify(Event::Written { id: write.id, safe: write.safe, done: write.is_done() });
+        }
+        for i in 0..self.writes.len() {
+            let write = &mut self.writes[i];
+            if write.missing() > 0 && now >= write.retry_at {
+                let peers = write.send_requests(cx, self.replicas.active());
+                if !peers.is_empty() && std::mem::take(&mut write.needs_stream) {
+                    write.stream_to = peers;
+                    self.postpone_sync(now);
+                }
+            }
+            self.stream_write(cx, i);
+        }
+    }
+
+    fn stream_write(&mut self, cx: Cx<'_, '_>, index: usize) {
+        let mut peers = std::mem::take(&mut self.writes[index].stream_to);
+        if peers.is_empty() {
+            return;
+        }
+        let requests = std::mem::take(&mut self.writes[index].requests);
+        peers.retain(|peer| !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, requests.iter().flatten().copied())));
+        (self.writes[index].stream_to, self.writes[index].requests) = (peers, requests);
+    }
+}

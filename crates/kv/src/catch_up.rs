@@ -1,0 +1,103 @@
+//! How a readable replica proves that it has received the writes that it missed.
+//!
+//! Anti-entropy moves the data. This module probes a few readable replicas until every key range has matched each of them.
+
+use crate::compare::{self, PROBE_INTERVAL, Ranges};
+use crate::discovery::{ANNOUNCEMENT_GRACE, WITNESSES};
+use crate::kv::{Cx, Kv};
+use crate::replicas::choose;
+use crate::sync::Input;
+use bruit_proto::{Duration, PeerId, Time};
+
+/// A key that is rewritten faster than it replicates keeps its range from ever matching. After this long the replica falls back
+/// to a full transfer, which always ends.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Progress of a replica that is catching up.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    /// The peers that are probed, and the ranges that have matched each.
+    witnesses: Vec<(PeerId, Ranges)>,
+    /// Since when there has been a witness.
+    probing_since: Option<Time>,
+    next_probe: Time,
+    /// The node is not ready until it has caught up. This holds after a start, but a serving node is not taken out of service.
+    gates_readiness: bool,
+}
+
+impl CatchUp {
+    pub(crate) fn gate_readiness(&mut self) {
+        self.gates_readiness = true;
+    }
+
+    pub(crate) fn gates_readiness(&self) -> bool {
+        self.gates_readiness
+    }
+
+    pub(crate) fn on_match(&mut self, peer: PeerId, ranges: Ranges) {
+        if let Some((_, matched)) = self.witnesses.iter_mut().find(|(witness, _)| *witness == peer) {
+            matched.add(ranges);
+        }
+    }
+}
+
+impl Kv {
+    /// Whether no live member can have writes that this node lacks.
+    pub(crate) fn has_nobody_to_catch_up_from(&self) -> bool {
+        self.replicas.readable().next().is_none() && self.knows_all_members()
+    }
+
+    fn knows_all_members(&self) -> bool {
+        self.all_replied() && !self.outlook.unknown_members && !self.outlook.joining
+    }
+
+    /// Returns when it must be called again.
+    pub(crate) fn advance_catch_up(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        self.choose_witnesses(cx);
+        if self.catch_up.witnesses.is_empty() {
+            self.catch_up.probing_since = None;
+            let is_only_replica = self.has_nobody_to_catch_up_from()
+                && !(self.outlook.failed_members || self.is_awaiting_seeds() || self.repair.is_fetching());
+            if is_only_replica {
+                self.apply(cx, Input::CaughtUp);
+            }
+            return None;
+        }
+        let elapsed = cx.now.since(*self.catch_up.probing_since.get_or_insert(cx.now));
+        let witnesses = &self.catch_up.witnesses;
+        let matched = witnesses.iter().filter(|(_, ranges)| ranges.is_all()).count();
+        let has_enough = witnesses.len() == WITNESSES || self.knows_all_members() || elapsed >= ANNOUNCEMENT_GRACE;
+        // A witness that never matches may be behind itself, or unreachable from here.
+        let settles_for_fewer = matched > 0 && elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching();
+        if (matched == witnesses.len() && has_enough) || settles_for_fewer {
+            self.comparisons.on_success(cx.now);
+            self.apply(cx, Input::CaughtUp);
+            return None;
+        }
+        if cx.now >= self.catch_up.next_probe {
+            self.catch_up.next_probe = cx.now + PROBE_INTERVAL;
+            for (peer, _) in witnesses.iter().filter(|(_, ranges)| !ranges.is_all()) {
+                cx.send(*peer, compare::probe(self.repair.ledger()));
+            }
+            // At random, because a node that is fetching cannot donate, and replicas that restart together time out together.
+            if elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && cx.rng.below(16) == 0 {
+                let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
+                self.start_transfer(cx, donor);
+            }
+        }
+        Some(self.catch_up.next_probe)
+    }
+
+    fn choose_witnesses(&mut self, cx: Cx<'_, '_>) {
+        let (witnesses, replicas) = (&mut self.catch_up.witnesses, &self.replicas);
+        witnesses.retain(|(peer, _)| replicas.is_readable(*peer));
+        let skip = |peer| !replicas.is_readable(peer) || witnesses.iter().any(|(witness, _)| *witness == peer);
+        for peer in choose(cx.rng, replicas.active(), WITNESSES - witnesses.len(), skip) {
+            if self.catch_up.witnesses.is_empty() {
+                self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
+            }
+            self.catch_up.witnesses.push((peer, Ranges::default()));
+            self.catch_up.next_probe = cx.now;
+        }
+    }
+}

@@ -1,0 +1,313 @@
+//! The handshake, in which nodes learn which database their peers have, and the creation of the first database.
+
+use crate::kv::{Cx, Event, Kv, TICK};
+use crate::message::Message;
+use crate::origin::{Origin, Verdict};
+use crate::replicas::Role;
+use crate::sync::{Awaiting, Input, SyncState};
+use bruit_proto::{Context, Duration, PeerId, Time, mutant};
+
+/// The most handshakes that are retried per tick.
+const MAX_RETRIES: usize = 64;
+/// Unanswered handshakes are retried with exponential backoff up to this many ticks: the peer may not run the store.
+const MAX_BACKOFF: u32 = 16;
+/// The same limit for a node that is not synced and depends on the answers.
+const MAX_BACKOFF_UNSYNCED: u32 = 2;
+/// For this long a new node accepts only donors that were readable before it started, since others may lack recent writes.
+const PREFER_ESTABLISHED: Duration = Duration::from_secs(2);
+/// This many replicas settle a question without waiting for the other peers, of which a large cluster always has a silent one.
+pub(crate) const WITNESSES: usize = 3;
+/// How long members that have not announced their features can delay a node that already has an answer from a replica.
+pub(crate) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
+
+/// The state of handshakes and of the search for a database.
+#[derive(Debug, Default)]
+pub(crate) struct Discovery {
+    /// Ticks since a peer appeared or changed its role.
+    quiet_ticks: u32,
+    /// Every peer must be sent this node's origin at the end of the turn.
+    must_announce: bool,
+    /// A seed has not been reached.
+    awaiting_seeds: bool,
+    /// Since when nothing has stood in the way of creating a database.
+    clear_since: Option<Time>,
+    /// A complete but empty database that a peer has offered, and when the first such offer came.
+    offer: Option<(Origin, Time)>,
+    /// This process created the database, and no peer has shared it yet.
+    provisional: bool,
+    /// The operator has asked to merge with the next independently created database.
+    merge_requested: bool,
+    /// When this node last adopted another database.
+    adopted_at: Option<Time>,
+    /// The last member that sent a handshake without being among the peers.
+    unlisted: Option<PeerId>,
+}
+
+impl Discovery {
+    pub(crate) fn announce(&mut self) {
+        (self.must_announce, self.quiet_ticks) = (true, 0);
+    }
+
+    pub(crate) fn reset_backoff(&mut self) {
+        self.quiet_ticks = 0;
+    }
+
+    pub(crate) fn on_unlisted(&mut self, peer: PeerId) {
+        self.unlisted = Some(peer);
+    }
+}
+
+impl Kv {
+    /// The operator's override. A replica that is not readable accepts its copy as complete. A readable one merges its database
+    /// with the next independently created one that it meets.
+    pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
+        if self.state().is_readable() {
+            self.discovery.merge_requested = true;
+            for peer in self.apart() {
+                cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
+            }
+        } else {
+            self.create_if_missing(cx);
+            self.apply(cx, Input::OperatorAccepted);
+            self.flush(cx);
+        }
+    }
+
+    /// Sets whether one of the node's seeds has not been reached. Such a seed may hold data, so a new node does not create a
+    /// database in the meantime. Takes effect in the next turn.
+    pub fn set_awaiting_seeds(&mut self, awaiting: bool) {
+        self.discovery.awaiting_seeds = awaiting;
+    }
+
+    /// What [`set_awaiting_seeds`](Kv::set_awaiting_seeds) last set.
+    pub fn is_awaiting_seeds(&self) -> bool {
+        self.discovery.awaiting_seeds
+    }
+
+    /// Reports that the node has joined a cluster. A database that it created on its own says nothing about the cluster's data.
+    pub fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
+        if !std::mem::take(&mut self.discovery.provisional) {
+            return;
+        }
+        if self.has_data() {
+            self.apply(cx, Input::FellBehind);
+            self.catch_up.gate_readiness();
+        } else {
+            self.origin.id = 0;
+            self.replicas.clear();
+            self.apply(cx, Input::JoinedCluster);
+        }
+        self.flush(cx);
+    }
+
+    /// Takes the member, if any, that has sent a handshake although it is not among the peers. It runs the store without
+    /// announcing so, and the caller should add it to the peers.
+    pub fn take_unlisted(&mut self) -> Option<PeerId> {
+        self.discovery.unlisted.take()
+    }
+
+    /// Whether the store holds anything but shared keys.
+    pub(crate) fn has_data(&self) -> bool {
+        self.base().len() > self.base().shared().0 || self.base().gone() > 0
+    }
+
+    fn own_origin(&self, now: Time) -> Origin {
+        // A bootstrapping node passes on that data exists, even before the first entry has arrived.
+        let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
+        let age = match self.origin.id {
+            0 => {
+                Some(now.since(self.sync.since())).filter(|age| *age < PREFER_ESTABLISHED).unwrap_or_default().as_millis() as u64
+            }
+            _ => self.millis(now).saturating_sub(self.created_at),
+        };
+        Origin { age, filled, whole: self.state().is_readable(), ..self.origin.clone() }
+    }
+
+    /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
+    pub(crate) fn greet(&self, cx: Cx<'_, '_>, peer: PeerId) {
+        cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
+    }
+
+    pub(crate) fn on_meet(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
+        if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
+            // Only a reply takes this node's start time into account.
+            return self.greet(cx, peer);
+        }
+        self.classify(cx, peer, theirs);
+        if is_request {
+            let mut origin = self.own_origin(cx.now);
+            let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
+            if theirs.id == 0 && origin.whole && origin.filled && is_newer {
+                origin.id = 0;
+            }
+            cx.send(peer, Message::Meet(origin, false));
+        }
+    }
+
+    fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) {
+        let mine = self.own_origin(cx.now);
+        let role = match (mine.id, theirs.id) {
+            // It has a database but declines to donate for now.
+            (_, 0) if theirs.whole && self.replicas.is_active(peer) => return,
+            (_, 0) if theirs.whole || theirs.filled => Role::Unsettled,
+            (_, 0) => Role::New,
+            (0, _) if theirs.filled || (theirs.whole && self.state() != SyncState::Discovering) => {
+                return self.adopt_database(cx, peer, mine, theirs);
+            }
+            (0, _) if theirs.whole => {
+                let first = self.discovery.offer.as_ref().map_or(cx.now, |(_, first)| *first);
+                self.discovery.offer = Some((theirs.clone(), first));
+                Role::Empty
+            }
+            (0, _) => Role::Unsettled,
+            _ => match mine.meets(theirs) {
+                Verdict::Same => replica(theirs),
+                Verdict::Join if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
+                Verdict::Apart if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) => {
+                    self.discovery.merge_requested = false;
+                    return self.adopt_database(cx, peer, mine, theirs);
+                }
+                Verdict::Apart => Role::Apart,
+                Verdict::Join | Verdict::Wait => Role::Unsettled,
+            },
+        };
+        self.set_role(cx, peer, role);
+    }
+
+    fn set_role(&mut self, cx: Cx<'_, '_>, peer: PeerId, role: Role) {
+        let was_readable = self.replicas.is_readable(peer);
+        if self.replicas.set(peer, role) == Some(role) {
+            return;
+        }
+        match role {
+            Role::Replica { readable, .. } => {
+                self.discovery.provisional = false;
+                if readable && !was_readable {
+                    self.expiry.on_replica(cx.rng, peer, self.replicas.active().len());
+                }
+            }
+            Role::Apart => cx.notify(Event::Apart(peer)),
+            Role::New | Role::Empty | Role::Unsettled => self.discovery.reset_backoff(),
+        }
+    }
+
+    fn may_adopt(&self, now: Time, mine: &Origin, theirs: &Origin) -> bool {
+        // Each adoption is announced to all peers, so nodes that follow each other in a cycle would do nothing else.
+        let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
+        // Another database cannot supply the data that an incomplete copy lacks, unless it has absorbed this one.
+        !too_soon && (mine.whole || !mine.filled || theirs.merged.contains(&mine.id))
+    }
+
+    /// Switches to a peer's database and brings the local data along.
+    fn adopt_database(&mut self, cx: Cx<'_, '_>, peer: PeerId, mut mine: Origin, theirs: &Origin) {
+        let input = if mine.filled && mine.whole { Input::FellBehind } else { Input::DataFound };
+        mine.join(theirs);
+        self.set_origin(cx.now, mine);
+        self.abort_transfer();
+        if theirs.filled {
+            self.apply(cx, input);
+        }
+        self.set_role(cx, peer, replica(theirs));
+    }
+
+    fn set_origin(&mut self, now: Time, origin: Origin) {
+        self.created_at = self.millis(now).saturating_sub(origin.age);
+        self.origin = origin;
+        self.saver.save_metadata();
+        self.replicas.clear();
+        self.discovery.announce();
+        (self.discovery.adopted_at, self.discovery.offer, self.discovery.provisional) = (Some(now), None, false);
+    }
+
+    fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
+        if self.origin.id == 0 {
+            self.set_origin(cx.now, Origin { id: cx.rng.bits().max(1), age: 0, ..self.origin.clone() });
+            (self.discovery.adopted_at, self.discovery.provisional) = (None, cx.peers.is_empty());
+        }
+    }
+
+    /// Whether every peer has completed a handshake.
+    pub(crate) fn all_replied(&self) -> bool {
+        self.replicas.len() >= self.peer_count
+    }
+
+    /// What keeps a new node from concluding that it is among the first of its cluster.
+    pub(crate) fn obstacle(&self) -> Option<Awaiting> {
+        if self.discovery.awaiting_seeds {
+            Some(Awaiting::Seeds)
+        } else if self.outlook.failed_members {
+            Some(Awaiting::FailedMembers)
+        } else if self.outlook.joining || self.outlook.unknown_members || !self.all_replied() {
+            Some(Awaiting::Members)
+        } else {
+            self.replicas.having(|role| role != Role::New).next().map(|_| Awaiting::Donor)
+        }
+    }
+
+    /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns when it
+    /// must be called again.
+    pub(crate) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        if let Some((offer, first)) = self.discovery.offer.clone() {
+            let count = |role: Role| self.replicas.having(move |other| other == role).count();
+            let unanimous = self.all_replied() && count(Role::Unsettled) == 0;
+            if !unanimous && count(Role::Empty) < WITNESSES {
+                return None;
+            }
+            if self.outlook.unknown_members && cx.now < first + ANNOUNCEMENT_GRACE {
+                return Some(first + ANNOUNCEMENT_GRACE);
+            }
+            self.set_origin(cx.now, offer);
+        } else {
+            if self.obstacle().is_some() && !mutant("new node ignores unreachable members") {
+                self.discovery.clear_since = None;
+                return None;
+            }
+            // The lowest id goes first, so that nodes that start together usually create one database instead of merging many.
+            let is_first = self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
+            let wait = if is_first { self.config.alone } else { self.config.alone.saturating_mul(2) };
+            let since = *self.discovery.clear_since.get_or_insert(cx.now);
+            if cx.now.since(since) < wait {
+                return Some(since + wait.min(cx.now.since(since) + TICK));
+            }
+            self.create_if_missing(cx);
+        }
+        self.discovery.clear_since = None;
+        self.apply(cx, Input::NoDataExists);
+        None
+    }
+
+    /// Sends this node's origin to all peers if it has changed during the turn.
+    pub(crate) fn announce(&mut self, cx: Cx<'_, '_>) {
+        if std::mem::take(&mut self.discovery.must_announce) {
+            let origin = self.own_origin(cx.now);
+            for i in 0..cx.peers.len() {
+                cx.send(cx.peers.get(i), Message::Meet(origin.clone(), true));
+            }
+        }
+    }
+
+    /// Repeats the handshake with peers that are not yet replicas with a complete copy.
+    pub(crate) fn retry_handshakes(&mut self, cx: Cx<'_, '_>) {
+        let limit = if self.state().is_readable() { MAX_BACKOFF } else { MAX_BACKOFF_UNSYNCED };
+        self.discovery.quiet_ticks += 1;
+        let ticks = self.discovery.quiet_ticks;
+        if !ticks.is_power_of_two() && !ticks.is_multiple_of(limit) {
+            return;
+        }
+        let is_settled = |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
+        let mut peers: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
+        if peers.len() > MAX_RETRIES {
+            let first = cx.rng.below(peers.len() as u32);
+            peers.rotate_left(first as usize);
+            // Silent peers first: they are the ones that hold up a decision.
+            peers.sort_by_key(|peer| self.replicas.role(*peer).is_some());
+        }
+        for peer in peers.into_iter().take(MAX_RETRIES) {
+            self.greet(cx, peer);
+        }
+    }
+}
+
+fn replica(theirs: &Origin) -> Role {
+    Role::Replica { readable: theirs.whole || mutant("whole by one that is not"), has_data: theirs.filled }
+}

@@ -1,0 +1,195 @@
+//! Keeps replicas in agreement about TTLs.
+//!
+//! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do not matter while a process runs.
+//! Only the wall clock can tell how long a process was down, however, and the monotonic clock may stop in a suspended machine.
+//! Checksums cover versions but not deadlines, so anti-entropy cannot find the resulting errors.
+//!
+//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that remains. If any differs, it checks
+//! all of them:
+//!
+//! * After a restart the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer audits itself.
+//!   If all replicas have restarted, one of them stops waiting first and becomes the reference.
+//! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever makes a deadline later.
+
+use crate::item::Item;
+use crate::kv::{Cx, Kv};
+use crate::message::Message;
+use crate::name::Name;
+use bruit_antientropy as antientropy;
+use bruit_kit::{Hlc, Version};
+use bruit_proto::{Duration, PeerId, Rng, Time};
+use std::collections::BTreeMap;
+
+/// Deadlines within this many milliseconds of each other count as equal.
+const TOLERANCE_MS: u64 = 1000;
+/// The entries in a sample. A wrong clock shifts all deadlines alike, so a few suffice.
+const SAMPLE: usize = 16;
+/// The most unanswered requests, and the most bytes that their answers take unless a single one is larger.
+const WINDOW: usize = 32;
+const WINDOW_BYTES: usize = 64 << 10;
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// An entry is skipped after this many requests: the peers may not have its version.
+const MAX_ATTEMPTS: u32 = 3;
+/// About this many nodes audit a replica that appears, however large the cluster is.
+const AUDITORS: u32 = 4;
+
+#[derive(Debug, Default)]
+pub(crate) struct Expiry {
+    /// The entries with a TTL that were restored from disk, by deadline. Empty once they are verified.
+    unverified: Vec<Name>,
+    /// Some of them expired while the process was down, possibly because of a wrong clock.
+    expired_while_down: bool,
+    /// Rounds in which no peer has answered for the unverified entries.
+    silent_rounds: u32,
+    /// An audit should start, with this peer if one is given.
+    requested: Option<Option<PeerId>>,
+    audit: Option<Audit>,
+}
+
+#[derive(Debug, Default)]
+struct Audit {
+    peer: Option<PeerId>,
+    queue: Vec<Name>,
+    asked: BTreeMap<Name, Asked>,
+    is_sample: bool,
+    answered: bool,
+    retry_at: Time,
+}
+
+#[derive(Debug)]
+struct Asked {
+    version: Version<Name>,
+    size: usize,
+    since: Time,
+    attempts: u32,
+}
+
+/// An audit request is an anti-entropy request whose activation time, which the store does not use, is set.
+fn request(version: Version<Name>) -> Message {
+    Message::Repair(antientropy::Message::Want(Version { active: Hlc(version.at.0.saturating_add(1)), ..version }))
+}
+
+impl Expiry {
+    pub(crate) fn new(unverified: Vec<Name>, expired_while_down: bool) -> Expiry {
+        Expiry { unverified, expired_while_down, ..Expiry::default() }
+    }
+
+    /// Whether this request is another node's audit that must not be answered.
+    pub(crate) fn declines(&self, version: &Version<Name>) -> bool {
+        version.active != version.at && !self.unverified.is_empty()
+    }
+
+    /// A readable replica has appeared among `replicas` in total.
+    pub(crate) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
+        if rng.below(replicas.max(1) as u32) < AUDITORS {
+            self.requested = Some(Some(peer));
+        }
+    }
+
+    /// The monotonic clock may have stopped for a while.
+    pub(crate) fn on_clock_step(&mut self) {
+        self.requested = Some(None);
+    }
+}
+
+impl Kv {
+    /// Returns when it must be called again.
+    pub(crate) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        let is_due = self.expiry.audit.is_some() || self.expiry.requested.is_some() || !self.expiry.unverified.is_empty();
+        if !is_due || self.replicas.readable().next().is_none() {
+            return None;
+        }
+        let mut audit = self.expiry.audit.take().unwrap_or_else(|| self.start_audit(cx.now));
+        for item in self.base_mut().take_duplicates() {
+            self.compare_deadline(cx.now, &mut audit, item);
+        }
+        let is_retry = cx.now >= audit.retry_at;
+        if is_retry {
+            audit.retry_at = cx.now + RETRY_INTERVAL;
+            let base = self.base();
+            audit.asked.retain(|name, asked| asked.attempts < MAX_ATTEMPTS && base.version_of(*name) == Some(asked.version));
+            self.expiry.silent_rounds += u32::from(!audit.answered && !self.expiry.unverified.is_empty());
+        }
+        self.send_audit_requests(cx, &mut audit, is_retry);
+        let is_over = audit.asked.is_empty();
+        if (is_over && audit.answered) || (!audit.answered && self.expiry.silent_rounds > self.rounds_to_wait()) {
+            (self.expiry.unverified, self.expiry.silent_rounds) = (Vec::new(), 0);
+        }
+        self.base_mut().collect_duplicates(audit.asked.keys().copied().collect());
+        if is_over && self.expiry.unverified.is_empty() {
+            return None;
+        }
+        if is_over {
+            // The sample may have been overwritten or forgotten. The next round takes other entries.
+            let sampled = SAMPLE.min(self.expiry.unverified.len());
+            self.expiry.unverified.rotate_right(sampled);
+            audit.queue = self.sample();
+        }
+        Some(self.expiry.audit.insert(audit).retry_at)
+    }
+
+    fn start_audit(&mut self, now: Time) -> Audit {
+        let peer = self.expiry.requested.take().flatten().filter(|_| self.expiry.unverified.is_empty());
+        Audit { peer, queue: self.sample(), is_sample: true, retry_at: now + RETRY_INTERVAL, ..Audit::default() }
+    }
+
+    /// The entries that expire last, since only an entry that is still live somewhere shows a difference.
+    fn sample(&self) -> Vec<Name> {
+        match self.expiry.unverified.as_slice() {
+            [] => self.base().expiring().rev().take(SAMPLE).collect(),
+            unverified => unverified.iter().rev().take(SAMPLE).copied().collect(),
+        }
+    }
+
+    /// How long a restarted node waits for an answer before it trusts its own deadlines. Lower ids wait less. A node that saw
+    /// entries expire during its downtime waits longest, so that one clock that is ahead does not expire them everywhere.
+    fn rounds_to_wait(&self) -> u32 {
+        let rank = self.replicas.readable().take(4).filter(|peer| *peer < self.me).count() as u32;
+        MAX_ATTEMPTS * (1 + rank + if self.expiry.expired_while_down { 5 } else { 0 })
+    }
+
+    fn send_audit_requests(&self, cx: Cx<'_, '_>, audit: &mut Audit, is_retry: bool) {
+        let mut bytes: usize = audit.asked.values().map(|asked| asked.size).sum();
+        while audit.asked.len() < WINDOW
+            && bytes < WINDOW_BYTES
+            && let Some(name) = audit.queue.pop()
+        {
+            if let Some(version) = self.base().version_of(name) {
+                let size = self.base().size_of(name);
+                bytes += size;
+                audit.asked.insert(name, Asked { version, size, since: cx.now, attempts: 0 });
+            }
+        }
+        if audit.is_sample && bytes >= WINDOW_BYTES {
+            audit.queue.clear();
+        }
+        let mut peers = Vec::new();
+        for asked in audit.asked.values_mut().filter(|asked| is_retry || asked.attempts == 0) {
+            if peers.is_empty() {
+                peers.extend(self.replicas.readable());
+            }
+            // The lowest id is the first to answer when all replicas have restarted.
+            let any = if asked.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
+            cx.send(audit.peer.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(asked.version));
+            asked.attempts += 1;
+        }
+    }
+
+    fn compare_deadline(&mut self, now: Time, audit: &mut Audit, theirs: Item) {
+        let version = theirs.version();
+        let Some(asked) = audit.asked.remove(&version.key) else { return };
+        if self.base().version_of(version.key) != Some(version) {
+            return;
+        }
+        audit.answered = true;
+        let (mine, at_most) = (self.base().remaining(version.key), theirs.remaining());
+        let at_least = at_most.saturating_sub(now.since(asked.since).as_millis() as u64);
+        let is_unverified = !self.expiry.unverified.is_empty();
+        if mine > at_most.saturating_add(TOLERANCE_MS) || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least) {
+            self.base_mut().correct(theirs);
+            if std::mem::take(&mut audit.is_sample) {
+                audit.queue = if is_unverified { self.expiry.unverified.clone() } else { self.base().expiring().collect() };
+            }
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! Handing data over before a graceful leave.
+//!
+//! The node stops accepting writes and collects proof that other replicas have persisted everything that it holds, range by range:
+//!
+//! * A range whose checksum matches a peer's is confirmed by a *barrier*: an acknowledgement request without versions, which the
+//!   peer answers once its disk has everything that it holds.
+//! * A range that does not match, because other nodes keep writing to it, is confirmed by listing its versions in
+//!   acknowledgement requests.
+//!
+//! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore answers only the barriers of lower
+//! ids, and then starts its own handover again.
+
+use crate::acks::versions_per_request;
+use crate::compare::{self, PROBE_INTERVAL, Ranges};
+use crate::kv::{Cx, Kv};
+use crate::message::Message;
+use crate::name::Name;
+use crate::replicas::Role;
+use bruit_kit::{Ledger, Order, Set, Span, Version};
+use bruit_proto::{Context, Duration, PeerId, Time};
+use std::collections::VecDeque;
+
+/// Probe rounds before versions are listed. Checksums are much cheaper, and usually match in the first round.
+const ROUNDS_BEFORE_LISTING: u32 = 4;
+/// The most unanswered barriers that are remembered: six seconds of rounds.
+const MAX_BARRIERS: usize = 32;
+/// The most unanswered requests of a listing: about 500 versions per round trip.
+const LISTING_WINDOW: usize = 16;
+
+/// The state of a [handover](Kv::hand_over).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HandoverState {
+    /// Waiting for other replicas. Writes are refused.
+    Running,
+    /// The node can leave without losing data. Writes are still refused.
+    Complete,
+    /// The time ran out. Writes are accepted again.
+    Failed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Handover {
+    state: HandoverState,
+    deadline: Time,
+    next_round: Time,
+    rounds: u32,
+    proof: Proof,
+}
+
+#[derive(Debug, Default)]
+struct Proof {
+    confirmed: Ranges,
+    /// Request id, peer, and the ranges that matched it.
+    barriers: VecDeque<(u32, PeerId, Ranges)>,
+    listing: Option<Listing>,
+}
+
+/// A range whose versions are being confirmed one request at a time.
+#[derive(Debug)]
+struct Listing {
+    range: Ranges,
+    /// The part that has not been listed yet.
+    rest: Option<Span>,
+    requests: Vec<(u32, Vec<Version<Name>>)>,
+}
+
+impl Kv {
+    /// Stops accepting writes and starts handing the data over to other replicas, for at most `timeout`.
+    /// [`Event::Changed`](crate::Event::Changed) is emitted when [`handover`](Kv::handover) changes.
+    pub fn hand_over(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
+        self.expire(cx);
+        if !self.is_leaving() {
+            let (state, deadline) = (HandoverState::Running, cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600)));
+            self.handover = Some(Handover { state, deadline, next_round: cx.now, rounds: 0, proof: Proof::default() });
+            self.requests.clear();
+            self.discovery.reset_backoff();
+        }
+        self.flush(cx);
+    }
+
+    /// The state of the last handover, if one was started.
+    pub fn handover(&self) -> Option<HandoverState> {
+        self.handover.as_ref().map(|handover| handover.state)
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
+    }
+
+    /// Whether this node may confirm a peer's acknowledgement request.
+    pub(crate) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
+        match &mut self.handover {
+            Some(handover) if handover.state == HandoverState::Running && is_barrier && peer < self.me => {
+                handover.proof = Proof::default();
+                true
+            }
+            _ => !self.is_leaving(),
+        }
+    }
+
+    /// Whether the node can leave although no replica has confirmed its data.
+    fn has_nothing_to_hand_over(&self) -> bool {
+        if !self.saver.has_unreplicated_writes() && !self.state().is_readable() {
+            return true;
+        }
+        if !self.has_data() {
+            // Shared keys alone are handed over if a replica can take them right away.
+            return self.base().is_empty() || self.replicas.readable().next().is_none();
+        }
+        let has_peers = self.peer_count > self.replicas.having(|role| role == Role::Apart).count();
+        let has_absent_replicas = self.outlook.failed_members || self.outlook.unknown_members || self.outlook.joining;
+        !(has_peers || (has_absent_replicas && self.saver.has_unreplicated_writes()))
+    }
+
+    /// Returns when it must be called again.
+    pub(crate) fn advance_handover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        if self.handover() != Some(HandoverState::Running) {
+            return None;
+        }
+        let is_unnecessary = self.has_nothing_to_hand_over();
+        let handover = self.handover.as_mut()?;
+        if handover.proof.confirmed.is_all() {
+            self.saver.set_unreplicated_writes(false);
+        } else if !is_unnecessary {
+            if cx.now >= handover.deadline {
+                handover.state = HandoverState::Failed;
+                return None;
+            }
+            if cx.now >= handover.next_round {
+                handover.next_round = cx.now + PROBE_INTERVAL;
+                self.handover_round(cx);
+            }
+            return self.handover.as_ref().map(|handover| handover.next_round.min(handover.deadline));
+        }
+        handover.state = HandoverState::Complete;
+        None
+    }
+
+    /// Probes the next readable replica and repeats the unanswered requests of the listing.
+    fn handover_round(&mut self, cx: Cx<'_, '_>) {
+        let peers: Vec<PeerId> = self.replicas.readable().collect();
+        let Some(handover) = self.handover.as_mut().filter(|_| !peers.is_empty()) else { return };
+        // Start behind this node's id, so that nodes that leave together spread the load.
+        let first = peers.partition_point(|peer| *peer < self.me);
+        let peer = peers[(first + handover.rounds as usize) % peers.len()];
+        handover.rounds += 1;
+        let (rounds, base) = (handover.rounds, self.repair.ledger());
+        cx.send(peer, compare::probe(base));
+        for (id, versions) in handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests) {
+            // An expired entry may have been forgotten on both sides.
+            versions.retain(|version| base.has(*version));
+            cx.send(peer, Message::Have(*id, versions.clone()));
+        }
+        if rounds == 1 {
+            self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
+        } else if rounds > ROUNDS_BEFORE_LISTING {
+            self.continue_listing(cx, peer);
+        }
+    }
+
+    fn continue_listing(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+        let Some(Handover { proof, .. }) = &mut self.handover else { return };
+        let per_request = versions_per_request(self.config.repair.packet);
+        while let Some((range, span)) = proof.confirmed.first_missing() {
+            proof.listing.take_if(|listing| listing.range != range);
+            let listing = proof.listing.get_or_insert(Listing { range, rest: Some(span), requests: Vec::new() });
+            while listing.requests.len() < LISTING_WINDOW
+                && let Some(rest) = listing.rest
+            {
+                let mut versions: Vec<_> = self.repair.ledger().versions(Order::Place, rest).take(per_request + 1).collect();
+                listing.rest = versions.get(per_request).map(|next| Span { from: next.key.mark(), ..rest });
+                versions.truncate(per_request);
+                if !versions.is_empty() {
+                    let id = self.request_ids.take(1);
+                    cx.send(peer, Message::Have(id, versions.clone()));
+                    listing.requests.push((id, versions));
+                }
+            }
+            if !listing.requests.is_empty() {
+                return;
+            }
+            proof.confirmed.add(range);
+        }
+    }
+
+    /// These ranges match the peer's.
+    pub(crate) fn on_handover_match(&mut self, cx: Cx<'_, '_>, peer: PeerId, ranges: Ranges) {
+        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
+        if proof.confirmed.contains(ranges) {
+            return;
+        }
+        if proof.barriers.len() == MAX_BARRIERS {
+            proof.barriers.pop_front();
+        }
+        let id = self.request_ids.take(1);
+        proof.barriers.push_back((id, peer, ranges));
+        cx.send(peer, Message::Have(id, Vec::new()));
+    }
+
+    /// The peer has answered the request with this id.
+    pub(crate) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
+        let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
+        if let Some((.., ranges)) = proof.barriers.iter().find(|barrier| (barrier.0, barrier.1) == (id, peer)) {
+            proof.confirmed.add(*ranges);
+        } else if let Some(listing) = &mut proof.listing
+            && let Some(at) = listing.requests.iter().position(|request| request.0 == id)
+        {
+            listing.requests.remove(at);
+            self.continue_listing(cx, peer);
+        }
+    }
+}

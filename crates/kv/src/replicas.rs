@@ -1,0 +1,137 @@
+//! What this node knows about the copies of its peers.
+
+use bruit_proto::{PeerId, Rng};
+use std::collections::BTreeMap;
+
+/// What the layers around the store know about members that may hold a copy but are not among its peers.
+///
+/// A new node creates a database only when none of these is set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Outlook {
+    /// The node is alone, and its first attempt to join is still running.
+    pub joining: bool,
+    /// A live member has not announced yet whether it runs the store.
+    pub unknown_members: bool,
+    /// A member that may hold a copy has failed or is unreachable.
+    pub failed_members: bool,
+}
+
+/// What a peer last reported in the handshake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It is new and has no database.
+    New,
+    /// It has a complete but empty database, and this node has none yet.
+    Empty,
+    /// It has another database, or an incomplete copy of one, and the two have not settled on one yet.
+    Unsettled,
+    /// It has an independently created database, which only the operator can merge with this one.
+    Apart,
+    /// It has the same database.
+    Replica { readable: bool, has_data: bool },
+}
+
+/// Which replicas this node exchanges data with.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Accept {
+    /// All of them: this node is readable.
+    #[default]
+    All,
+    /// Readable ones: two incomplete copies cannot complete each other.
+    Readable,
+    /// Readable ones with data: this node knows that data exists, so an empty replica is stale. It would otherwise copy this
+    /// node's partial data and offer it back as complete.
+    WithData,
+}
+
+impl Accept {
+    fn admits(self, role: Role) -> bool {
+        let Role::Replica { readable, has_data } = role else { return false };
+        match self {
+            Accept::All => true,
+            Accept::Readable => readable,
+            Accept::WithData => readable && has_data,
+        }
+    }
+}
+
+/// Chooses `count` of the `peers` that `skip` does not exclude, or all of them if there are fewer.
+pub(crate) fn choose(rng: &mut Rng, peers: &[PeerId], count: usize, skip: impl Fn(PeerId) -> bool) -> Vec<PeerId> {
+    if peers.is_empty() || count == 0 {
+        return Vec::new();
+    }
+    let (before, after) = peers.split_at(rng.below(peers.len() as u32) as usize);
+    after.iter().chain(before).copied().filter(|peer| !skip(*peer)).take(count).collect()
+}
+
+/// The role of each live peer that has completed a handshake.
+#[derive(Debug, Default)]
+pub(crate) struct Replicas {
+    roles: BTreeMap<PeerId, Role>,
+    accept: Accept,
+    /// The peers that `accept` admits, sorted.
+    active: Vec<PeerId>,
+}
+
+impl Replicas {
+    pub(crate) fn role(&self, peer: PeerId) -> Option<Role> {
+        self.roles.get(&peer).copied()
+    }
+
+    /// Returns the peer's previous role.
+    pub(crate) fn set(&mut self, peer: PeerId, role: Role) -> Option<Role> {
+        self.activate(peer, self.accept.admits(role));
+        self.roles.insert(peer, role)
+    }
+
+    pub(crate) fn remove(&mut self, peer: PeerId) {
+        self.activate(peer, false);
+        self.roles.remove(&peer);
+    }
+
+    fn activate(&mut self, peer: PeerId, active: bool) {
+        match (self.active.binary_search(&peer), active) {
+            (Err(at), true) => self.active.insert(at, peer),
+            (Ok(at), false) => _ = self.active.remove(at),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.roles.clear();
+        self.active.clear();
+    }
+
+    pub(crate) fn accept(&mut self, accept: Accept) {
+        self.accept = accept;
+        self.active = self.having(|role| accept.admits(role)).collect();
+    }
+
+    /// The replicas that this node exchanges data with, sorted.
+    pub(crate) fn active(&self) -> &[PeerId] {
+        &self.active
+    }
+
+    pub(crate) fn is_active(&self, peer: PeerId) -> bool {
+        self.active.binary_search(&peer).is_ok()
+    }
+
+    pub(crate) fn is_readable(&self, peer: PeerId) -> bool {
+        self.role(peer).is_some_and(|role| Accept::Readable.admits(role))
+    }
+
+    /// The replicas with a complete copy, sorted.
+    pub(crate) fn readable(&self) -> impl Iterator<Item = PeerId> {
+        self.having(|role| Accept::Readable.admits(role))
+    }
+
+    pub(crate) fn having(&self, test: impl Fn(Role) -> bool) -> impl Iterator<Item = PeerId> {
+        self.roles.iter().filter(move |(_, role)| test(**role)).map(|(peer, _)| *peer)
+    }
+
+    /// The number of peers with a known role.
+    pub(crate) fn len(&self) -> usize {
+        self.roles.len()
+    }
+}

@@ -1,0 +1,214 @@
+//! The sync state of a replica and its transitions.
+//!
+//! ```text
+//!  new node --> Discovering --- no member has data ------------------------+
+//!                   | a member has data                                    v
+//!                   +---------> Bootstrapping --- verified transfer ---> Synced
+//!  damaged log, out of room --> Degraded -------- verified transfer ------>|
+//!  restart, merge, large gap -> CatchingUp ------ matching checksums ----->|
+//! ```
+//!
+//! No [`Input`] stands for a timeout: a replica becomes synced through evidence or through the operator.
+
+use bruit_proto::{Duration, Time};
+use std::fmt;
+
+/// How complete a replica's copy is. Reads, writes, watches, donating and readiness all follow from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SyncState {
+    /// The node is new and does not know yet whether the cluster has data.
+    Discovering,
+    /// The cluster has data, and this node does not have a complete copy yet.
+    Bootstrapping,
+    /// The copy is known to be incomplete and must be transferred again.
+    Degraded(Degradation),
+    /// The copy was complete at some point, but may have missed writes since. It is served while the gap is repaired.
+    CatchingUp,
+    /// The copy is complete, apart from writes that are still being replicated.
+    Synced,
+}
+
+/// Why a replica is [degraded](SyncState::Degraded).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Degradation {
+    /// Records of its log were damaged.
+    DamagedLog,
+    /// The cluster holds more data than this node has room for.
+    OverCapacity,
+}
+
+/// What a replica is waiting for before it can become synced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Awaiting {
+    /// A seed that has not been reached. It may hold data.
+    Seeds,
+    /// A failed member that may hold data.
+    FailedMembers,
+    /// Replies from the live members.
+    Members,
+    /// A replica with a complete copy. None is reachable.
+    Donor,
+    /// The end of a running transfer.
+    Transfer,
+    /// Room for the cluster's data.
+    Room,
+    /// A successful comparison with its peers.
+    Comparison,
+}
+
+/// A replica's report on its own state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SyncStatus {
+    /// How complete the copy is.
+    pub state: SyncState,
+    /// Whether the node should receive traffic: it is readable and, after a restart, has caught up with the replicas that it can
+    /// reach.
+    pub ready: bool,
+    /// What it is waiting for; `None` when it is synced.
+    pub awaiting: Option<Awaiting>,
+    /// Progress of the running transfer, in thousandths.
+    pub progress: Option<u16>,
+    /// An estimate of the entries that this replica lacked at the last comparison.
+    pub lag: u64,
+    /// Time since its checksum last matched a peer's, or since its last verified transfer.
+    pub last_comparison: Option<Duration>,
+}
+
+/// A coarser view of [`SyncState`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// [`SyncState::Discovering`].
+    Looking,
+    /// [`SyncState::Bootstrapping`] or [`SyncState::Degraded`], with the progress of the transfer in thousandths.
+    Filling(u16),
+    /// [`SyncState::CatchingUp`] or [`SyncState::Synced`]: the replica is readable.
+    Whole,
+}
+
+/// A fact that can change the sync state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Input {
+    /// The node created an empty database on its own and has now joined a cluster.
+    JoinedCluster,
+    /// The node holds no data and has met a database that does.
+    DataFound,
+    /// The node has learned that it may have missed writes.
+    FellBehind,
+    /// A replicated entry was refused for lack of room.
+    OutOfRoom,
+    /// The members have confirmed that there is no data to copy.
+    NoDataExists,
+    /// A donor's entire copy has been received, checked and stored.
+    TransferVerified,
+    /// Every key range has matched a peer's checksum, or no other replica exists.
+    CaughtUp,
+    /// The operator has accepted the local copy as complete.
+    OperatorAccepted,
+}
+
+impl SyncState {
+    /// Whether the replica serves reads and accepts writes.
+    pub fn is_readable(self) -> bool {
+        matches!(self, SyncState::CatchingUp | SyncState::Synced)
+    }
+
+    /// The name of the state in status output and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            SyncState::Discovering => "discovering",
+            SyncState::Bootstrapping => "bootstrapping",
+            SyncState::Degraded(_) => "degraded",
+            SyncState::CatchingUp => "catching-up",
+            SyncState::Synced => "synced",
+        }
+    }
+
+    fn next(self, input: Input) -> SyncState {
+        use SyncState::{Bootstrapping, CatchingUp, Degraded, Discovering, Synced};
+        match (self, input) {
+            (CatchingUp | Synced, Input::JoinedCluster) => Discovering,
+            (Discovering | CatchingUp | Synced, Input::DataFound) => Bootstrapping,
+            (Synced, Input::FellBehind) => CatchingUp,
+            (Bootstrapping | Degraded(_) | CatchingUp | Synced, Input::OutOfRoom) => Degraded(Degradation::OverCapacity),
+            (Discovering, Input::NoDataExists)
+            | (Bootstrapping | Degraded(_) | CatchingUp, Input::TransferVerified)
+            | (CatchingUp, Input::CaughtUp)
+            | (_, Input::OperatorAccepted) => Synced,
+            _ => self,
+        }
+    }
+}
+
+impl fmt::Display for SyncState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// Owns the sync state, so that it changes only through an [`Input`].
+#[derive(Debug)]
+pub(crate) struct SyncMachine {
+    state: SyncState,
+    /// When the current state was entered.
+    since: Time,
+    /// When the replica last became readable.
+    readable_since: Time,
+}
+
+impl SyncMachine {
+    pub(crate) fn new(state: SyncState) -> SyncMachine {
+        SyncMachine { state, since: Time::ZERO, readable_since: Time::ZERO }
+    }
+
+    pub(crate) fn start(&mut self, now: Time) {
+        (self.since, self.readable_since) = (now, now);
+    }
+
+    pub(crate) fn state(&self) -> SyncState {
+        self.state
+    }
+
+    pub(crate) fn since(&self) -> Time {
+        self.since
+    }
+
+    pub(crate) fn readable_since(&self) -> Time {
+        self.readable_since
+    }
+
+    /// Returns the previous state if `input` changed it.
+    pub(crate) fn apply(&mut self, input: Input, now: Time) -> Option<SyncState> {
+        let (old, new) = (self.state, self.state.next(input));
+        if new == old {
+            return None;
+        }
+        (self.state, self.since) = (new, now);
+        if new.is_readable() && !old.is_readable() {
+            self.readable_since = now;
+        }
+        Some(old)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_copy_becomes_readable_only_by_transfer_or_operator() {
+        let others =
+            [Input::JoinedCluster, Input::DataFound, Input::FellBehind, Input::OutOfRoom, Input::NoDataExists, Input::CaughtUp];
+        let degraded = [Degradation::DamagedLog, Degradation::OverCapacity].map(SyncState::Degraded);
+        for state in degraded.into_iter().chain([SyncState::Bootstrapping]) {
+            for input in others {
+                assert!(!state.next(input).is_readable(), "{state:?} on {input:?}");
+            }
+            assert_eq!(state.next(Input::TransferVerified), SyncState::Synced);
+            assert_eq!(state.next(Input::OperatorAccepted), SyncState::Synced);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Full transfers from a donor: starting them, accepting their result, and deciding whether this node may donate.
+
+use crate::kv::{Cx, Kv};
+use crate::sync::{Degradation, Input, SyncState};
+use bruit_proto::{Duration, PeerId, Peers, Sorted, Time, mutant};
+
+/// A readable replica abandons a transfer that delivers nothing for this long, since it cannot donate while it is fetching.
+/// Streams time out after ten seconds of silence, so another donor has been tried by then.
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// The first pause before a node that ran out of room tries again; the cluster may have shrunk. It doubles six times, to 32 min.
+const ROOM_RETRY: Duration = Duration::from_secs(30);
+const ROOM_RETRY_DOUBLINGS: u32 = 6;
+
+/// The progress of the current transfer.
+#[derive(Debug, Default)]
+pub(crate) struct Transfer {
+    /// Thousandths of the key space that have arrived.
+    permille: u16,
+    /// When data last arrived on a stream, or when no transfer was running.
+    active_at: Time,
+    /// An entry was refused for lack of room since the transfer began.
+    overflowed: bool,
+    /// Consecutive times that the data did not fit.
+    overflows: u32,
+    /// No transfer starts before this time.
+    retry_at: Time,
+}
+
+impl Transfer {
+    pub(crate) fn permille(&self) -> u16 {
+        self.permille
+    }
+
+    pub(crate) fn on_progress(&mut self, permille: u16) {
+        self.permille = permille;
+    }
+
+    pub(crate) fn on_activity(&mut self, now: Time) {
+        self.active_at = now;
+    }
+
+    fn back_off(&mut self, now: Time) {
+        self.retry_at = now + ROOM_RETRY * (1 << self.overflows.min(ROOM_RETRY_DOUBLINGS));
+        self.overflows += 1;
+    }
+}
+
+impl Kv {
+    pub(crate) fn start_transfer(&mut self, cx: Cx<'_, '_>, donor: PeerId) {
+        (self.transfer.permille, self.transfer.overflowed, self.transfer.active_at) = (0, false, cx.now);
+        self.in_repair(cx, |repair, cx| repair.fetch(cx, donor));
+    }
+
+    pub(crate) fn abort_transfer(&mut self) {
+        self.repair.stop_fetching();
+        self.transfer.permille = 0;
+    }
+
+    /// Keeps a transfer running for a replica that is bootstrapping or degraded.
+    pub(crate) fn find_donor(&mut self, cx: Cx<'_, '_>) {
+        if mutant("incomplete copy synced by a timer") && cx.now.since(self.sync.since()) >= STALL_TIMEOUT {
+            return self.apply(cx, Input::TransferVerified);
+        }
+        if !self.repair.is_fetching()
+            && cx.now >= self.transfer.retry_at
+            && let Some(donor) = Sorted(self.replicas.active()).one(cx.rng, &|_| false)
+        {
+            self.start_transfer(cx, donor);
+        }
+    }
+
+    /// Anti-entropy has received and checked a donor's entire copy.
+    pub(crate) fn on_transferred(&mut self, cx: Cx<'_, '_>) {
+        self.transfer.permille = 0;
+        if self.transfer.overflowed {
+            return self.transfer.back_off(cx.now);
+        }
+        self.transfer.overflows = 0;
+        self.comparisons.on_success(cx.now);
+        self.apply(cx, Input::TransferVerified);
+    }
+
+    /// A replicated entry did not fit. The first time ends any transfer. A retry runs to its end, because the tombstones that it
+    /// brings may free room for the next one.
+    pub(crate) fn on_out_of_room(&mut self, cx: Cx<'_, '_>) {
+        self.transfer.overflowed = true;
+        if !self.is_over_capacity() {
+            self.abort_transfer();
+            self.transfer.back_off(cx.now);
+            self.apply(cx, Input::OutOfRoom);
+        }
+    }
+
+    pub(crate) fn is_over_capacity(&self) -> bool {
+        self.state() == SyncState::Degraded(Degradation::OverCapacity)
+    }
+
+    pub(crate) fn abort_stalled_transfer(&mut self, now: Time) {
+        if !self.repair.is_fetching() {
+            self.transfer.active_at = now;
+        } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT {
+            self.abort_transfer();
+        }
+    }
+
+    /// Whether `peer` may take this node's copy as complete.
+    pub(crate) fn may_donate_to(&self, peer: PeerId) -> bool {
+        match self.state() {
+            SyncState::Synced => true,
+            // A new node is better off waiting if this one can catch up first. Readable replicas catch up from each other.
+            SyncState::CatchingUp => self.replicas.is_readable(peer) || self.has_nobody_to_catch_up_from(),
+            _ => mutant("whole by one that is not"),
+        }
+    }
+}

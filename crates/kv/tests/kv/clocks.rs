@@ -1,0 +1,98 @@
+//! Wrong and stepping wall clocks: the order of writes, and TTLs.
+
+use crate::common::{Cluster, del, millis, put};
+use bruit_kv::Order;
+use bruit_proto::Duration;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+const TTL: Duration = Duration::from_secs(600);
+
+#[test]
+fn a_write_from_a_fast_clock_does_not_reorder_other_keys() {
+    let mut cluster = Cluster::new(3, 60, 0);
+    cluster.put(1, "user", "guest");
+    cluster.h.set_clock(3, DAY * 365);
+    cluster.put(3, "unrelated", "1");
+    cluster.h.run(millis(100));
+    // Site 3 follows its clock again once that is corrected.
+    cluster.h.set_clock(3, Duration::ZERO);
+    (1..=3).for_each(|a| (1..=3).for_each(|b| cluster.h.cut(a, b)));
+    for i in [1, 3] {
+        (0..5).for_each(|_| _ = cluster.put(i, "flag", "earlier"));
+        cluster.put(i, "user", "admin");
+    }
+    cluster.h.run(millis(1000));
+    cluster.put(2, "flag", "later");
+    cluster.write(2, &[del("user")]).unwrap();
+    cluster.put(2, "unrelated", "2");
+    cluster.h.heal();
+    assert!(cluster.until_whole(millis(20_000)).is_some());
+    let values = ["flag", "user", "unrelated"].map(|key| cluster.get(1, key));
+    assert_eq!(values, [Some("later".into()), None, Some("2".into())]);
+}
+
+/// Three sites whose clocks are two days ahead, so that they can be set back, with 100 leases. Half of the keys had a permanent
+/// value before.
+fn with_leases(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(3, seed, 0);
+    (1..=3).for_each(|i| cluster.h.set_clock(i, DAY * 2));
+    cluster.write(1, &(0..50).map(|i| put(&format!("lease/{i}"), "old")).collect::<Vec<_>>()).unwrap();
+    let lease = |i| Order { ttl: Some(TTL), ..put(&format!("lease/{i}"), "mine") };
+    cluster.write(1, &(0..100).map(lease).collect::<Vec<_>>()).unwrap();
+    cluster.h.run(millis(2000));
+    cluster
+}
+
+/// Checks that all sites hold all leases with the same time left, and returns that time.
+#[track_caller]
+fn agreed_time_left(cluster: &Cluster) -> Duration {
+    let bases = (1..=3).map(|i| cluster.h.site(i).base());
+    let left: Vec<u64> = bases.flat_map(|base| base.scan("lease/", None).filter_map(|row| base.left(row))).collect();
+    assert_eq!(left.len(), 300);
+    let (least, most) = (*left.iter().min().unwrap(), *left.iter().max().unwrap());
+    assert!(most - least <= 2000, "between {least} and {most} ms are left");
+    millis(least)
+}
+
+#[test]
+fn a_clock_step_while_running_changes_no_ttl_even_after_a_restart() {
+    for ahead in [DAY, DAY * 3] {
+        let mut cluster = with_leases(61);
+        cluster.h.set_clock(2, ahead);
+        cluster.h.run(millis(2000));
+        cluster.h.kill(2);
+        cluster.h.run(millis(60_000));
+        cluster.restart(2);
+        assert_eq!(agreed_time_left(&cluster).as_secs(), 536);
+    }
+}
+
+#[test]
+fn a_clock_step_during_downtime_is_corrected_by_the_peers() {
+    for ahead in [DAY, DAY * 2 + TTL / 2, DAY * 2 + TTL, DAY * 3] {
+        for site in 1..=3 {
+            let mut cluster = with_leases(62);
+            cluster.h.kill(site);
+            cluster.h.run(millis(60_000));
+            cluster.h.set_clock(site, ahead);
+            cluster.restart(site);
+            cluster.h.run(millis(5000));
+            assert!((532..=533).contains(&agreed_time_left(&cluster).as_secs()), "{ahead:?}");
+        }
+    }
+}
+
+#[test]
+fn replicas_agree_after_all_restart_and_one_fast_clock_expires_nothing() {
+    for ahead in [DAY, DAY * 3] {
+        for site in 1..=3 {
+            let mut cluster = with_leases(63);
+            (1..=3).for_each(|i| cluster.h.kill(i));
+            cluster.h.run(millis(60_000));
+            cluster.h.set_clock(site, ahead);
+            (1..=3).for_each(|i| cluster.restart(i));
+            cluster.h.run(millis(40_000));
+            assert!(agreed_time_left(&cluster) >= millis(495_000));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! What membership and endpoint state tell the key-value store about members that are not among its peers.
+
+use super::{Beside, Rare};
+use bruit_kv::Outlook;
+use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
+use bruit_swim::Status;
+
+/// A member that has answered probes for this long without publishing endpoint state or greeting the store does not run it.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The outlook takes a scan of all members. Above this many it is refreshed at intervals instead of in every turn.
+const SMALL_CLUSTER: u32 = 64;
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
+
+impl<Q: Protocol, R: Protocol> Beside<Q, R> {
+    /// As [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
+    pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
+        let outlook = self.outlook(cx.now);
+        self.in_kv(cx, |kv, cx| {
+            kv.set_outlook(outlook);
+            kv.hand_over(cx, timeout);
+        });
+    }
+
+    fn outlook(&self, now: Time) -> Outlook {
+        let (swim, mut outlook) = (self.core.swim(), Outlook::default());
+        outlook.joining = swim.is_joining();
+        for member in swim.members().skip(1).filter(|member| !self.keepers.contains(member.id())) {
+            let (peer, state) = (member.id(), self.also.as_ref().zip(self.board.as_ref()));
+            let is_known = state.is_some_and(|(also, board)| (board.knows)(also, peer));
+            if is_known && !self.speaks(Rare::Kv, peer) {
+                continue;
+            }
+            match member.status {
+                Status::Left => {}
+                Status::Dead => outlook.failed_members = true,
+                Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => {}
+                _ => outlook.unknown_members = true,
+            }
+        }
+        outlook
+    }
+
+    /// Marks the outlook as outdated, before the store learns of a change in its peers.
+    pub(super) fn invalidate_outlook(&mut self) {
+        if let Some(kv) = &mut self.kv {
+            let mut outlook = kv.outlook();
+            outlook.unknown_members = true;
+            kv.set_outlook(outlook);
+        }
+    }
+
+    /// Keeps the outlook current while the store depends on it. Returns whether the store has had a turn.
+    pub(super) fn refresh_outlook(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        let Some(old) = self.kv.as_ref().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else { return false };
+        if self.core.swim().len() > SMALL_CLUSTER && cx.now < self.next_outlook {
+            return false;
+        }
+        self.next_outlook = cx.now + REFRESH_INTERVAL;
+        let outlook = self.outlook(cx.now);
+        if outlook != old {
+            self.lend_kv(cx, |kv, cx| {
+                kv.set_outlook(outlook);
+                kv.poll(cx);
+            });
+        }
+        outlook != old
+    }
+
+    /// The node has joined a cluster, whose members may hold data.
+    pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
+        if self.kv.is_some() {
+            let outlook = self.outlook(cx.now);
+            self.lend_kv(cx, |kv, cx| {
+                kv.set_outlook(outlook);
+                kv.on_joined(cx);
+            });
+        }
+    }
+
+    /// A member that greets the store runs it, even if it has no endpoint state to announce that in.
+    pub(super) fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
+        if let Some(peer) = self.kv.as_mut().and_then(|kv| kv.take_unlisted())
+            && self.core.swim().contains(peer)
+            && self.keepers.add(peer)
+        {
+            self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
+        }
+    }
+}
