@@ -35,6 +35,8 @@ pub(crate) struct Discovery {
     offer: Option<(Origin, Time)>,
     /// This process created the database, and no peer has shared it yet.
     provisional: bool,
+    /// The node has given such a database up on joining a cluster.
+    has_joined: bool,
     /// The operator has asked to merge with the next independently created database.
     merge_requested: bool,
     /// When this node last adopted another database.
@@ -93,7 +95,7 @@ impl Kv {
             self.apply(cx, Input::FellBehind);
             self.catch_up.gate_readiness();
         } else {
-            self.origin.id = 0;
+            (self.origin.id, self.discovery.has_joined) = (0, true);
             self.replicas.clear();
             self.apply(cx, Input::JoinedCluster);
         }
@@ -264,7 +266,8 @@ impl Kv {
             }
             // The lowest id goes first, so that nodes that start together usually create one database instead of merging many.
             let is_first = self.replicas.having(|_| true).next().is_none_or(|lowest| self.me < lowest);
-            let wait = if is_first { self.config.alone } else { self.config.alone.saturating_mul(2) };
+            let wait = if self.discovery.has_joined { self.config.alone.max(ANNOUNCEMENT_GRACE) } else { self.config.alone };
+            let wait = if is_first { wait } else { wait.saturating_mul(2) };
             let since = *self.discovery.clear_since.get_or_insert(cx.now);
             if cx.now.since(since) < wait {
                 return Some(since + wait.min(cx.now.since(since) + TICK));

@@ -183,7 +183,7 @@ impl Full {
         let board = Board {
             say: |state: &mut State, cx, (key, name)| _ = state.set(cx, key, name),
             says: |state, peer, (key, name)| state.get(peer, key).is_some_and(|said| said.value == *name),
-            knows: |state, peer| state.endpoint(peer).is_some(),
+            knows: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
             about: |event, keys| match event {
                 state::Event::Changed { node, key, .. } => {
                     (key.namespace.is_empty() && keys.contains(&&*key.name)).then_some(*node)

@@ -299,7 +299,7 @@ fn a_full_database_refuses() {
         .find(|out| !out.status.success());
     let refused = refused.expect("there is an end");
     ends(&refused, 7);
-    assert!(text(&refused.stderr).contains("the database is full"), "{}", text(&refused.stderr));
+    assert!(text(&refused.stderr).contains("the key-value store is full"), "{}", text(&refused.stderr));
     assert!(text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB"));
     drop(agents);
 }

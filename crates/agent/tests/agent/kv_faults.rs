@@ -275,7 +275,7 @@ fn clocks_a_year_apart_lose_no_write() {
         all_have(value);
     }
     let told = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
-    assert!(told.contains("the clock of c is ") && told.contains("no write is lost"), "{told}");
+    assert!(told.contains("the clock of c was ") && told.contains("correct the wrong clock"), "{told}");
     ends(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
     NAMES.iter().for_each(|name| lacks(&machine, name, "k"));
     // A value with an end lasts as long everywhere, also on a disk whose node has the right time from now on.

@@ -34,10 +34,10 @@ fn settings(machine: &Machine) -> insta::Settings {
         (r"127\.0\.0\.1:\d+", "[address]"),
         (r"user \d+, process \d+", "[caller]"),
         (
-            r#""(at_ms|started_ms|uptime_ms|since_ms|pid|median|max|rtt_us|ltime|generation|version)":\d+(\.\d+)?"#,
+            r#""(at_ms|started_ms|uptime_ms|since_ms|pid|median|max|rtt_us|ltime|generation|version|lag|last_comparison_ms)":\d+(\.\d+)?"#,
             r#""$1":[number]"#,
         ),
-        (r"(?m)^pid +\d+", "pid  [number]"),
+        (r"(?m)^(pid|lag) +\d+", "$1  [number]"),
         (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "[moment]"),
         (r#""id":"[0-9a-f]+\.[0-9a-f]+""#, r#""id":"[id]""#),
         (r"user \d+", "[user]"),
@@ -83,6 +83,7 @@ fn every_command_in_every_format() {
     machine.until(&["history", "--agent", "a"], |all| all.as_array().is_some_and(|all| all.len() == 1));
     wait::until("all members answer", || machine.bruit(&["agg", "ls", "--agent", "a"]).status.success());
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
+    machine.until(&["kv", "status", "--agent", "a"], |status| !status["last_comparison_ms"].is_null());
     let settings = settings(&machine);
     let mut session = Session { machine, story: String::new() };
     for args in [
