@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Outlook {
-    /// The node is alone, and its first attempt to join is still running.
+    /// The node is alone, and its first attempts to join are still running.
     pub joining: bool,
     /// A live member has not announced yet whether it runs the store.
     pub unknown_members: bool,

@@ -25,6 +25,8 @@ const MAX_WAITING: usize = 64;
 const MAX_HOPS: u32 = 16;
 /// The first pause after a join that failed, doubled up to the second.
 const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
+/// After this many failed rounds, at least two seconds, the contacts count as unreachable. The network may come up late.
+const FIRST_ROUNDS: u32 = 4;
 
 /// Contacts, and the round under way.
 pub(crate) struct Join {
@@ -185,10 +187,10 @@ impl Swim {
         }
     }
 
-    /// Whether the node is alone and its first attempt to join, through its contacts or the members of an earlier process, has not
-    /// failed yet.
+    /// Whether the node is alone and still in its first rounds of joining, through its contacts or the members of an earlier process.
     pub fn is_joining(&self) -> bool {
-        self.members.live_count() == 0 && self.active.join.failures == 0 && self.active.join.round.is_some()
+        let join = &self.active.join;
+        self.members.live_count() == 0 && join.failures < FIRST_ROUNDS && (join.round.is_some() || join.pausing)
     }
 
     /// Everybody else is gone: the way back leads through the seeds, one of which may be there again.
