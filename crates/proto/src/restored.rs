@@ -1,3 +1,4 @@
+use crate::SortedRows;
 use crate::compose::Part;
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ pub struct Restored(Share);
 
 #[derive(Clone, Debug, Default)]
 struct Share {
-    rows: BTreeMap<Vec<u8>, Vec<u8>>,
+    rows: SortedRows,
     /// What all keys begin with and nobody is shown: the lanes that were taken.
     under: Vec<u8>,
 }
@@ -19,42 +20,42 @@ struct Share {
 impl Restored {
     /// These rows.
     pub fn new(rows: BTreeMap<Vec<u8>, Vec<u8>>) -> Restored {
-        Restored(Share { rows, under: Vec::new() })
+        let mut sorted = SortedRows::default();
+        rows.into_iter().for_each(|(key, value)| sorted.push(&key, &value));
+        Restored::from(sorted)
     }
 
     /// What part `X` of a composition persisted, under the keys that it gave.
     pub fn part<X: Part>(&self) -> Restored {
-        let share = self.0.rows.range(self.key(&[X::LANE])..self.key(&[X::LANE + 1]));
-        let skipped = self.0.under.len() + 1;
-        Restored::new(share.map(|(key, value)| (key[skipped..].to_vec(), value.clone())).collect())
+        let (prefix, mut share) = (self.key(&[X::LANE]), SortedRows::default());
+        let rows = self.0.rows.iter_from(prefix.clone()).map_while(|(key, value)| Some((key.strip_prefix(&*prefix)?, value)));
+        rows.for_each(|(key, value)| share.push(key, value));
+        Restored::from(share)
     }
 
-    /// As [`part`](Restored::part), and they are not here any more: rows are moved, not copied. It takes no time that grows with
-    /// them if they are the first rows here or the last.
+    /// As [`part`](Restored::part), but the rows are moved out instead of copied.
     pub fn take<X: Part>(&mut self) -> Restored {
         let under = self.key(&[X::LANE]);
         let mut share = self.0.rows.split_off(&under);
-        self.0.rows.append(&mut share.split_off(&self.key(&[X::LANE + 1])));
+        self.0.rows.append(share.split_off(&self.key(&[X::LANE + 1])));
         Restored(Share { rows: share, under })
     }
 
     /// The value under a key.
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        self.0.rows.get(&self.key(key)).map(Vec::as_slice)
+        let key = self.key(key);
+        self.0.rows.iter_from(key.clone()).next().filter(|row| row.0 == key).map(|row| row.1)
     }
 
     /// All rows, by key.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.0.rows.iter().map(|(key, value)| (&key[self.0.under.len()..], value.as_slice()))
+        self.0.rows.iter().map(|(key, value)| (&key[self.0.under.len()..], value))
     }
 
-    /// All rows, by key, moved out: the memory of each is free once it was given out.
+    /// All rows, by key, moved out. Their memory is freed as the iterator advances.
     pub fn into_rows(self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let under = self.0.under.len();
-        self.0.rows.into_iter().map(move |(mut key, value)| {
-            key.drain(..under);
-            (key, value)
-        })
+        self.0.rows.into_map(move |key, value| (key[under..].to_vec(), value.to_vec()))
     }
 
     /// Whether there is nothing.
@@ -64,6 +65,12 @@ impl Restored {
 
     fn key(&self, key: &[u8]) -> Vec<u8> {
         [&self.0.under, key].concat()
+    }
+}
+
+impl From<SortedRows> for Restored {
+    fn from(rows: SortedRows) -> Restored {
+        Restored(Share { rows, under: Vec::new() })
     }
 }
 
