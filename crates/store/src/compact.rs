@@ -15,20 +15,39 @@
 //! 4. What was appended since this began is copied as it is, deletes included, until nothing is left.
 //!
 //! So the next log says at each moment what the log said when this began, and then in the same order what it says since. `n`
-//! windows read the log `n / 2` times over: once for a million keys, five times for ten.
+//! windows read the log `n / 2` times over: twice for a million keys, five times for ten.
 
+use crate::damage::Damage;
 use crate::index::Index;
-use crate::log_entry::{CHUNK, HEADER, MAGIC, begin, changes, finish, put_change};
+use crate::log_entry::{CHUNK, MAGIC, changes, put_change, record};
 use crate::medium::{Medium, Which};
-use crate::scan::Scan;
-use bruit_proto::Malformed;
+use crate::scan::{Found, Scan};
+use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 
 /// Bytes of the next log that are written before they are synchronised: 1 MiB. A write to any log on the same disk may have to
 /// wait for as much.
 const UNSYNCED: usize = 1 << 20;
-/// What a byte at which a record is sought costs, in bytes of a slice: it may be taken for the length of a record of 16 MiB.
-const SOUGHT: usize = 4 << 10;
+
+/// Receives the live rows of a log.
+pub(crate) trait Sink<M> {
+    /// Takes encoded changes, to be written as one record.
+    fn write(&mut self, medium: &mut M, changes: &[u8]) -> io::Result<()>;
+
+    /// Marks the keys of a window that are superseded by changes outside the log.
+    fn outdate(&self, _index: &mut Index) {}
+
+    /// Whether [`checkpoint`](Sink::checkpoint) should be called for offset `at`.
+    fn wants_checkpoint(&self, _at: usize) -> bool {
+        false
+    }
+
+    /// All live rows before offset `at` were written, except for those of damaged records.
+    fn checkpoint(&mut self, _medium: &mut M, _at: usize, _damaged: bool) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A log that is being written to take the old one's place.
 #[derive(Clone, Debug)]
@@ -40,38 +59,27 @@ pub(crate) struct Next {
 impl Next {
     pub(crate) fn begin(medium: &mut impl Medium) -> io::Result<Next> {
         medium.discard();
-        let mut next = Next { length: 0, unsynced: 0 };
-        next.write(medium, MAGIC)?;
-        Ok(next)
+        medium.write_next(MAGIC)?;
+        Ok(Next { length: MAGIC.len(), unsynced: 0 })
     }
 
-    pub(crate) fn write(&mut self, medium: &mut impl Medium, bytes: &[u8]) -> io::Result<()> {
-        medium.write_next(bytes)?;
-        self.length += bytes.len();
-        self.unsynced += bytes.len();
+    pub(crate) fn length(&self) -> usize {
+        self.length
+    }
+}
+
+impl<M: Medium> Sink<M> for Next {
+    fn write(&mut self, medium: &mut M, changes: &[u8]) -> io::Result<()> {
+        let record = record(self.length, changes);
+        medium.write_next(&record)?;
+        self.length += record.len();
+        self.unsynced += record.len();
         if self.unsynced >= UNSYNCED {
             medium.sync_next()?;
             self.unsynced = 0;
         }
         Ok(())
     }
-
-    /// It takes the old one's place. Its length.
-    pub(crate) fn replace(self, medium: &mut impl Medium) -> io::Result<usize> {
-        medium.sync_next()?;
-        medium.replace()?;
-        Ok(self.length)
-    }
-}
-
-/// What of a log was damaged when it was read again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Hole {
-    pub(crate) why: &'static str,
-    /// Its first byte.
-    pub(crate) at: usize,
-    /// Bytes that were left out, there and further on.
-    pub(crate) lost: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +98,7 @@ struct Place {
     record: usize,
 }
 
-/// A log that is being written anew.
+/// A compaction in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Compaction {
     work: Work,
@@ -99,61 +107,79 @@ pub(crate) struct Compaction {
     from: Place,
     to: Place,
     end: usize,
-    next: Next,
-    /// What of the next log is not written yet.
+    /// Encoded changes that the sink has not received yet.
     out: Vec<u8>,
-    hole: Option<Hole>,
+    damage: Option<Damage>,
+    /// The offsets of the records that `damage` counts. A record is read in several passes, and may look damaged in only some.
+    holes: BTreeSet<usize>,
 }
 
 impl Compaction {
-    /// Of a log of this length.
-    ///
-    /// # Errors
-    /// The medium's: the next log is to be discarded.
-    pub(crate) fn begin(medium: &mut impl Medium, length: usize) -> io::Result<Compaction> {
+    /// Compacts the records in this range of the log.
+    pub(crate) fn new(records: Range<usize>) -> Compaction {
         let place = |at| Place { at, record: at };
-        Ok(Compaction {
+        Compaction {
             work: Work::Index,
-            scan: Scan::new(Which::Log, MAGIC.len()),
-            index: Index::new(length),
-            from: place(MAGIC.len()),
-            to: place(length),
-            end: length,
-            next: Next::begin(medium)?,
+            scan: Scan::new(Which::Log, records.start),
+            index: Index::new(records.len()),
+            from: place(records.start),
+            to: place(records.end),
+            end: records.end,
             out: Vec::new(),
-            hole: None,
-        })
+            damage: None,
+            holes: BTreeSet::new(),
+        }
     }
 
-    /// Does a slice of the work, of about so many bytes of the log, which has this length now, so many of them `appended` since the
-    /// last slice. True when nothing is left.
+    /// Copies the intact records from offset `start` on, including obsolete changes.
+    pub(crate) fn copy(which: Which, start: usize) -> Compaction {
+        Compaction { work: Work::Copy, scan: Scan::new(which, start), ..Compaction::new(start..start) }
+    }
+
+    /// The damaged records that were left out.
+    pub(crate) fn into_damage(self) -> Option<Damage> {
+        self.damage
+    }
+
+    /// Does all of the work on a log of this length, and returns the damage that it found.
+    pub(crate) fn run<M: Medium>(mut self, medium: &mut M, sink: &mut impl Sink<M>, length: usize) -> io::Result<Option<Damage>> {
+        while !self.step(medium, sink, length, CHUNK, 0)? {}
+        Ok(self.damage)
+    }
+
+    /// Processes about `slice` bytes of the log, which has this `length` now and has grown by `appended` since the last step.
+    /// Returns true when nothing is left.
     ///
     /// # Errors
-    /// The medium's: the next log is to be discarded.
-    pub(crate) fn step(&mut self, medium: &mut impl Medium, length: usize, slice: usize, appended: usize) -> io::Result<bool> {
-        // To copy is faster than to append. Were it less than what is appended, this would never end.
+    /// The medium's: the compaction cannot continue.
+    pub(crate) fn step<M: Medium>(
+        &mut self,
+        medium: &mut M,
+        sink: &mut impl Sink<M>,
+        length: usize,
+        slice: usize,
+        appended: usize,
+    ) -> io::Result<bool> {
+        // Copying must outpace appending, or it would never end.
         let slice = if self.work == Work::Copy { slice + 2 * appended } else { slice };
         let mut done = 0;
         while done < slice {
-            let begins = self.scan.at();
+            let record = self.scan.at();
             let end = if self.work == Work::Copy { length } else { self.end };
-            let behind = self.work == Work::Write && begins >= self.to.at;
-            let record = if behind { None } else { self.scan.next(medium, end)? };
-            let goes_on = match record {
+            let behind = self.work == Work::Write && record >= self.to.at;
+            let found = if behind { None } else { self.scan.next(medium, end)? };
+            let goes_on = match found {
                 None => false,
-                Some((_, Err(Malformed(why)))) => {
-                    self.scan.skip(medium, end)?;
-                    done += SOUGHT;
-                    // Of all that is read this comes but once.
-                    if matches!(self.work, Work::Write | Work::Copy) {
-                        self.hole.get_or_insert(Hole { why, at: begins, lost: 0 }).lost += self.scan.at() - begins;
+                // Every record here was acknowledged, so damage that looks like a torn append is corruption too.
+                Some(Found::Damaged { why, length, .. }) => {
+                    if self.holes.insert(record) {
+                        Damage::add(&mut self.damage, why, record, length);
                     }
                     true
                 }
-                Some((at, Ok(record))) => {
-                    done += record.len();
-                    let places = changes(&record[HEADER..]).map_while(Result::ok);
-                    let mut places = places.map(|change| (Place { at: at + HEADER + change.at, record: at }, change));
+                Some(Found::Record { changes: encoded, at }) => {
+                    let places = changes(encoded).map_while(Result::ok);
+                    let mut places = places.map(|change| (Place { at: at + change.at, record }, change));
                     match self.work {
                         Work::Index => {
                             let full =
@@ -169,48 +195,45 @@ impl Compaction {
                         Work::Write => {
                             for (place, change) in places {
                                 if change.value.is_some() && self.index.is_last(change.key, place.at) {
-                                    if self.out.is_empty() {
-                                        begin(&mut self.out);
-                                    }
                                     put_change(&mut self.out, change.key, change.value);
+                                    if self.out.len() >= CHUNK {
+                                        flush(&mut self.out, medium, sink)?;
+                                    }
                                 }
-                            }
-                            if self.out.len() >= CHUNK {
-                                self.write(medium)?;
                             }
                             true
                         }
                         Work::Copy => {
-                            self.next.write(medium, record)?;
+                            sink.write(medium, encoded)?;
                             true
                         }
                     }
                 }
             };
-            if !goes_on && self.turn(medium)? {
+            let at = self.scan.at();
+            done += at - record;
+            if self.work == Work::Write && at <= self.to.at && sink.wants_checkpoint(at) {
+                flush(&mut self.out, medium, sink)?;
+                sink.checkpoint(medium, at, self.damage.is_some())?;
+            }
+            if !goes_on && self.turn(medium, sink)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// The next log takes the old one's place. Its length, and what of the old one was damaged.
-    ///
-    /// # Errors
-    /// The medium's: the old one is there, and the next is to be discarded.
-    pub(crate) fn finish(self, medium: &mut impl Medium) -> io::Result<(usize, Option<(Hole, String)>)> {
-        let hole = self.hole.map(|hole| medium.set_aside().map(|aside| (hole, aside))).transpose()?;
-        Ok((self.next.replace(medium)?, hole))
-    }
-
-    /// One work is done, and the next begins; true if there is none.
-    fn turn(&mut self, medium: &mut impl Medium) -> io::Result<bool> {
+    /// Moves on to the next pass. Returns true if there is none.
+    fn turn<M: Medium>(&mut self, medium: &mut M, sink: &mut impl Sink<M>) -> io::Result<bool> {
         let is_last = self.to.at == self.end;
         let (work, at) = match self.work {
             Work::Index if !is_last => (Work::Outdate, self.to.record),
-            Work::Index | Work::Outdate => (Work::Write, self.from.record),
+            Work::Index | Work::Outdate => {
+                sink.outdate(&mut self.index);
+                (Work::Write, self.from.record)
+            }
             Work::Write => {
-                self.write(medium)?;
+                flush(&mut self.out, medium, sink)?;
                 if is_last {
                     self.index = Index::new(0);
                     (Work::Copy, self.end)
@@ -226,14 +249,12 @@ impl Compaction {
         self.scan.go(at);
         Ok(false)
     }
+}
 
-    /// Writes the record that was begun.
-    fn write(&mut self, medium: &mut impl Medium) -> io::Result<()> {
-        if !self.out.is_empty() {
-            finish(&mut self.out, 0);
-            self.next.write(medium, &self.out)?;
-            self.out.clear();
-        }
-        Ok(())
+fn flush<M>(out: &mut Vec<u8>, medium: &mut M, sink: &mut impl Sink<M>) -> io::Result<()> {
+    if !out.is_empty() {
+        sink.write(medium, out)?;
+        out.clear();
     }
+    Ok(())
 }

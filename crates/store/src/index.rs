@@ -6,6 +6,11 @@ const ENTRIES: usize = 1 << 20;
 const KEYS: usize = 32 << 20;
 /// Bytes of a log for each entry that there is room for: rows are seldom shorter, and if they are, more windows do.
 const PER_ENTRY: usize = 32;
+/// Beyond [`SMALL`] entries, an index has at most one for every 512 bytes of log. An entry takes about 50 bytes and at most half
+/// of a log is obsolete, so compaction needs less than a fifth of the size of the live rows on disk.
+const PER_ENTRY_WHEN_LARGE: usize = 512;
+/// The number of entries that any index may have: 3 MiB.
+const SMALL: usize = 1 << 16;
 /// What is as large as this, 33 MiB, an allocator maps by itself, and the system has it back when it is freed. Of less it may
 /// keep some for each thread.
 const MAPPED: usize = 33 << 20;
@@ -38,7 +43,8 @@ struct Entry {
 impl Index {
     /// For the keys of a log of this many bytes, or some of them. Memory for entries and keys that is not needed is not touched.
     pub(crate) fn new(log: usize) -> Index {
-        let entries = (log / PER_ENTRY).next_power_of_two().clamp(64, ENTRIES);
+        let most = 1 << (log / PER_ENTRY_WHEN_LARGE).clamp(SMALL, ENTRIES).ilog2();
+        let entries = (log / PER_ENTRY).next_power_of_two().clamp(64, most);
         let mut slots = room(2 * entries);
         slots.resize(2 * entries, 0);
         Index {

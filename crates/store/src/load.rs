@@ -1,69 +1,169 @@
-use crate::log_entry::Change;
-use crate::table::Rows;
+//! Reads the rows of a log, in little more memory than the live rows take on disk.
 
-/// Changes that are put into the rows at once, at least.
-const FEW: usize = 1 << 16;
+use crate::damage::Damage;
+use crate::log_entry::{self, Change, HEADER, Later, MAGIC};
+use crate::medium::{Medium, Which};
+use crate::scan::{Found, Scan};
+use crate::window::Window;
+use bruit_proto::SortedRows;
+use std::io;
 
-/// Makes rows of the changes of a log.
-///
-/// A million keys in the order in which they were written are a million ways through cold memory, now and each time that somebody
-/// goes through the rows. So changes are sorted before a row is made of them, and merged when there are a quarter as many as rows:
-/// a row is moved some ten times in all, one after another, and what waits takes a sixth of the rows' memory.
+/// Changes are merged into the rows when they take an eighth of the rows' memory, or 1 MiB if that is more.
+const MIN_PENDING: usize = 1 << 20;
+/// A value of up to this size is loaded right away. A longer one is loaded in a second pass, and only if it is live.
+const INLINE: usize = 256;
+/// The last byte of a value under construction: whether the bytes before it are the value, or its offset and length in the log.
+const IS_VALUE: u8 = 0;
+const IS_REFERENCE: u8 = 1;
+
+/// The contents of a log.
 #[derive(Default)]
-pub(crate) struct Load {
-    rows: Rows,
-    changes: Vec<Waiting>,
-    /// Their keys and values.
+pub(crate) struct Contents {
+    pub(crate) rows: SortedRows,
+    /// The offset of the first record.
+    pub(crate) start: usize,
+    /// The length of the log without a torn tail.
+    pub(crate) length: usize,
+    /// The size of the changes of the largest record.
+    pub(crate) largest: usize,
+    /// The approximate size of the rows in a log.
+    pub(crate) live: usize,
+    /// Whether some records have no position tag.
+    pub(crate) untagged: bool,
+    pub(crate) damage: Option<Damage>,
+    /// Whether the damage is more than a torn tail.
+    pub(crate) corrupt: bool,
+}
+
+/// Reads a log of `length` bytes.
+pub(crate) fn read(medium: &mut impl Medium, which: Which, length: usize) -> io::Result<Contents> {
+    let mut beginning = [0; 64];
+    let read = medium.read(which, 0, &mut beginning)?;
+    log_entry::check(&beginning[..read])?;
+    let mut found = Contents { start: log_entry::start(&beginning[..read]), length, ..Contents::default() };
+    if !beginning.starts_with(MAGIC) || found.start > length {
+        Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
+        (found.start, found.corrupt) = (found.start.min(length), true);
+    }
+    let (mut load, mut scan) = (Load::default(), Scan::new(which, found.start));
+    loop {
+        let record = scan.at();
+        match scan.next(medium, length)? {
+            None => break,
+            Some(Found::Damaged { why, length, torn }) => {
+                Damage::add(&mut found.damage, why, record, length);
+                if torn { found.length = record } else { found.corrupt = true }
+            }
+            Some(Found::Record { changes, at }) => {
+                found.largest = found.largest.max(changes.len());
+                for change in log_entry::changes(changes) {
+                    // The checksum is correct, so this is what was written.
+                    load.add(&change.map_err(|_| Later::record(record))?, at);
+                }
+                found.untagged |= !scan.is_tagged();
+            }
+        }
+    }
+    drop(scan);
+    (found.rows, found.live) = load.finish(medium, which, length)?;
+    Ok(found)
+}
+
+/// Turns changes into rows. Changes are sorted and merged in bulk, which moves a row about nine times, always sequentially.
+#[derive(Default)]
+struct Load {
+    rows: SortedRows,
+    /// The size of `rows`.
+    size: usize,
+    pending: Vec<Pending>,
+    /// The keys and values of `pending`.
     bytes: Vec<u8>,
 }
 
-struct Waiting {
-    /// The beginning of its key as a number, which mostly decides.
-    beginning: u64,
-    /// Where its key begins, and where that ends and its value begins.
-    key: usize,
-    value: usize,
-    /// Where its value ends; `None`: gone.
-    end: Option<usize>,
+struct Pending {
+    /// The first bytes of the key as a number, which decides most comparisons.
+    prefix: u64,
+    /// The offset of the key in [`Load::bytes`]. The value follows it.
+    at: usize,
+    key: u32,
+    /// The length of the value with its last byte; zero for a deletion.
+    value: u32,
 }
 
 impl Load {
-    pub(crate) fn add(&mut self, change: &Change<'_>) {
-        let mut beginning = [0; 8];
+    /// Adds a change from the changes at offset `record` of the log.
+    fn add(&mut self, change: &Change<'_>, record: usize) {
+        let mut prefix = [0; 8];
         let length = change.key.len().min(8);
-        beginning[..length].copy_from_slice(&change.key[..length]);
-        // With a byte between them, no two begin at one place, however short they are.
+        prefix[..length].copy_from_slice(&change.key[..length]);
+        // The separator gives every change its own offset, which orders the changes of one key.
         self.bytes.push(0);
-        let key = self.bytes.len();
+        let at = self.bytes.len();
         self.bytes.extend_from_slice(change.key);
-        let value = self.bytes.len();
-        self.bytes.extend_from_slice(change.value.unwrap_or_default());
-        let end = change.value.map(|_| self.bytes.len());
-        self.changes.push(Waiting { beginning: u64::from_be_bytes(beginning), key, value, end });
-        if self.changes.len() >= FEW.max(self.rows.len() / 4) {
+        match change.value {
+            None => {}
+            Some(value) if value.len() <= INLINE => {
+                self.bytes.extend_from_slice(value);
+                self.bytes.push(IS_VALUE);
+            }
+            Some(value) => {
+                self.bytes.extend_from_slice(&(record + change.end - value.len()).to_ne_bytes());
+                self.bytes.extend_from_slice(&value.len().to_ne_bytes());
+                self.bytes.push(IS_REFERENCE);
+            }
+        }
+        let (key, value) = (change.key.len() as u32, (self.bytes.len() - at - change.key.len()) as u32);
+        self.pending.push(Pending { prefix: u64::from_be_bytes(prefix), at, key, value });
+        if self.bytes.len() + self.pending.len() * size_of::<Pending>() >= MIN_PENDING.max(self.size / 8) {
             self.merge();
         }
     }
 
-    pub(crate) fn rows(mut self) -> Rows {
-        self.merge();
-        self.rows
+    fn merge(&mut self) {
+        let Load { rows, size, pending, bytes } = self;
+        let key = |change: &Pending| &bytes[change.at..change.at + change.key as usize];
+        let value = |change: &Pending| &bytes[change.at + change.key as usize..][..change.value as usize];
+        // The last change of each key sorts first, and is the one that is kept.
+        pending.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| key(a).cmp(key(b))).then(b.at.cmp(&a.at)));
+        pending.dedup_by(|earlier, last| earlier.prefix == last.prefix && key(earlier) == key(last));
+        rows.apply(pending.iter().map(|change| (key(change), (change.value > 0).then(|| value(change)))));
+        *size = rows.size();
+        pending.clear();
+        bytes.clear();
     }
 
-    fn merge(&mut self) {
-        let Load { rows, changes, bytes } = self;
-        let key = |change: &Waiting| &bytes[change.key..change.value];
-        // Of those with one key the last comes first, and stays.
-        changes.sort_unstable_by(|a, b| a.beginning.cmp(&b.beginning).then_with(|| key(a).cmp(key(b))).then(b.key.cmp(&a.key)));
-        changes.dedup_by(|later, first| later.beginning == first.beginning && key(later) == key(first));
-        let put = changes.drain(..).filter_map(|change| {
-            if change.end.is_none() {
-                rows.remove(key(&change));
+    /// The rows with all their values, and their approximate size in a log.
+    fn finish(mut self, medium: &mut impl Medium, which: Which, end: usize) -> io::Result<(SortedRows, usize)> {
+        self.merge();
+        drop((self.pending, self.bytes));
+        let number = |bytes: &[u8]| usize::from_ne_bytes(*bytes.first_chunk().expect("a reference has two numbers"));
+        let (mut rows, mut placeholder) = (SortedRows::default(), Vec::new());
+        let expand = |key: &[u8], value: &[u8]| {
+            let value = match value.split_last() {
+                Some((&IS_VALUE, value)) => value,
+                // Until it is read, a long value begins with its offset.
+                _ => {
+                    let (offset, length) = value.split_at(size_of::<usize>());
+                    placeholder.resize(placeholder.len().max(number(length)), 0);
+                    placeholder[..offset.len()].copy_from_slice(offset);
+                    &placeholder[..number(length)]
+                }
+            };
+            rows.push(key, value);
+            key.len() + value.len() + HEADER
+        };
+        let live = self.rows.into_map(expand).sum();
+        let mut long: Vec<_> =
+            rows.values_mut().filter(|value| value.len() > INLINE).map(|value| (number(value), value)).collect();
+        long.sort_unstable_by_key(|(offset, _)| *offset);
+        let mut window = Window::new(which);
+        for (offset, value) in long {
+            let stored = window.get(medium, offset, value.len(), end)?;
+            if stored.len() < value.len() {
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the log was truncated while it was being read"));
             }
-            Some((key(&change).to_vec(), bytes[change.value..change.end?].to_vec()))
-        });
-        let mut put: Rows = put.collect();
-        rows.append(&mut put);
-        bytes.clear();
+            value.copy_from_slice(stored);
+        }
+        Ok((rows, live))
     }
 }

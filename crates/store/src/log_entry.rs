@@ -14,9 +14,15 @@ pub(crate) const HEADER: usize = 8;
 pub(crate) const CHUNK: usize = 64 << 10;
 /// The longest body of a record: almost a chunk of keys and values, if each is of a byte with three more bytes about it, and
 /// then a row of the largest.
-const LONGEST: usize = MAX_RECORD + 4 * CHUNK;
-const GONE: u8 = 0;
-const VALUE: u8 = 1;
+pub(crate) const LONGEST: usize = MAX_RECORD + 4 * CHUNK;
+/// The size of a position tag.
+pub(crate) const TAG: usize = 10;
+/// The size of a start record: header, position tag, an empty key, the kind of change, and an offset.
+pub(crate) const START_RECORD: usize = HEADER + TAG + 2 + 8;
+pub(crate) const GONE: u8 = 0;
+pub(crate) const VALUE: u8 = 1;
+/// The kind of change of a start record. Versions that do not know it refuse the log instead of misreading it.
+const START: u8 = 2;
 
 /// A later version wrote this, and this one would misread it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,20 +76,44 @@ pub fn check(beginning: &[u8]) -> Result<(), Later> {
     }
 }
 
-/// Appends one batch as a record.
-pub(crate) fn put(out: &mut Vec<u8>, batch: &Batch) {
-    let start = begin(out);
+/// The position tag of a record at offset `at`, which is the first change of its body.
+///
+/// Recovery uses it to tell a record from a copy of one inside a value. It is encoded as the deletion of a key that does not
+/// exist, so versions that do not know it ignore it.
+pub(crate) fn tag(at: usize) -> [u8; TAG] {
+    let [a, b, c, d, e, f, ..] = (at as u64).to_le_bytes();
+    [8, 0xff, 0xb7, a, b, c, d, e, f, GONE]
+}
+
+/// The record that holds these encoded changes, for offset `at` of a log.
+pub(crate) fn record(at: usize, changes: &[u8]) -> Vec<u8> {
+    let length = ((TAG + changes.len()) as u32).to_le_bytes();
+    let mut record = [&length[..], &[0; 4], &tag(at), changes].concat();
+    let sum = sum(length, &record[HEADER..]);
+    record[4..HEADER].copy_from_slice(&sum.to_le_bytes());
+    record
+}
+
+/// The record that follows the magic in a log whose records before offset `start` were freed.
+pub(crate) fn start_record(start: usize) -> Vec<u8> {
+    record(MAGIC.len(), &[&[0, START][..], &(start as u64).to_le_bytes()].concat())
+}
+
+/// The offset of the first record of a log that begins with these bytes.
+pub(crate) fn start(beginning: &[u8]) -> usize {
+    let stated = |record: &[u8]| {
+        let start = usize::try_from(u64::from_le_bytes(*record.last_chunk()?)).ok()?;
+        (start >= MAGIC.len() + START_RECORD && record == start_record(start)).then_some(start)
+    };
+    beginning.get(MAGIC.len()..MAGIC.len() + START_RECORD).and_then(stated).unwrap_or(MAGIC.len())
+}
+
+/// Encodes the changes of a batch.
+pub(crate) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
     batch.iter().for_each(|(key, value)| put_change(out, key, value.as_deref()));
-    finish(out, start);
 }
 
-/// Begins a record at the end of these bytes: its place, for [`finish`].
-pub(crate) fn begin(out: &mut Vec<u8>) -> usize {
-    out.extend_from_slice(&[0; HEADER]);
-    out.len() - HEADER
-}
-
-/// Adds a change to the record that was begun.
+/// Encodes one change.
 pub(crate) fn put_change(out: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     put_bytes(out, key);
     match value {
@@ -93,14 +123,6 @@ pub(crate) fn put_change(out: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
             put_bytes(out, value);
         }
     }
-}
-
-/// Writes length and sum of the record that was begun there.
-pub(crate) fn finish(out: &mut [u8], start: usize) {
-    let length = ((out.len() - start - HEADER) as u32).to_le_bytes();
-    let sum = sum(length, &out[start + HEADER..]).to_le_bytes();
-    out[start..start + 4].copy_from_slice(&length);
-    out[start + 4..start + HEADER].copy_from_slice(&sum);
 }
 
 /// Bytes of the record of a batch, at most.
@@ -115,22 +137,19 @@ pub(crate) fn stated(header: &[u8]) -> Option<usize> {
     (length <= LONGEST).then_some(HEADER + length)
 }
 
-/// The body of the record at the front.
-pub(crate) fn body(log: &[u8]) -> Result<&[u8], Malformed> {
-    let mut input = Reader::new(log);
-    let torn = |_| Malformed("a torn record");
-    let (length, wanted) = (input.array::<4>().map_err(torn)?, u32::from_le_bytes(input.array().map_err(torn)?));
-    let body = input.take(u32::from_le_bytes(length) as usize).map_err(torn)?;
-    if sum(length, body) != wanted {
-        return Err(Malformed("a record with a wrong checksum"));
-    }
-    Ok(body)
+/// The stored checksum of `record` XOR the computed one: zero if it is intact. The length field is taken to be the length of
+/// the slice, which must hold at least a header.
+pub(crate) fn syndrome(record: &[u8]) -> u32 {
+    let stored = u32::from_le_bytes([record[4], record[5], record[6], record[7]]);
+    stored ^ sum(((record.len() - HEADER) as u32).to_le_bytes(), &record[HEADER..])
 }
 
 /// One change of a record.
 pub(crate) struct Change<'a> {
     /// Its place in the body.
     pub(crate) at: usize,
+    /// The offset in the body at which it ends, and with it its value.
+    pub(crate) end: usize,
     pub(crate) key: &'a [u8],
     /// `None`: gone.
     pub(crate) value: Option<&'a [u8]>,
@@ -142,7 +161,7 @@ pub(crate) fn changes(body: &[u8]) -> impl Iterator<Item = Result<Change<'_>, Ma
     std::iter::from_fn(move || {
         let at = body.len() - input.rest().len();
         (!input.is_empty()).then(|| {
-            let change = change(&mut input, at);
+            let change = change(&mut input, at, body.len());
             if change.is_err() {
                 input = Reader::new(&[]);
             }
@@ -151,14 +170,14 @@ pub(crate) fn changes(body: &[u8]) -> impl Iterator<Item = Result<Change<'_>, Ma
     })
 }
 
-fn change<'a>(input: &mut Reader<'a>, at: usize) -> Result<Change<'a>, Malformed> {
+fn change<'a>(input: &mut Reader<'a>, at: usize, body: usize) -> Result<Change<'a>, Malformed> {
     let key = input.bytes(MAX_RECORD)?;
     let value = match input.u8()? {
         GONE => None,
         VALUE => Some(input.bytes(MAX_RECORD)?),
         _ => return Err(Malformed("an unknown change")),
     };
-    Ok(Change { at, key, value })
+    Ok(Change { at, end: body - input.rest().len(), key, value })
 }
 
 fn sum(length: [u8; 4], body: &[u8]) -> u32 {

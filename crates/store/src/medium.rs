@@ -1,4 +1,5 @@
 use std::io;
+use std::ops::Range;
 
 /// A log that can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,11 +64,48 @@ pub trait Medium {
     fn discard(&mut self);
 
     /// Keeps the log, as it is now, aside as well, for whoever wants to look into it; an older one that was set aside is
-    /// gone. Its name there. Without a log nothing changes.
+    /// gone. Returns its name there, which is empty if nothing is set aside. Without a log nothing changes.
     ///
     /// # Errors
     /// The medium's. The log is where it was.
     fn set_aside(&mut self) -> io::Result<String>;
+
+    /// Makes the log durable, including what an earlier process wrote and did not synchronise.
+    ///
+    /// # Errors
+    /// The medium's.
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// The size of the reserve, or `None` if [`reserve`](Medium::reserve) was never called on this medium, by any process.
+    fn reserved(&mut self) -> Option<usize> {
+        None
+    }
+
+    /// Sets the size of the reserve: space that nothing else can use until the reserve shrinks again.
+    ///
+    /// # Errors
+    /// The medium's. The reserve keeps its size.
+    fn reserve(&mut self, _bytes: usize) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Overwrites bytes within the first sector of the log, atomically and durably.
+    ///
+    /// # Errors
+    /// The medium's. The log has either the old bytes or the new ones.
+    fn overwrite(&mut self, _at: usize, _bytes: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Frees the space of a range of the log, which then reads as zeros. The length of the log does not change.
+    ///
+    /// # Errors
+    /// The medium's, in particular if it does not support sparse files.
+    fn punch_hole(&mut self, _range: Range<usize>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// A medium in memory.
@@ -148,6 +186,6 @@ impl Medium for Memory {
         if self.log.is_some() {
             self.aside = self.log.clone();
         }
-        Ok("aside".into())
+        Ok(if self.aside.is_some() { "aside".into() } else { String::new() })
     }
 }

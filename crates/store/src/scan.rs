@@ -1,103 +1,81 @@
-use crate::log_entry::{HEADER, body, stated};
+use crate::log_entry::{HEADER, TAG, stated, syndrome, tag};
 use crate::medium::{Medium, Which};
-use bruit_proto::Malformed;
+use crate::salvage::Salvage;
+use crate::window::Window;
 use std::io;
 
-/// Bytes that are read at once: 256 KiB, so that a call costs little beside what it brings.
-const PIECE: usize = 256 << 10;
+/// Once a log has shown damage, the structure of a record above this size is checked before its checksum. Otherwise every
+/// corrupt length field could cost a checksum over 16 MiB.
+const SUSPICIOUS: usize = 4 << 10;
 
-/// A record, header and body, or what is wrong with it, and where it begins.
-pub(crate) type Found<'a> = (usize, Result<&'a [u8], Malformed>);
+/// What a [`Scan`] finds at an offset.
+pub(crate) enum Found<'a> {
+    /// An intact record: its encoded changes without the position tag, and their offset in the log.
+    Record { changes: &'a [u8], at: usize },
+    /// Bytes that are not an intact record. `torn` if they can be an append that a crash interrupted.
+    Damaged { why: &'static str, length: usize, torn: bool },
+}
 
-/// Reads a log record by record, a piece at a time.
+/// Reads a log record by record, and continues after damage.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
-    which: Which,
-    /// A piece of the log, and where in the log it begins.
-    piece: Vec<u8>,
-    begins: usize,
-    /// The next record, in the piece.
-    next: usize,
-    /// Whether what is next is behind damage, and may be no record.
-    seeks: bool,
+    window: Window,
+    at: usize,
+    /// Whether the last intact record had a position tag.
+    tagged: bool,
+    seen_damage: bool,
 }
 
 impl Scan {
-    /// From the record on that begins there.
+    /// Starts at the record at offset `at`.
     pub(crate) fn new(which: Which, at: usize) -> Scan {
-        Scan { which, piece: Vec::new(), begins: at, next: 0, seeks: false }
+        Scan { window: Window::new(which), at, tagged: false, seen_damage: false }
     }
 
-    /// Where the next record begins.
+    /// The offset of the next record.
     pub(crate) fn at(&self) -> usize {
-        self.begins + self.next
+        self.at
     }
 
-    /// Goes to the record that begins there.
+    /// Whether the last intact record had a position tag.
+    pub(crate) fn is_tagged(&self) -> bool {
+        self.tagged
+    }
+
+    /// Continues at the record at offset `at`.
     pub(crate) fn go(&mut self, at: usize) {
-        self.seeks = false;
-        match at.checked_sub(self.begins) {
-            Some(next) if next <= self.piece.len() => self.next = next,
-            _ => {
-                self.piece.clear();
-                (self.begins, self.next) = (at, 0);
-            }
-        }
+        (self.at, self.tagged) = (at, false);
     }
 
-    /// The next record before byte `end`. What is damaged is next again, until it is [skipped](Scan::skip).
+    /// The next record or damaged range of a log that should be `end` bytes long.
     pub(crate) fn next(&mut self, medium: &mut impl Medium, end: usize) -> io::Result<Option<Found<'_>>> {
-        self.fill(medium, HEADER, end)?;
-        let at = self.at();
-        if self.next == self.piece.len() {
+        let at = self.at;
+        if at >= end {
             return Ok(None);
         }
-        let Some(size) = stated(&self.piece[self.next..]) else {
-            let torn = self.piece.len() - self.next < HEADER;
-            return Ok(Some((at, Err(Malformed(if torn { "a torn record" } else { "a record with a wrong length" })))));
+        let size = stated(self.window.get(medium, at, HEADER, end)?).filter(|size| at + size <= end);
+        let mut salvage = Salvage::new(&mut self.window, medium, at..end, self.tagged);
+        let intact = match size {
+            Some(size) if self.seen_damage && size > SUSPICIOUS && salvage.ends_before(at + size)? => None,
+            Some(size) => {
+                let record = salvage.get(at, size)?;
+                (record.len() == size && syndrome(record) == 0).then_some(size)
+            }
+            None => None,
         };
-        self.fill(medium, size, end)?;
-        if let Err(why) = body(&self.piece[self.next..]) {
-            return Ok(Some((at, Err(why))));
-        }
-        let record = self.next..self.next + size;
-        (self.next, self.seeks) = (record.end, false);
-        Ok(Some((at, Ok(&self.piece[record]))))
-    }
-
-    /// Goes on behind a damaged record: where it says that it ends, if the log goes on there, and otherwise to the next byte.
-    pub(crate) fn skip(&mut self, medium: &mut impl Medium, end: usize) -> io::Result<()> {
-        if !std::mem::replace(&mut self.seeks, true) {
-            let behind = stated(&self.piece[self.next..]).map(|size| self.at() + size).filter(|behind| *behind <= end);
-            if let Some(behind) = behind {
-                let follows = Scan::new(self.which, behind).next(medium, end)?.is_none_or(|(_, record)| record.is_ok());
-                if follows {
-                    self.go(behind);
-                    return Ok(());
-                }
-            }
-        }
-        self.next += 1;
-        Ok(())
-    }
-
-    /// Sees to it that this many bytes from the next record on are in the piece, if the log has them before `end`.
-    fn fill(&mut self, medium: &mut impl Medium, bytes: usize, end: usize) -> io::Result<()> {
-        if self.piece.len() - self.next >= bytes {
-            return Ok(());
-        }
-        self.piece.drain(..self.next);
-        self.begins += std::mem::take(&mut self.next);
-        let mut filled = self.piece.len();
-        let wanted = bytes.max(PIECE).min(end.saturating_sub(self.begins)).max(filled);
-        self.piece.resize(wanted, 0);
-        while filled < wanted {
-            match medium.read(self.which, self.begins + filled, &mut self.piece[filled..])? {
-                0 => break,
-                more => filled += more,
-            }
-        }
-        self.piece.truncate(filled);
-        Ok(())
+        let Some(size) = intact else {
+            let (next, torn) = salvage.diagnose()?;
+            (self.at, self.seen_damage) = (next, true);
+            let why = match (torn, size) {
+                (true, _) => "a torn record",
+                (false, Some(_)) => "a record with a wrong checksum",
+                (false, None) => "a record with a wrong length",
+            };
+            return Ok(Some(Found::Damaged { why, length: next - at, torn }));
+        };
+        let body = self.window.get(medium, at + HEADER, size - HEADER, end)?;
+        (self.at, self.tagged) = (at + size, body.starts_with(&tag(at)));
+        let skipped = if self.tagged { TAG } else { 0 };
+        Ok(Some(Found::Record { changes: &body[skipped..], at: at + HEADER + skipped }))
     }
 }

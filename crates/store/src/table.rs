@@ -1,16 +1,18 @@
-use crate::compact::{Compaction, Next};
-use crate::load::Load;
-use crate::log_entry::{self, Later, MAGIC, MAX_RECORD};
+mod reclaim;
+
+use crate::compact::{Compaction, Next, Sink};
+use crate::damage::Damage;
+use crate::load::{self, Contents};
+use crate::log_entry::{self, MAGIC, MAX_RECORD, START_RECORD};
 use crate::medium::{Medium, Memory, Which};
-use crate::scan::Scan;
-use bruit_proto::{Batch, Malformed, Rng};
-use std::collections::BTreeMap;
-use std::{fmt, io};
+use bruit_proto::{Batch, Rng, SortedRows};
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
 
 /// What is kept, by key.
 pub type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A log no longer than this is not written anew: 256 KiB, which a disk reads in a few milliseconds.
+/// A log no longer than this is not compacted: 256 KiB, which a disk reads in a few milliseconds.
 pub const SHORT: usize = 256 << 10;
 /// Bytes of the log that one [step](Table::step) works on: 64 KiB. That is 500 rows of a hundred bytes, or 10,000 of the
 /// smallest, at a tenth of a microsecond each.
@@ -18,92 +20,131 @@ const SLICE: usize = 64 << 10;
 /// The room that a medium must have for [`has_room`](Table::has_room): 1 MiB, as much as the largest batch.
 const ROOM: usize = 1 << 20;
 
-/// What of a log could not be read. The table goes on without it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[doc(alias = "corruption")]
-pub struct Damage {
-    /// What is wrong with the first byte that is not good.
-    pub why: &'static str,
-    /// How many bytes are good before it.
-    pub good: usize,
-    /// How many are lost.
-    pub lost: usize,
-    /// What the whole log is called now.
-    pub aside: String,
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Damage { why, good, lost, aside } = self;
-        write!(f, "{why} at byte {good}: {lost} bytes are lost, and the others know what they said; all of it is in {aside}")
-    }
+/// How a table deals with corruption and with a full medium.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The key of a row, with an empty value, that the table adds whenever acknowledged records may have been lost. The row is
+    /// written atomically with the repair and stays until the caller deletes it. A torn tail does not add it.
+    pub damage_marker: Option<Vec<u8>>,
+    /// Whether to hold back space for [`Table::reclaim`]: the size of the largest record plus a quarter of the log, the latter
+    /// between 64 KiB and 8 MiB. The reserve also shows that a log existed, so a missing log counts as corruption.
+    pub reserve: bool,
 }
 
 /// A log on a medium, to which batches are added. It holds no rows.
 #[derive(Clone, Debug)]
 pub struct Table<M> {
     medium: M,
-    /// Bytes of the log.
+    options: Options,
+    /// The offset of the first record. It follows the magic, unless the log was compacted in place.
+    start: usize,
+    /// The offset at which the log ends.
     length: usize,
-    /// From this length on the log is to be written anew.
+    /// The [size](Table::size) at which the log is compacted.
     long: usize,
-    /// Nothing can be appended to the log as it is: what is to be kept are the first `length` bytes of this one.
-    broken: Option<Which>,
-    compaction: Option<Box<Compaction>>,
+    /// The size of the changes of the largest record.
+    largest: usize,
+    /// Set while nothing can be appended.
+    repair: Option<Repair>,
+    compaction: Option<Box<(Compaction, Next)>>,
     /// Bytes that were appended since the last step.
     since: usize,
     damage: Option<Damage>,
+    /// Fingerprints of the latest calls to [`reclaim`](Table::reclaim) that could not gain any space.
+    futile: VecDeque<u64>,
+}
+
+/// The intact records of `source` must be copied into a new log before anything can be appended.
+#[derive(Clone, Copy, Debug)]
+struct Repair {
+    source: Which,
+    /// Whether the source is already known to have lost acknowledged records.
+    corrupt: bool,
 }
 
 impl<M: Medium> Table<M> {
-    /// The table on this medium, its rows, and what of it was damaged. Without a log there is none until something is
-    /// [kept](Table::keep). One that is there and cannot be mended, for want of room, is one to start with: see
+    /// As [`open_with`](Table::open_with), with default options and the rows in a map.
+    ///
+    /// # Errors
+    /// As for [`open_with`](Table::open_with).
+    pub fn open(medium: M) -> io::Result<(Table<M>, Rows, Option<Damage>)> {
+        let (table, rows, damage) = Table::open_with(medium, Options::default())?;
+        Ok((table, to_map(rows), damage))
+    }
+
+    /// Opens the table on this medium, and returns it with its rows and the damage that was found. If there is no log, one is
+    /// created by the first [`keep`](Table::keep). A log that cannot be repaired for lack of space is opened all the same: see
     /// [`settle`](Table::settle).
     ///
     /// # Errors
-    /// The medium's: it cannot be read, or what is damaged cannot be set aside. Or [`Later`] within. The log was not changed.
-    pub fn open(mut medium: M) -> io::Result<(Table<M>, Rows, Option<Damage>)> {
+    /// The medium's, if the log cannot be read, or [`Later`](crate::Later) within. The log was not changed.
+    pub fn open_with(mut medium: M, options: Options) -> io::Result<(Table<M>, SortedRows, Option<Damage>)> {
         let log = medium.length(Which::Log)?;
         // Earlier versions moved a damaged log aside before they had another. If that failed it is all that there is.
-        let which = if log.is_some() { Which::Log } else { Which::Aside };
-        let there = if log.is_some() { log } else { medium.length(which)? };
-        let (mut rows, mut good, mut damage) = (Rows::new(), 0, None);
-        if let Some(there) = there {
-            let wrong;
-            (rows, wrong) = read(&mut medium, which)?;
-            good = wrong.map_or(there, |(good, _)| good);
-            if let Some((good, why)) = wrong {
-                damage = Some(Damage { why, good, lost: there - good, aside: medium.set_aside()? });
-            }
+        let source = if log.is_some() { Which::Log } else { Which::Aside };
+        let length = if log.is_some() { log } else { medium.length(source)? };
+        let found = length.map(|length| load::read(&mut medium, source, length)).transpose()?;
+        let Contents { mut rows, start, length: intact, largest, live, untagged, mut damage, mut corrupt } =
+            found.unwrap_or_default();
+        if log.is_none() && options.damage_marker.is_some() && (length.is_some() || medium.reserved().is_some()) {
+            Damage::add(&mut damage, "a missing log", 0, 0);
+            corrupt = true;
         }
-        let broken = (log.is_none() || damage.is_some()).then_some(which);
-        let live = rows.iter().map(|(key, value)| key.len() + value.len() + log_entry::HEADER).sum::<usize>();
-        let long = SHORT.max(2 * live);
-        let mut table = Table { medium, length: good, long, broken, compaction: None, since: 0, damage: None };
-        // What a process left that ended while it wrote the log anew takes room.
-        table.medium.discard();
-        if there.is_some() {
-            // Without room it is tried again when something is kept.
-            let _ = table.settle();
+        if let Some(marker) = options.damage_marker.as_deref().filter(|_| corrupt) {
+            rows.apply([(marker, Some(&[][..]))].into_iter());
+        }
+        // A compaction that was interrupted may have left a file.
+        medium.discard();
+        // After a process crash the last record may be in the page cache only, and the caller is about to treat it as durable.
+        let is_durable = log.is_some() && medium.sync().is_ok();
+        let mut table = Table {
+            medium,
+            options,
+            start,
+            length: intact,
+            // Compaction adds the position tags that recovery depends on.
+            long: if untagged { 0 } else { SHORT.max(2 * live) },
+            largest,
+            repair: (!is_durable || damage.is_some()).then_some(Repair { source, corrupt }),
+            compaction: None,
+            since: 0,
+            damage: None,
+            futile: VecDeque::new(),
+        };
+        if length.is_some() || corrupt {
+            table.recover(damage.as_mut());
         }
         Ok((table, rows, damage))
     }
 
-    /// Sees to it that there is a log to which something can be appended. Each [`keep`](Table::keep) tries that, too. Of a log
-    /// that is damaged all that is good is copied, which takes as long as the disk does.
+    /// Makes a log that was just read writable, as far as space allows. Each later append tries again what fails here.
+    fn recover(&mut self, damage: Option<&mut Damage>) {
+        match (self.repair, damage) {
+            (Some(repair), Some(damage)) => match self.rebuild(repair, true) {
+                Ok(aside) => damage.aside = aside,
+                // A torn tail can be dropped without any free space.
+                Err(_) if !repair.corrupt && repair.source == Which::Log && self.medium.cut(self.length).is_ok() => {
+                    self.repair = None;
+                }
+                Err(_) => damage.aside = self.medium.set_aside().unwrap_or_default(),
+            },
+            _ => _ = self.settle(),
+        }
+        if self.repair.is_none() {
+            if self.start > MAGIC.len() {
+                let _ = self.medium.punch_hole(MAGIC.len() + START_RECORD..self.start);
+            }
+            let _ = self.fill_reserve(0);
+        }
+    }
+
+    /// Ensures that there is a log to append to, as each [`keep`](Table::keep) does. The intact records of a damaged log are
+    /// copied into a new one, which needs as much free space and blocks until it is done.
     ///
     /// # Errors
-    /// The medium's: nothing can be kept now. What was kept is where it was.
+    /// The medium's: nothing can be kept now. The log is unchanged.
     pub fn settle(&mut self) -> io::Result<()> {
-        let Some(which) = self.broken else { return Ok(()) };
-        match self.copy(which) {
-            Ok(length) => (self.length, self.broken) = (length, None),
-            Err(why) => {
-                self.medium.discard();
-                return Err(why);
-            }
-        }
-        Ok(())
+        self.repair.map_or(Ok(()), |repair| self.rebuild(repair, false).map(drop))
     }
 
     /// The medium, to look at.
@@ -116,67 +157,75 @@ impl<M: Medium> Table<M> {
         &mut self.medium
     }
 
+    /// The options that the table was opened with.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
     /// Bytes of the log.
     pub fn length(&self) -> usize {
         self.length
     }
 
-    /// Keeps batches, in order, each as a whole.
+    /// The space that the log takes: its length without the part that was freed in place.
+    fn size(&self) -> usize {
+        self.length - self.start.saturating_sub(MAGIC.len())
+    }
+
+    /// Appends batches, in order and atomically.
     ///
     /// # Errors
-    /// The medium's, or that one is larger than [`MAX_RECORD`]: none of them is kept.
+    /// The medium's, or that together they are larger than [`MAX_RECORD`]: none of them is kept.
     pub fn keep(&mut self, batches: &[Batch]) -> io::Result<()> {
-        if batches.iter().any(|batch| log_entry::size(batch) > MAX_RECORD) {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "a batch of more than 16 MiB"));
-        }
-        let mut bytes = Vec::new();
-        batches.iter().for_each(|batch| log_entry::put(&mut bytes, batch));
-        match self.append(&bytes) {
-            // The next log may have taken the room.
+        let changes = encode(batches)?;
+        let append = |table: &mut Table<M>| {
+            table.settle()?;
+            table.fill_reserve(changes.len())?;
+            table.append(&changes)
+        };
+        match append(self) {
+            // The compaction may have taken the space.
             Err(_) if self.compaction.is_some() => {
                 self.put_off();
-                self.append(&bytes)
+                append(self)
             }
             kept => kept,
         }
     }
 
-    /// When the log is twice as long as its rows needed when it was last read or written anew, writes it anew, a slice with each
-    /// call: a fraction of a millisecond, and what was kept meanwhile is copied. Whether there is more to do; if so it is to be
-    /// called again, at the latest after the next [`keep`](Table::keep).
+    /// Compacts the log, a slice with each call, once it is twice as long as its rows needed when it was last read or compacted.
+    /// Returns whether there is more to do; if so, call it again no later than after the next [`keep`](Table::keep).
     ///
-    /// How many bytes rows need now is not known without keeping account of all keys. Of a table that only grows, a log is written
-    /// anew each time that it has doubled: once more for each byte of it, in all.
+    /// The current size of the live rows is not known without an index of all keys. So a log that only grows is compacted each
+    /// time that it has doubled, which in total writes every byte once more.
     ///
-    /// Without room for another log the old one stays, and it is tried again when that is half as long again.
+    /// If there is no space for a second log, the next attempt is made when the log has grown by half.
     pub fn step(&mut self) -> bool {
         if self.medium.release() {
             return true;
         }
-        if self.compaction.is_none() && (self.broken.is_some() || self.length < self.long) {
+        if self.compaction.is_none() && (self.repair.is_some() || self.size() < self.long) {
             return false;
         }
-        match self.compact() {
-            Ok(goes_on) => goes_on,
-            Err(_) => {
-                self.put_off();
-                false
-            }
-        }
+        self.compact().unwrap_or_else(|_| {
+            self.put_off();
+            false
+        })
     }
 
-    /// What was found to be damaged when the log was written anew, once. The records in question were left out, and their keys
-    /// are as they were before; what follows them is there.
+    /// Takes the report of corruption that was found since the table was opened. The damaged records were dropped, so their keys
+    /// have reverted to earlier values, and the [marker row](Options::damage_marker) was added.
     pub fn damage(&mut self) -> Option<Damage> {
         self.damage.take()
     }
 
-    /// Whether the medium takes a mebibyte, more than any batch of ours has.
+    /// Checks that the medium has space for the reserve and 1 MiB more.
     ///
     /// # Errors
     /// The medium's: it does not.
     pub fn has_room(&mut self) -> io::Result<()> {
         self.settle()?;
+        self.fill_reserve(0)?;
         if self.compaction.is_none() {
             let written = self.medium.write_next(&vec![0; ROOM]).and_then(|()| self.medium.sync_next());
             self.medium.discard();
@@ -185,103 +234,128 @@ impl<M: Medium> Table<M> {
         Ok(())
     }
 
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.settle()?;
-        if let Err(why) = self.medium.append(bytes) {
-            // Lost is lost: whatever was written of it goes at once.
-            if self.medium.cut(self.length).is_err() {
-                self.put_off();
-                self.broken = Some(Which::Log);
-            }
+    fn append(&mut self, changes: &[u8]) -> io::Result<()> {
+        let record = log_entry::record(self.length, changes);
+        if let Err(why) = self.medium.append(&record) {
+            self.cut(self.length);
             return Err(why);
         }
-        self.length += bytes.len();
-        self.since += bytes.len();
+        self.length += record.len();
+        self.since += record.len();
+        self.largest = self.largest.max(changes.len());
         Ok(())
     }
 
+    /// Drops whatever follows the first `length` bytes of the log.
+    fn cut(&mut self, length: usize) {
+        self.length = length;
+        if self.medium.cut(length).is_err() {
+            self.put_off();
+            self.repair = Some(Repair { source: Which::Log, corrupt: false });
+        }
+    }
+
+    /// Runs one step of a compaction. Returns whether there is more to do.
     fn compact(&mut self) -> io::Result<bool> {
-        let compaction = match &mut self.compaction {
-            Some(compaction) => compaction,
-            none => {
+        let mut running = match self.compaction.take() {
+            Some(running) => running,
+            None => {
                 self.since = 0;
-                none.insert(Box::new(Compaction::begin(&mut self.medium, self.length)?))
+                Box::new((Compaction::new(self.start..self.length), Next::begin(&mut self.medium)?))
             }
         };
-        let appended = std::mem::take(&mut self.since);
-        if !compaction.step(&mut self.medium, self.length, SLICE, appended)? {
+        let (compaction, next) = &mut *running;
+        if !compaction.step(&mut self.medium, next, self.length, SLICE, std::mem::take(&mut self.since))? {
+            self.compaction = Some(running);
             return Ok(true);
         }
-        let Some(compaction) = self.compaction.take() else { return Ok(false) };
-        let (length, hole) = compaction.finish(&mut self.medium)?;
-        self.damage = hole.map(|(hole, aside)| Damage { why: hole.why, good: hole.at, lost: hole.lost, aside });
-        (self.length, self.long) = (length, SHORT.max(2 * length));
+        let (compaction, next) = *running;
+        let damage = compaction.into_damage();
+        let aside = self.replace(next, damage.is_some(), damage.is_some())?;
+        self.damage = damage.map(|damage| Damage { aside, ..damage }).or(self.damage.take());
+        self.long = SHORT.max(2 * self.length);
         Ok(false)
     }
 
-    /// Writes the log anew some other time.
+    /// Abandons a running compaction, and postpones the next.
     fn put_off(&mut self) {
         self.compaction = None;
         self.medium.discard();
-        self.long = self.length + self.length / 2;
+        self.long = SHORT.max(self.size() + self.size() / 2);
     }
 
-    /// Copies what is good of a log, and the copy takes the log's place. Its length.
-    fn copy(&mut self, which: Which) -> io::Result<usize> {
-        let mut next = Next::begin(&mut self.medium)?;
-        let (mut at, mut piece) = (MAGIC.len(), vec![0; SLICE]);
-        while at < self.length {
-            let wanted = SLICE.min(self.length - at);
-            let read = self.medium.read(which, at, &mut piece[..wanted])?;
-            if read == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            next.write(&mut self.medium, &piece[..read])?;
-            at += read;
+    /// Replaces the log by a copy of its intact records. Returns the name of the old log, if that was set aside.
+    fn rebuild(&mut self, repair: Repair, set_aside: bool) -> io::Result<String> {
+        let mut copy = || {
+            let mut next = Next::begin(&mut self.medium)?;
+            let damage = Compaction::copy(repair.source, self.start).run(&mut self.medium, &mut next, self.length)?;
+            let new = damage.filter(|_| !repair.corrupt);
+            let aside = self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
+            self.damage = new.map(|damage| Damage { aside: aside.clone(), ..damage }).or(self.damage.take());
+            self.repair = None;
+            Ok(aside)
+        };
+        copy().inspect_err(|_| self.medium.discard())
+    }
+
+    /// Puts `next` in the place of the log. Returns the name of the old log, if that was set aside.
+    fn replace(&mut self, mut next: Next, corrupt: bool, set_aside: bool) -> io::Result<String> {
+        if let Some(marker) = self.marker().filter(|_| corrupt) {
+            next.write(&mut self.medium, &marker)?;
         }
-        next.replace(&mut self.medium)
+        self.medium.sync_next()?;
+        let aside = if set_aside { self.medium.set_aside()? } else { String::new() };
+        self.medium.replace()?;
+        (self.start, self.length) = (MAGIC.len(), next.length());
+        self.largest = self.largest.min(self.length);
+        Ok(aside)
+    }
+
+    /// The encoded change that adds the marker row.
+    fn marker(&self) -> Option<Vec<u8>> {
+        let mut change = Vec::new();
+        log_entry::put_change(&mut change, self.options.damage_marker.as_ref()?, Some(&[]));
+        Some(change)
     }
 }
 
-/// The rows of a log; where the first byte is that is not good, and what is wrong with it.
-fn read(medium: &mut impl Medium, which: Which) -> io::Result<(Rows, Option<(usize, &'static str)>)> {
-    let mut beginning = [0; 64];
-    let length = medium.read(which, 0, &mut beginning)?;
-    log_entry::check(&beginning[..length])?;
-    if !beginning.starts_with(MAGIC) {
-        return Ok((Rows::new(), Some((0, "not the beginning of a table"))));
+/// Encodes batches as the changes of one record.
+fn encode(batches: &[Batch]) -> io::Result<Vec<u8>> {
+    let size: usize = batches.iter().map(log_entry::size).sum();
+    if size > MAX_RECORD {
+        let why = format!("a write of {size} bytes exceeds the limit of {MAX_RECORD} bytes; split it into smaller batches");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
     }
-    let (mut load, mut scan, mut wrong) = (Load::default(), Scan::new(which, MAGIC.len()), None);
-    while let Some((at, record)) = scan.next(medium, usize::MAX)? {
-        let record = match record {
-            Ok(record) => record,
-            Err(Malformed(why)) => {
-                wrong = Some((at, why));
-                break;
-            }
-        };
-        for change in log_entry::changes(&record[log_entry::HEADER..]) {
-            // Its checksum is right: this is what was written, and no damage.
-            load.add(&change.map_err(|_| Later::record(at))?);
-        }
-    }
-    Ok((load.rows(), wrong))
+    let mut changes = Vec::with_capacity(size);
+    batches.iter().for_each(|batch| log_entry::put_batch(&mut changes, batch));
+    Ok(changes)
+}
+
+fn to_map(rows: SortedRows) -> Rows {
+    rows.into_map(|key, value| (key.to_vec(), value.to_vec())).collect()
 }
 
 impl Table<Memory> {
-    /// The rows, as the log has them.
+    /// The rows of the log's intact records.
     pub fn rows(&self) -> Rows {
-        // Whatever is damaged ends it.
-        read(&mut self.medium.clone(), Which::Log).map_or_else(|_| Rows::new(), |(rows, _)| rows)
+        let Some(log) = &self.medium.log else { return Rows::new() };
+        let Ok(found) = load::read(&mut self.medium.clone(), Which::Log, log.len()) else { return Rows::new() };
+        let mut rows = to_map(found.rows);
+        rows.extend(self.options.damage_marker.clone().filter(|_| found.corrupt).map(|marker| (marker, Vec::new())));
+        rows
     }
 
-    /// The process ended while this was being written: some of its bytes are there, none or all of them as well.
-    pub fn tear(&mut self, batch: &Batch, dice: &mut Rng) {
-        let mut bytes = Vec::new();
-        log_entry::put(&mut bytes, batch);
-        bytes.truncate(dice.below(bytes.len() as u32 + 1) as usize);
-        self.broken = Some(Which::Log);
-        // A full medium takes none of it.
-        let _ = self.medium.append(&bytes);
+    /// Simulates a crash while this batch is appended: a random prefix of its record, possibly all of it, reaches the log.
+    pub fn tear(&mut self, batch: &Batch, rng: &mut Rng) {
+        let mut changes = Vec::new();
+        log_entry::put_batch(&mut changes, batch);
+        let settled = self.settle();
+        let mut record = log_entry::record(self.length, &changes);
+        record.truncate(rng.below(record.len() as u32 + 1) as usize);
+        if settled.is_ok() {
+            self.repair = Some(Repair { source: Which::Log, corrupt: false });
+            // A full medium takes none of it.
+            let _ = self.medium.append(&record);
+        }
     }
 }

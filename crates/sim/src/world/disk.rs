@@ -1,5 +1,5 @@
 use bruit_proto::{Batch, Lost, Restored, Rng};
-use bruit_store::{Memory, Rows, Table};
+use bruit_store::{Memory, Options, Rows, Table};
 
 /// Bytes of the first line of a log, which says what it is.
 const MAGIC: usize = 8;
@@ -13,6 +13,7 @@ pub struct Disk {
     table: Option<Box<Table<Memory>>>,
     full: bool,
     damaged: u32,
+    damage_marker: Option<Vec<u8>>,
 }
 
 impl Disk {
@@ -33,12 +34,17 @@ impl Disk {
         self.table().medium_mut().room = room;
     }
 
-    /// One bit of what is there flips, but for the first line: the next process finds it damaged from there on.
+    /// Flips one bit of the log, outside its first line. The record that holds it is lost at the next start or compaction.
     pub fn flip(&mut self, bit: u32) {
         let log = self.table.as_mut().and_then(|table| table.medium_mut().log.as_mut());
         let Some(rows) = log.and_then(|log| log.get_mut(MAGIC..)).filter(|rows| !rows.is_empty()) else { return };
         let at = bit as usize % (8 * rows.len());
         rows[at / 8] ^= 1 << (at % 8);
+    }
+
+    /// From the next start on, a row with this key is added when corrupt records are dropped, as on the disk of a real node.
+    pub fn set_damage_marker(&mut self, key: &[u8]) {
+        self.damage_marker = Some(key.to_vec());
     }
 
     /// How many processes found it damaged at their start.
@@ -67,7 +73,8 @@ impl Disk {
     pub(crate) fn open(&mut self) {
         let Some(table) = &mut self.table else { return };
         let medium = std::mem::take(table.medium_mut());
-        let (found, _, damage) = Table::open(medium).expect("a log in memory can be read and set aside");
+        let options = Options { damage_marker: self.damage_marker.clone(), ..Options::default() };
+        let (found, _, damage) = Table::open_with(medium, options).expect("a log in memory can be read and set aside");
         self.damaged += u32::from(damage.is_some());
         **table = found;
     }

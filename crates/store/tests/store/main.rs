@@ -1,4 +1,6 @@
 //! Integration tests of `bruit-store`.
 
 mod compaction;
+mod full;
+mod recovery;
 mod table;

@@ -78,15 +78,14 @@ fn torn_at_every_byte_it_is_what_it_was_at_some_moment_and_says_what_is_lost() {
 }
 
 #[test]
-fn a_changed_bit_at_every_byte_is_seen_and_nothing_after_it_is_believed() {
-    let (table, past) = lived(12);
+fn a_changed_bit_at_every_byte_is_reported() {
+    let (table, _) = lived(12);
     let log = table.medium().log.clone().unwrap();
     for at in 0..log.len() {
         let mut changed = log.clone();
         changed[at] ^= 1 << (at % 8);
-        let (found, damage) = open(&changed);
-        let damage = damage.unwrap_or_else(|| panic!("byte {at} was changed unseen"));
-        assert!(damage.good <= at && past.contains(&found.rows()), "byte {at}");
+        let damage = open(&changed).1.unwrap_or_else(|| panic!("byte {at} was changed unseen"));
+        assert!((damage.good..damage.good + damage.lost).contains(&at), "byte {at}");
         assert!(damage.to_string().contains(&format!("at byte {}", damage.good)));
     }
     let mut zeros = log.clone();
@@ -172,27 +171,42 @@ fn whatever_a_crash_tears_what_was_acknowledged_stays() {
 fn the_layout_is_pinned() {
     let mut table = fresh();
     table.keep(&[vec![(b"k".to_vec(), Some(b"value".to_vec())), (b"gone".to_vec(), None)]]).unwrap();
-    let hex: String = table.medium().log.as_ref().unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, "627275697420310a0f000000d4b9b7c9016b010576616c756504676f6e6500");
+    let hex = |log: &[u8]| log.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let written = hex(table.medium().log.as_ref().unwrap());
+    assert_eq!(written, "627275697420310a19000000fc1349a308ffb708000000000000016b010576616c756504676f6e6500");
+    let untagged = b"bruit 1\n\x0f\0\0\0\xd4\xb9\xb7\xc9\x01k\x01\x05value\x04gone\0";
+    let (earlier, damage) = open(untagged);
+    assert_eq!((earlier.rows(), damage), (table.rows(), None));
 }
 
 #[test]
-fn a_start_on_a_full_medium_loses_nothing_and_moves_nothing_away() {
+fn a_torn_tail_on_a_full_medium_is_cut_off() {
     let (table, _) = lived(6);
     let (log, rows) = (table.medium().log.clone().unwrap(), table.rows());
-    let torn = [&log[..], &[9, 0, 0]].concat();
-    let mut medium = Memory { log: Some(torn.clone()), room: Some(0), ..Memory::default() };
+    let medium = Memory { log: Some([&log[..], &[9, 0, 0]].concat()), room: Some(0), ..Memory::default() };
+    let (mut table, found, damage) = Table::open(medium).unwrap();
+    assert_eq!((found, damage.map(|damage| (damage.lost, damage.aside))), (rows, Some((3, String::new()))));
+    assert!(table.settle().is_ok() && table.medium().log == Some(log));
+}
+
+#[test]
+fn a_corrupt_log_on_a_full_medium_stays_until_it_can_be_repaired() {
+    let (table, _) = lived(6);
+    let mut corrupt = table.medium().log.clone().unwrap();
+    corrupt[30] ^= 1;
+    let rows = open(&corrupt).0.rows();
+    let mut medium = Memory { log: Some(corrupt.clone()), room: Some(0), ..Memory::default() };
     for _ in 0..2 {
         let (mut table, found, damage) = Table::open(medium).expect("what is there can be read");
-        assert_eq!((&found, damage.map(|d| d.lost)), (&rows, Some(3)));
+        assert_eq!((&found, damage.map(|d| d.good)), (&rows, Some(MAGIC.len())));
         assert!(table.settle().is_err() && table.keep(&[vec![(b"k".to_vec(), Some(vec![1]))]]).is_err(), "it is full");
         medium = table.medium().clone();
-        assert_eq!(medium.log.as_ref(), Some(&torn), "it is where it was");
+        assert_eq!(medium.log.as_ref(), Some(&corrupt), "it is where it was");
     }
     medium.room = None;
     let (mut table, _) = reopened(medium);
     table.keep(&[vec![(b"k".to_vec(), Some(vec![1]))]]).unwrap();
-    assert_eq!(table.medium().aside.as_ref(), Some(&torn));
+    assert_eq!(table.medium().aside.as_ref(), Some(&corrupt));
     let (again, damage) = reopened(table.medium().clone());
     assert_eq!((again.rows().len(), damage), (rows.len() + 1, None));
 }
@@ -260,7 +274,7 @@ fn the_last_change_of_each_key_is_what_is_read() {
     for _ in 0..300 {
         let change = |rng: &mut Rng| {
             let key = rng.below(60_000).to_be_bytes()[rng.below(5) as usize..].to_vec();
-            (key, (rng.below(3) > 0).then(|| vec![rng.below(256) as u8; rng.below(2) as usize]))
+            (key, (rng.below(3) > 0).then(|| vec![rng.below(256) as u8; [0, 1, 256, 257][rng.below(4) as usize]]))
         };
         let batch: Batch = (0..1_000).map(|_| change(&mut rng)).collect();
         apply(&mut rows, &batch);

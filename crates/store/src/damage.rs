@@ -1,0 +1,30 @@
+use std::fmt;
+
+/// The part of a log that could not be read. The table continues without it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "corruption")]
+pub struct Damage {
+    /// What is wrong at the first damaged place.
+    pub why: &'static str,
+    /// The number of intact bytes before that place.
+    pub good: usize,
+    /// The number of bytes that were dropped, there and at later places.
+    pub lost: usize,
+    /// The name under which the damaged log was kept. Empty if there was no log, or no space to keep it.
+    pub aside: String,
+}
+
+impl Damage {
+    /// Adds `lost` damaged bytes at offset `at` to a report.
+    pub(crate) fn add(report: &mut Option<Damage>, why: &'static str, at: usize, lost: usize) {
+        report.get_or_insert(Damage { why, good: at, lost: 0, aside: String::new() }).lost += lost;
+    }
+}
+
+impl fmt::Display for Damage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Damage { why, good, lost, aside } = self;
+        write!(f, "{why} at byte {good}: {lost} bytes are lost")?;
+        if aside.is_empty() { Ok(()) } else { write!(f, "; the damaged log is kept as {aside}") }
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds the end of a damaged record, and tells a torn append from corruption.
+//!
+//! A value may contain anything, even a copy of a log, so a correct checksum does not prove that a record starts somewhere. The
+//! end of a damaged record is taken from its length field and from the structure of its changes, of which one survives a flipped
+//! bit. If both are destroyed, the log continues at the next position tag that matches its own offset. That search is linear, and
+//! passes over records without a tag.
+//!
+//! An append is one record, and is synchronised before the next one begins. So only the last record can be torn, and only in two
+//! ways: it is cut short, or some of its sectors were never written and read as zeros.
+
+use crate::log_entry::{GONE, HEADER, LONGEST, TAG, VALUE, stated, syndrome, tag};
+use crate::medium::Medium;
+use crate::window::{PIECE, Window};
+use bruit_proto::Reader;
+use std::io;
+use std::ops::Range;
+
+/// The unit that a disk writes atomically.
+const SECTOR: usize = 512;
+/// The longest encoding of a length within a record.
+const VARINT: usize = 4;
+/// The polynomial of CRC-32C, bit-reversed.
+const POLYNOMIAL: u32 = 0x82f6_3b78;
+
+/// Examines the record at `at` in a log that ends at `end`.
+pub(crate) struct Salvage<'a, M> {
+    window: &'a mut Window,
+    medium: &'a mut M,
+    at: usize,
+    end: usize,
+    /// Whether the log is known to have position tags here.
+    tagged: bool,
+}
+
+/// What following the changes of a record shows.
+#[derive(Default)]
+struct Walk {
+    /// The first boundary between changes at which the record evidently ends.
+    next: Option<usize>,
+    /// Whether the length field points at a boundary between changes.
+    confirms_length: bool,
+    /// Whether the changes are well-formed up to the end of the log.
+    reaches_end: bool,
+}
+
+impl<'a, M: Medium> Salvage<'a, M> {
+    pub(crate) fn new(window: &'a mut Window, medium: &'a mut M, rest: Range<usize>, tagged: bool) -> Self {
+        Salvage { window, medium, at: rest.start, end: rest.end, tagged }
+    }
+
+    pub(crate) fn get(&mut self, at: usize, length: usize) -> io::Result<&[u8]> {
+        self.window.get(self.medium, at, length, self.end)
+    }
+
+    /// Whether the structure of the record shows that it ends before offset `stated`.
+    pub(crate) fn ends_before(&mut self, stated: usize) -> io::Result<bool> {
+        self.tagged |= self.has_tag(self.at)?;
+        Ok(self.walk(stated)?.next.is_some_and(|next| next < stated))
+    }
+
+    /// For a damaged record: the offset at which the log continues, and whether the record is a torn append.
+    pub(crate) fn diagnose(&mut self) -> io::Result<(usize, bool)> {
+        let (at, end) = (self.at, self.end);
+        if self.get(at, HEADER)?.len() < HEADER {
+            return Ok((end, true));
+        }
+        let has_tag = self.has_tag(at)?;
+        self.tagged |= has_tag;
+        let blank_length = self.is_blank(at)? || self.is_blank(at + 3)?;
+        let stated = stated(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
+        let walk = self.walk(at + HEADER + LONGEST)?;
+        let next = match (walk.next, stated) {
+            // Only the length field is wrong. If its sector was never written, that is a torn append.
+            (Some(next), _) if self.matches_checksum(next)? => return Ok((next, next == end && blank_length)),
+            (_, Some(stated)) if stated == end || walk.confirms_length || self.starts_record(stated)? => stated,
+            (Some(next), _) if next < end => next,
+            (_, Some(stated)) if stated > end && has_tag && walk.reaches_end => end,
+            _ => self.find_tag()?,
+        };
+        let torn = match stated {
+            _ if next < end => false,
+            Some(stated) if stated > end => self.tagged || walk.reaches_end || self.blank_sectors()?.0,
+            // A value may contain a sector of zeros, which must not hide a flipped bit.
+            Some(stated) => stated == end && self.blank_sectors()?.0 && !has_one_flipped_bit(self.get(at, end - at)?),
+            // Without position tags, whatever follows the zeros may be acknowledged records.
+            None => blank_length && end - at <= HEADER + LONGEST && (self.tagged || self.blank_sectors()?.1),
+        };
+        Ok((next, torn))
+    }
+
+    /// Follows the changes of the record, up to offset `limit`.
+    fn walk(&mut self, limit: usize) -> io::Result<Walk> {
+        let (mut walk, body) = (Walk::default(), self.at + HEADER);
+        let length = self.get(self.at, HEADER)?.first_chunk().map_or(0, |length| u32::from_le_bytes(*length) as usize);
+        let mut boundary = body;
+        while let Some(next) = self.change_end(boundary)? {
+            boundary = next;
+            walk.reaches_end = boundary >= self.end;
+            if boundary > limit.min(self.end) {
+                break;
+            }
+            let difference = (boundary - body) ^ length;
+            walk.confirms_length |= difference == 0;
+            if walk.reaches_end
+                || self.starts_record(boundary)?
+                || (difference.is_power_of_two() && self.matches_checksum(boundary)?)
+            {
+                walk.next = Some(boundary);
+                break;
+            }
+        }
+        Ok(walk)
+    }
+
+    /// The end of the change at offset `at`, which lies beyond the log if the change is cut short. `None` if it is malformed.
+    fn change_end(&mut self, at: usize) -> io::Result<Option<usize>> {
+        // Zeros decode as deletions of the empty key.
+        if self.get(at, HEADER)? == [0; HEADER] {
+            return Ok(None);
+        }
+        let Some(kind) = self.field_end(at)? else { return Ok(None) };
+        match self.get(kind, 1)?.first().copied() {
+            None | Some(GONE) => Ok(Some(kind + 1)),
+            Some(VALUE) => self.field_end(kind + 1),
+            Some(_) => Ok(None),
+        }
+    }
+
+    /// As [`change_end`](Self::change_end), for a key or a value with its length prefix.
+    fn field_end(&mut self, at: usize) -> io::Result<Option<usize>> {
+        let prefix = self.get(at, VARINT)?;
+        let mut input = Reader::new(prefix);
+        Ok(match input.varint() {
+            Ok(length) => (length <= LONGEST as u64).then(|| at + prefix.len() - input.rest().len() + length as usize),
+            Err(_) => (prefix.len() < VARINT).then_some(at + VARINT),
+        })
+    }
+
+    fn has_tag(&mut self, at: usize) -> io::Result<bool> {
+        Ok(self.get(at, HEADER + TAG)?.get(HEADER..) == Some(&tag(at)))
+    }
+
+    fn starts_record(&mut self, at: usize) -> io::Result<bool> {
+        let has_tag = self.has_tag(at)?;
+        if has_tag || self.tagged {
+            return Ok(has_tag);
+        }
+        let end = self.end;
+        let Some(size) = stated(self.get(at, HEADER)?).filter(|size| at + size <= end) else { return Ok(false) };
+        let record = self.get(at, size)?;
+        Ok(record.len() == size && syndrome(record) == 0)
+    }
+
+    /// Whether the record's checksum is correct if the record ends at offset `end`.
+    fn matches_checksum(&mut self, end: usize) -> io::Result<bool> {
+        let record = self.get(self.at, end - self.at)?;
+        Ok(record.len() >= HEADER && syndrome(record) == 0)
+    }
+
+    /// The offset of the next record that has a position tag, or the end of the log.
+    fn find_tag(&mut self) -> io::Result<usize> {
+        let (mut from, first) = (self.at + 1, tag(0)[0]);
+        loop {
+            let bytes = self.get(from, PIECE / 4)?;
+            if bytes.len() < HEADER + TAG {
+                return Ok(self.end);
+            }
+            let mut candidates = bytes[HEADER..].windows(TAG).zip(from..);
+            match candidates.find(|(bytes, at)| bytes[0] == first && **bytes == tag(*at)) {
+                Some((_, at)) => return Ok(at),
+                None => from += bytes.len() + 1 - HEADER - TAG,
+            }
+        }
+    }
+
+    /// Whether the sector that holds offset `at` has only zeros from the start of the record on.
+    fn is_blank(&mut self, at: usize) -> io::Result<bool> {
+        let sector = at - at % SECTOR;
+        let from = sector.max(self.at);
+        Ok(self.get(from, sector + SECTOR - from)?.iter().all(|byte| *byte == 0))
+    }
+
+    /// Whether any, and whether all, of the sectors from the record to the end of the log are blank.
+    fn blank_sectors(&mut self) -> io::Result<(bool, bool)> {
+        (self.at / SECTOR..self.end.div_ceil(SECTOR)).try_fold((false, true), |(any, all), sector| {
+            let blank = self.is_blank(sector * SECTOR)?;
+            Ok((any || blank, all && blank))
+        })
+    }
+}
+
+/// Whether flipping one bit would make the record's checksum correct. For other damage this holds by chance, once in 500 records
+/// of 1 MiB and proportionally less often for smaller ones, which errs on the side of reporting corruption.
+fn has_one_flipped_bit(record: &[u8]) -> bool {
+    if record.len() < HEADER {
+        return false;
+    }
+    let syndrome = syndrome(record);
+    let shift = |register: &u32| Some(register >> 1 ^ if register & 1 == 1 { POLYNOMIAL } else { 0 });
+    syndrome.is_power_of_two() || std::iter::successors(Some(1), shift).take(8 * record.len()).any(|flip| flip == syndrome)
+}
