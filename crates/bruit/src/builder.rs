@@ -1,4 +1,4 @@
-use crate::driver::{Driver, Local, Stack};
+use crate::driver::{Bound, Driver, Local, Stack};
 use crate::encrypt::Encrypt;
 use crate::error::StartError;
 use crate::event::{misfit, told};
@@ -6,10 +6,12 @@ use crate::inbox::Inboxes;
 use crate::node::Node;
 use crate::operator_log::record_first_join;
 use crate::seeds::keep_joining;
+use crate::starting::{Contents, Starting};
 use crate::{address, own};
 use bruit_node::KeyRing;
 use bruit_stacks::swim::Profile;
 use bruit_stacks::{CoreConfig, Full, Membership, history};
+use bruit_store::Options;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -17,6 +19,8 @@ use std::sync::Arc;
 
 /// The lane of the database, whose rows may be millions: they have a log of their own.
 const DATABASE: u8 = 8;
+/// The row that tells the database that its log has lost acknowledged records.
+const DAMAGE_MARKER: [u8; 2] = [DATABASE, b'd'];
 
 /// A node that is not started yet.
 #[derive(Clone, Debug)]
@@ -40,7 +44,8 @@ pub struct Builder {
 impl Builder {
     pub(crate) fn at(address: impl Into<String>) -> Builder {
         Builder {
-            driver: Driver::bind(address).apart(DATABASE),
+            driver: Driver::bind(address)
+                .apart_with(DATABASE, Options { damage_marker: Some(DAMAGE_MARKER.into()), reserve: true }),
             config: CoreConfig::default(),
             #[cfg(feature = "state")]
             state: None,
@@ -203,18 +208,32 @@ impl Builder {
     /// # Errors
     /// [`StartError`]; nothing is left behind.
     ///
-    /// Cancellation: nothing is left behind.
+    /// Cancellation: the node does not start. The data directory stays locked until a load in progress has ended.
     ///
     /// # Panics
     /// Outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
+        self.open().await?.start().await
+    }
+
+    /// The quick first half of [`start`](Builder::start): checks the settings, locks the data directory and binds the sockets.
+    /// The second half, [`Starting::start`], loads the data directory, which takes seconds for a large database.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left behind.
+    ///
+    /// Cancellation: nothing is left behind.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime with I/O and time enabled.
+    pub async fn open(self) -> Result<Starting, StartError> {
         self.boxed().await
     }
 
     /// A future is compiled in the crate that polls it. Behind a box the node's task is compiled here, once, and optimised as this
     /// crate is.
     #[inline(never)]
-    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Starting, StartError>> + Send>> {
         Box::pin(self.assemble())
     }
 
@@ -232,7 +251,7 @@ impl Builder {
         self.membership != Membership::Partial && features.contains(&true)
     }
 
-    async fn assemble(self) -> Result<Node, StartError> {
+    async fn assemble(self) -> Result<Starting, StartError> {
         #[cfg(feature = "state")]
         let state = self.state.clone().or_else(|| self.announces_features().then(Arc::default));
         let Builder { driver, config, membership, seeds, own, .. } = self;
@@ -267,57 +286,78 @@ impl Builder {
         #[cfg(feature = "ring")]
         ring.iter().try_for_each(|ring| ring.check(&driver.tags()))?;
         let first = seeds.iter().find_map(|s| s.parse().ok());
-        let (mut new, mut listeners) = (false, None);
-        let (post, mailbox) = Inboxes::new();
-        let make = |local: &mut Local| {
-            new = local.restored.is_empty();
-            let full = full(config, local).with_membership(membership, Arc::default()).with_mailbox(mailbox);
-            #[cfg(feature = "state")]
-            let full = match state {
-                Some(state) => full.with_state(state, &local.restored),
-                None => full,
-            };
-            #[cfg(feature = "aggregate")]
-            let full = match self.aggregate.zip(adding.clone()) {
-                Some((config, adding)) => crate::aggregate::add(full, config, adding),
-                None => full,
-            };
-            #[cfg(feature = "kv")]
-            let full = match kv.zip(writing.clone()) {
-                Some((config, waiting)) => crate::kv::add(full, config, !seeds.is_empty(), &mut local.restored, waiting),
-                None => full,
-            };
-            let Some((guest, all)) = own.map(|own| own.make(local)) else { return full };
-            listeners = Some(all);
-            full.with_guest(guest)
-        };
         let by_route = driver.goes_by_route();
-        let handle = driver.towards(first).run_telling(make, told, misfit).await?;
-        let by: Arc<str> = handle.record().name().into();
-        let node = Node::new(handle, by.clone(), post, listeners);
-        #[cfg(feature = "aggregate")]
-        let node = node.adding(adding);
+        let bound = driver.towards(first).open().await?;
+        let read = bound.loader();
         #[cfg(feature = "kv")]
-        let node = node.writing(writing.clone());
-        #[cfg(feature = "kv")]
-        if writing.is_some() && !seeds.is_empty() {
-            tokio::spawn(crate::kv::seed_check::run(&node, seeds.clone()));
-        }
-        #[cfg(feature = "ring")]
-        let node = node.sharing(ring);
-        let (bound, at) = (node.local_addr(), node.advertised()[0]);
-        if by_route && bound.ip().is_unspecified() {
-            tokio::spawn(address::follow(node.handle().orders().clone(), bound, first, at));
-        }
-        if !seeds.is_empty() {
-            if new {
-                let orders = node.handle().orders().clone();
-                tokio::spawn(record_first_join(node.events(), orders, node.name().into(), by));
+        let load = {
+            let me = bound.record().id();
+            move || {
+                let mut loaded = read()?;
+                let is_new = loaded.1.restored.is_empty();
+                let kv = kv.map(|config| crate::kv::restore(me, config, &mut loaded.1.restored));
+                Ok(Contents { loaded, is_new, kv })
             }
-            tokio::spawn(keep_joining(&node, seeds));
-        }
-        Ok(node)
+        };
+        #[cfg(not(feature = "kv"))]
+        let load = || read().map(|loaded| Contents { is_new: loaded.1.restored.is_empty(), loaded });
+        let finish = move |bound: Bound, contents: Contents| {
+            let mut listeners = None;
+            let (post, mailbox) = Inboxes::new();
+            let make = |local: &mut Local| {
+                let full = full(config, local).with_membership(membership, Arc::default()).with_mailbox(mailbox);
+                #[cfg(feature = "state")]
+                let full = match state {
+                    Some(state) => full.with_state(state, &local.restored),
+                    None => full,
+                };
+                #[cfg(feature = "aggregate")]
+                let full = match self.aggregate.zip(adding.clone()) {
+                    Some((config, adding)) => crate::aggregate::add(full, config, adding),
+                    None => full,
+                };
+                #[cfg(feature = "kv")]
+                let full = match contents.kv.zip(writing.clone()) {
+                    Some((kv, waiting)) => crate::kv::add(full, kv, !seeds.is_empty(), waiting),
+                    None => full,
+                };
+                let Some((guest, all)) = own.map(|own| own.make(local)) else { return full };
+                listeners = Some(all);
+                full.with_guest(guest)
+            };
+            let handle = bound.run(contents.loaded, make, (told, misfit, rewrite_log))?;
+            let by: Arc<str> = handle.record().name().into();
+            let node = Node::new(handle, by.clone(), post, listeners);
+            #[cfg(feature = "aggregate")]
+            let node = node.adding(adding);
+            #[cfg(feature = "kv")]
+            let node = node.writing(writing.clone());
+            #[cfg(feature = "kv")]
+            if writing.is_some() && !seeds.is_empty() {
+                tokio::spawn(crate::kv::seed_check::run(&node, seeds.clone()));
+            }
+            #[cfg(feature = "ring")]
+            let node = node.sharing(ring);
+            let (bound, at) = (node.local_addr(), node.advertised()[0]);
+            if by_route && bound.ip().is_unspecified() {
+                tokio::spawn(address::follow(node.handle().orders().clone(), bound, first, at));
+            }
+            if !seeds.is_empty() {
+                if contents.is_new {
+                    let orders = node.handle().orders().clone();
+                    tokio::spawn(record_first_join(node.events(), orders, node.name().into(), by));
+                }
+                tokio::spawn(keep_joining(&node, seeds));
+            }
+            Ok(node)
+        };
+        Ok(Starting { bound, load: Box::new(load), finish: Box::new(finish) })
     }
+}
+
+/// Persists the database again from memory, after damaged records were dropped from its log.
+fn rewrite_log(full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>) {
+    full.in_kv(cx, |kv, cx| kv.rewrite_log(cx));
 }
 
 /// The default stack.

@@ -2,20 +2,22 @@
 
 mod directory;
 mod files;
+mod reserve;
 mod storage;
 mod writer;
 
-use bruit_proto::{Batch, Lost, Receipt, Restored};
-use bruit_store::{Damage, Medium, Rows, Table};
-use directory::{Directory, refuse};
+use bruit_proto::{Batch, Lost, Receipt, Restored, SortedRows};
+use bruit_store::{Damage, Medium, Options, Table};
+pub(crate) use directory::Directory;
+use directory::refuse;
 use files::Files;
 use std::io::{self, ErrorKind};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 pub use storage::Storage;
 pub(crate) use storage::{StorageMonitor, Work};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use writer::Writer;
 
 /// Batches that wait for a log: 256. A node's protocols have at most 67 under way: 64 changes that operators ask for, and one
@@ -30,7 +32,23 @@ const APART: &str = "kv";
 /// What a thread has done with a batch.
 pub(crate) type Outcome = (Receipt, Result<(), Lost>);
 
-type Queue = mpsc::Sender<(Receipt, Batch)>;
+/// A batch on its way to a thread.
+pub(crate) struct Queued {
+    receipt: Receipt,
+    batch: Batch,
+    /// The value of [`Work::markers`] that the node had been informed of when it made the batch.
+    markers_seen: u64,
+}
+
+type Queue = mpsc::Sender<Queued>;
+
+/// The rows that have a log of their own.
+#[derive(Clone, Debug)]
+pub(crate) struct Apart {
+    /// The first byte of their keys.
+    pub(crate) lane: u8,
+    pub(crate) options: Options,
+}
 
 /// The node's side.
 pub(crate) enum Disk {
@@ -43,6 +61,8 @@ pub(crate) enum Disk {
         apart: Option<(u8, Queue)>,
         outcomes: mpsc::Receiver<Outcome>,
         work: Arc<watch::Sender<Work>>,
+        marked: mpsc::Receiver<()>,
+        markers_seen: u64,
     },
 }
 
@@ -63,29 +83,31 @@ pub(crate) struct Opened<M = Files> {
 struct Log<M>(Table<M>, Option<String>);
 
 impl Opened {
-    /// The logs in this directory, locked, and what earlier processes left there. Rows whose keys begin with the byte `apart`
-    /// have a log of their own, from the first of them on: writing it anew, or a large batch, delays no other row.
-    pub(crate) fn open(dir: PathBuf, apart: Option<u8>) -> io::Result<(Opened, Recovered)> {
-        let dir = Arc::new(Directory::lock(dir)?);
+    /// Opens the logs in this directory and reads what earlier processes left there, which blocks. The rows that are kept
+    /// `apart` have a log of their own, from the first of them on: its compaction, or a large batch, delays no other row.
+    ///
+    /// Both logs keep the intact records that follow damaged ones. For the table that is safer than stopping at the damage, which
+    /// would roll back the incarnation, the generation and the delivered events; its protocols tolerate missing rows.
+    pub(crate) fn open(dir: &Arc<Directory>, apart: Option<Apart>) -> io::Result<(Opened, Recovered)> {
         let all = || {
-            let (table, rows, damage) = open(&dir, TABLE)?;
-            let Some(lane) = apart else { return Ok((Opened { table, apart: None }, rows, damage)) };
-            let (log, mut all, lost) = open(&dir, APART)?;
-            // The fewer to the many. There is one report: who looks into the directory finds both logs that were set aside.
-            all.extend(rows);
-            Ok((Opened { table, apart: Some((lane, log)) }, all, damage.or(lost)))
+            let (table, rows, damage) = open(dir, TABLE, Options::default())?;
+            let Some(Apart { lane, options }) = apart else { return Ok((Opened { table, apart: None }, rows, damage)) };
+            let (log, mut all, lost) = open(dir, APART, options)?;
+            all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
+            // There is one report, and lost data matters more than what peers restore by themselves.
+            Ok((Opened { table, apart: Some((lane, log)) }, all, lost.or(damage)))
         };
         let (opened, rows, damage) = all().inspect_err(|why: &io::Error| {
             if why.kind() == ErrorKind::Unsupported {
                 dir.leave();
             }
         })?;
-        Ok((opened, Recovered { restored: Restored::new(rows), damage }))
+        Ok((opened, Recovered { restored: Restored::from(rows), damage }))
     }
 }
 
-fn open(dir: &Arc<Directory>, name: &str) -> io::Result<(Log<Files>, Rows, Option<Damage>)> {
-    let opened = Table::open(Files::new(Arc::clone(dir), name));
+fn open(dir: &Arc<Directory>, name: &str, options: Options) -> io::Result<(Log<Files>, SortedRows, Option<Damage>)> {
+    let opened = Table::open_with(Files::new(Arc::clone(dir), name), options);
     let (mut table, rows, damage) = opened.map_err(|why| match why.get_ref() {
         Some(later) if why.kind() == ErrorKind::Unsupported => refuse(name, later),
         _ => why,
@@ -105,12 +127,13 @@ impl<M: Medium + Send + 'static> Opened<M> {
     pub(crate) fn run(self, ended: mpsc::Receiver<()>) -> io::Result<Disk> {
         // For each log, those that were just written and those that wait.
         let (done, outcomes) = mpsc::channel(4 * WAITING);
+        let (mark, marked) = mpsc::channel(1);
         let (work, ended) = (Arc::new(watch::Sender::new(Work::default())), Arc::new(ended));
         let run = |log: Log<M>, which: usize| {
             let (batches, waiting) = mpsc::channel(WAITING);
             work.send_modify(|work| work.logs[which].failing = log.1);
             let (done, work, ended) = (done.clone(), Arc::clone(&work), Arc::clone(&ended));
-            let writer = Writer { table: log.0, waiting, done, work, which };
+            let writer = Writer { table: log.0, waiting, done, work, which, marked: mark.clone(), reclaim_after: Instant::now() };
             std::thread::Builder::new().name("bruit-disk".into()).spawn(move || {
                 writer.run();
                 drop(ended);
@@ -119,7 +142,7 @@ impl<M: Medium + Send + 'static> Opened<M> {
         };
         let table = run(self.table, 0)?;
         let apart = self.apart.map(|(lane, log)| run(log, 1).map(|batches| (lane, batches))).transpose()?;
-        Ok(Disk::Threads { table, apart, outcomes, work })
+        Ok(Disk::Threads { table, apart, outcomes, work, marked, markers_seen: 0 })
     }
 }
 
@@ -129,7 +152,7 @@ impl Disk {
     /// # Panics
     /// If only some of its keys are kept apart: it could not be kept as a whole.
     pub(crate) fn keep(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), Lost>> {
-        let Disk::Threads { table, apart, work, .. } = self else { return Some(Ok(())) };
+        let Disk::Threads { table, apart, work, markers_seen, .. } = self else { return Some(Ok(())) };
         let of = |lane: u8| batch.iter().filter(|(key, _)| key.first() == Some(&lane)).count();
         let log = match apart.as_ref().map(|(lane, log)| (of(*lane), log)) {
             None | Some((0, _)) => table,
@@ -138,7 +161,7 @@ impl Disk {
                 log
             }
         };
-        log.try_send((receipt, batch)).err().map(|_| {
+        log.try_send(Queued { receipt, batch, markers_seen: *markers_seen }).err().map(|_| {
             work.send_modify(|work| work.lost += 1);
             Err(Lost)
         })
@@ -150,6 +173,15 @@ impl Disk {
             Disk::None => watch::channel(Work::default()).1,
             Disk::Threads { work, .. } => work.subscribe(),
         })
+    }
+
+    /// Ready when damage was found and a marker row was added. The caller must inform the protocol before it passes on any
+    /// further batch.
+    pub(crate) fn poll_marked(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Disk::Threads { marked, markers_seen, work, .. } = self else { return Poll::Pending };
+        let Poll::Ready(Some(())) = marked.poll_recv(cx) else { return Poll::Pending };
+        *markers_seen = work.borrow().markers;
+        Poll::Ready(())
     }
 
     pub(crate) fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Outcome> {

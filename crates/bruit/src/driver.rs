@@ -1,17 +1,18 @@
 //! How a node starts: what is bound, who it is, what is spawned.
 
-use crate::disk::{Disk, Opened, Recovered};
+use crate::disk::{Apart, Directory, Disk, Opened, Recovered};
 use crate::encrypt::{Encrypt, Keys};
 use crate::error::StartError;
 use crate::faults::InjectedFaults;
 use crate::handle::Handle;
 use crate::sockets::Sockets;
 use crate::subscribers::{Lagged, News, Subscribers};
-use crate::task::Task;
+use crate::task::{OnDamage, Task};
 use crate::traffic::Meter;
 use bruit_node::{KeyRing, Mismatch, Node, Settings};
 use bruit_proto::{Nobody, Protocol, Record, Restored, Tags, Wire};
-use std::io::ErrorKind;
+use bruit_store::Options;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -69,7 +70,7 @@ pub struct Driver {
     encrypt: Option<Encrypt>,
     seed: Option<u64>,
     data_dir: Option<PathBuf>,
-    apart: Option<u8>,
+    apart: Option<Apart>,
 }
 
 impl Driver {
@@ -172,8 +173,13 @@ impl Driver {
     /// What the protocol persists under keys that begin with this byte has a log of its own in the data directory: large or many
     /// writes there delay no others. For a large part of a composition, whose keys begin with its lane. A batch has such keys
     /// alone, or none.
-    pub fn apart(mut self, lane: u8) -> Driver {
-        self.apart = Some(lane);
+    pub fn apart(self, lane: u8) -> Driver {
+        self.apart_with(lane, Options::default())
+    }
+
+    /// As [`apart`](Driver::apart), with options for that log.
+    pub(crate) fn apart_with(mut self, lane: u8, options: Options) -> Driver {
+        self.apart = Some(Apart { lane, options });
         self
     }
 
@@ -214,52 +220,24 @@ impl Driver {
         make: impl FnOnce(&Local) -> P,
         tell: fn(&P, P::Event) -> Option<E>,
     ) -> Result<Handle<P, E>, StartError> {
-        self.run_telling(|local| make(local), tell, |_, _| None).await
+        let bound = self.open().await?;
+        let loaded = bound.load(bound.loader()).await?;
+        bound.run(loaded, |local| make(local), (tell, |_, _| None, |_, _| {}))
     }
 
-    /// As [`run_with`](Driver::run_with), where subscribers also see who does not fit, and the protocol may take what it is made
-    /// from instead of copying it.
-    pub(crate) async fn run_telling<P: Stack, E: Told>(
-        mut self,
-        make: impl FnOnce(&mut Local) -> P,
-        tell: Tell<P, E>,
-        misfit: Misfit<E>,
-    ) -> Result<Handle<P, E>, StartError> {
+    /// Locks the data directory and binds the sockets.
+    pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
         // The lock first: the mistake to name is that a copy of this node runs.
-        let (opened, found) = self.open().await?;
+        let dir = match self.data_dir.clone() {
+            Some(path) => Some(Arc::new(unblock(|| Directory::lock(path)).await.map_err(|source| self.directory(source))?)),
+            None => None,
+        };
         let mut sockets = Sockets::bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
-        let mut local = self.local(&sockets, found.restored)?;
-        let (at, record) = (sockets.local(), Arc::clone(&local.record));
-        let seal = std::mem::take(&mut self.keys).seal(self.encrypt, at, record.session())?;
-        let settings = Settings::new(record.id(), local.seed).label(self.label.clone()).packet(self.packet);
-        let settings = Settings { seal, group, ..settings };
-        let faults = InjectedFaults::none(local.seed, record.id());
-        let mut node = Node::new(settings, make(&mut local), Box::new(Nobody));
-        let (v4, v6) = sockets.families();
-        node.bound(v4, v6);
-        let (orders, control) = mpsc::channel(ORDERS);
-        let subscribers = Arc::new(Subscribers::default());
-        let meter = Arc::new(Meter::default());
-        let (ended, end) = mpsc::channel(1);
-        let disk = match opened {
-            Some(opened) => opened.run(end).map_err(|source| self.directory(source))?,
-            None => Disk::None,
-        };
-        let storage = disk.watch();
-        let told = (tell, misfit, Arc::clone(&subscribers));
-        let task = Task::new(sockets, node, control, (faults, disk), told, Arc::clone(&meter));
-        let (who, disk) = ((task.epoch, at, record, self.label), (ended, found.damage, storage));
-        Ok(Handle::new(orders, subscribers, meter, who, disk, tokio::spawn(task.run()).abort_handle()))
-    }
-
-    /// What is in the data directory, if there is one. A disk may be slow, so not in this thread.
-    async fn open(&self) -> Result<(Option<Opened>, Recovered), StartError> {
-        let Some(dir) = self.data_dir.clone() else { return Ok((None, Recovered::default())) };
-        let apart = self.apart;
-        let opened = tokio::task::spawn_blocking(move || Opened::open(dir, apart)).await;
-        let opened = opened.map_err(std::io::Error::other).and_then(|opened| opened);
-        opened.map(|(opened, found)| (Some(opened), found)).map_err(|source| self.directory(source))
+        let local = self.local(&sockets)?;
+        let seal = std::mem::take(&mut self.keys).seal(self.encrypt, sockets.local(), local.record.session())?;
+        let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
+        Ok(Bound { driver: self, dir, sockets, local, settings: Settings { seal, group, ..settings } })
     }
 
     #[cfg(feature = "kv")]
@@ -271,7 +249,7 @@ impl Driver {
         self.tags.iter().cloned().collect()
     }
 
-    fn directory(&self, source: std::io::Error) -> StartError {
+    fn directory(&self, source: io::Error) -> StartError {
         let path = self.data_dir.clone().unwrap_or_default();
         match source.kind() {
             ErrorKind::ResourceBusy => StartError::DataInUse { path, source },
@@ -281,7 +259,7 @@ impl Driver {
         }
     }
 
-    fn local(&self, sockets: &Sockets, restored: Restored) -> Result<Local, StartError> {
+    fn local(&self, sockets: &Sockets) -> Result<Local, StartError> {
         let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
         addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(sockets.local().port()));
         if addresses.is_empty() {
@@ -289,8 +267,86 @@ impl Driver {
         }
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
         let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
-        Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored })
+        Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored: Restored::default() })
     }
+}
+
+/// The logs of a data directory, if there is one, and their contents.
+pub(crate) type Loaded = (Option<Opened>, Recovered);
+
+/// A node that has its sockets and its identity, and has not read its data directory yet.
+pub(crate) struct Bound {
+    driver: Driver,
+    dir: Option<Arc<Directory>>,
+    sockets: Sockets,
+    local: Local,
+    settings: Settings,
+}
+
+impl Bound {
+    pub(crate) fn record(&self) -> &Arc<Record> {
+        &self.local.record
+    }
+
+    /// A blocking function that reads the data directory.
+    pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
+        let (dir, apart) = (self.dir.clone(), self.driver.apart.clone());
+        move || match dir {
+            Some(dir) => Opened::open(&dir, apart).map(|(opened, found)| (Some(opened), found)),
+            None => Ok(Loaded::default()),
+        }
+    }
+
+    /// Runs a function that is built on [`loader`](Bound::loader), without blocking the runtime.
+    pub(crate) fn load<T: Send + 'static, F: FnOnce() -> io::Result<T> + Send + 'static>(
+        &self,
+        loader: F,
+    ) -> impl Future<Output = Result<T, StartError>> + Send + use<'_, T, F> {
+        let driver = &self.driver;
+        async move {
+            let loaded = if driver.data_dir.is_some() { unblock(loader).await } else { loader() };
+            loaded.map_err(|source| driver.directory(source))
+        }
+    }
+
+    /// The error for a failure of the [`loader`](Bound::loader).
+    pub(crate) fn data_error(&self, source: io::Error) -> StartError {
+        self.driver.directory(source)
+    }
+
+    /// Makes the protocol, which may take what it is made from instead of copying it, and runs it in a task.
+    pub(crate) fn run<P: Stack, E: Told>(
+        self,
+        (opened, found): Loaded,
+        make: impl FnOnce(&mut Local) -> P,
+        (tell, misfit, on_damage): (Tell<P, E>, Misfit<E>, OnDamage<P>),
+    ) -> Result<Handle<P, E>, StartError> {
+        let Bound { driver, sockets, mut local, settings, .. } = self;
+        local.restored = found.restored;
+        let (at, record) = (sockets.local(), Arc::clone(&local.record));
+        let faults = InjectedFaults::none(local.seed, record.id());
+        let mut node = Node::new(settings, make(&mut local), Box::new(Nobody));
+        let (v4, v6) = sockets.families();
+        node.bound(v4, v6);
+        let (orders, control) = mpsc::channel(ORDERS);
+        let subscribers = Arc::new(Subscribers::default());
+        let meter = Arc::new(Meter::default());
+        let (ended, end) = mpsc::channel(1);
+        let disk = match opened {
+            Some(opened) => opened.run(end).map_err(|source| driver.directory(source))?,
+            None => Disk::None,
+        };
+        let storage = disk.watch();
+        let told = (tell, misfit, Arc::clone(&subscribers));
+        let task = Task::new(sockets, node, control, (faults, disk, on_damage), told, Arc::clone(&meter));
+        let (who, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
+        Ok(Handle::new(orders, subscribers, meter, who, disk, tokio::spawn(task.run()).abort_handle()))
+    }
+}
+
+/// Runs blocking I/O on a thread of the runtime's blocking pool.
+async fn unblock<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
 fn entropy() -> Result<u64, StartError> {

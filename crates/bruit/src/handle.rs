@@ -217,6 +217,16 @@ impl<P: Stack, E: Told> Handle<P, E> {
         self.0.damage.as_ref()
     }
 
+    /// Waits until compaction finds damaged records in the data directory. They are dropped, and the log is set aside.
+    ///
+    /// # Errors
+    /// [`Stopped`], also if there is no data directory.
+    ///
+    /// Cancellation: nothing happened.
+    pub async fn next_damage(&self) -> Result<Damage, Stopped> {
+        self.0.storage.next_damage().await
+    }
+
     /// Whether the data directory takes what the node persists.
     pub fn storage(&self) -> Storage {
         self.0.storage.now()

@@ -78,16 +78,13 @@ impl Drop for ChangeSender {
     }
 }
 
+/// Builds the database from its restored rows, which takes seconds for millions of keys.
+pub(crate) fn restore(me: PeerId, config: Config, restored: &mut bruit_proto::Restored) -> Kv {
+    Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start")
+}
+
 /// Adds a replica to the stack. If the node `has_seeds`, [`seed_check`] must run.
-pub(crate) fn add(
-    full: Full,
-    config: Config,
-    has_seeds: bool,
-    restored: &mut bruit_proto::Restored,
-    waiting: Arc<Waiters>,
-) -> Full {
-    let me = full.swim().me().id();
-    let mut part = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
+pub(crate) fn add(full: Full, mut part: Kv, has_seeds: bool, waiting: Arc<Waiters>) -> Full {
     part.set_awaiting_seeds(has_seeds);
     let telling = ChangeSender(waiting);
     full.with_kv(part, Box::new(move |event| telling.tell(&event)))

@@ -103,6 +103,7 @@ mod seeds;
 mod sockets;
 #[cfg(feature = "srv")]
 mod srv;
+mod starting;
 #[cfg(feature = "state")]
 mod state;
 mod subscribers;
@@ -149,6 +150,7 @@ pub use live::Live;
 pub use node::Node;
 pub use own::Own;
 pub use seeds::{Contact, resolve};
+pub use starting::Starting;
 #[cfg(feature = "state")]
 pub use state::{Shared, State};
 pub use subscribers::{EVENTS_KEPT, Events, Lagged, News};

@@ -43,6 +43,9 @@ thread_local! {
 /// Something to do with a node, in its task.
 pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 
+/// Informs a protocol that damaged records were dropped from its log and a marker row was added.
+pub(crate) type OnDamage<P> = fn(&mut P, &mut bruit_proto::Context<'_, P>);
+
 /// What a node's task is asked for by its handles.
 pub(crate) enum ControlMessage<P: Stack> {
     Command(Command<P>),
@@ -64,6 +67,7 @@ enum Wake<P: Stack> {
     Order(Option<ControlMessage<P>>),
     Report(Option<(StreamId, ConnectionEvent)>),
     Stored(Outcome),
+    Damaged,
     Accepted(io::Result<(TcpStream, SocketAddr)>),
     Deadline,
 }
@@ -80,6 +84,7 @@ pub(crate) struct Task<P: Stack, E: Told> {
     subscribers: Arc<Subscribers<E>>,
     faults: InjectedFaults,
     disk: Disk,
+    on_damage: OnDamage<P>,
     /// Time zero of this node's own time.
     pub(crate) epoch: Instant,
     /// The source that is looked at first.
@@ -94,7 +99,7 @@ impl<P: Stack, E: Told> Task<P, E> {
         sockets: Sockets,
         node: Node<P>,
         orders: mpsc::Receiver<ControlMessage<P>>,
-        (faults, disk): (InjectedFaults, Disk),
+        (faults, disk, on_damage): (InjectedFaults, Disk, OnDamage<P>),
         (tell, misfit, subscribers): (Tell<P, E>, Misfit<E>, Arc<Subscribers<E>>),
         meter: Arc<Meter>,
     ) -> Task<P, E> {
@@ -113,6 +118,7 @@ impl<P: Stack, E: Told> Task<P, E> {
             subscribers,
             faults,
             disk,
+            on_damage,
             epoch,
             first: 0,
             alarm: Box::pin(sleep_until(epoch)),
@@ -151,6 +157,11 @@ impl<P: Stack, E: Told> Task<P, E> {
                     self.node.stored(now, receipt, outcome);
                     false
                 }
+                Wake::Damaged => {
+                    let now = self.now();
+                    self.node.command(now, self.on_damage);
+                    false
+                }
                 Wake::Accepted(result) => self.accept(result),
                 Wake::Deadline => false,
             };
@@ -169,6 +180,7 @@ impl<P: Stack, E: Told> Task<P, E> {
                 0 => self.poll_packets(cx, Lane::Own),
                 1 => self.orders.poll_recv(cx).map(Wake::Order),
                 2 => self.reports.poll_recv(cx).map(Wake::Report),
+                3 if self.disk.poll_marked(cx).is_ready() => Poll::Ready(Wake::Damaged),
                 3 => self.disk.poll_outcome(cx).map(Wake::Stored),
                 4 => self.poll_packets(cx, Lane::Group),
                 _ => self.poll_accept(cx).map(Wake::Accepted),

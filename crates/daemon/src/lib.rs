@@ -19,6 +19,7 @@ pub mod settings;
 mod signals;
 pub mod socket_path;
 mod standing_queries;
+mod startup;
 mod supervisor;
 
 pub use api::{OPENAPI, routes};
@@ -27,17 +28,20 @@ pub use ring::become_ready;
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::ring::Standing;
-use bruit::{CallError, CoreConfig, Membership, Node, StartError};
+use bruit::{CallError, CoreConfig, Membership, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Loaded, PORT, Settings};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
@@ -66,7 +70,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     reload::tell(&loaded.doubts);
     // One thread: gossip is a few packets a second, and each further one has its stack and its share of the heap.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = runtime.block_on(serve(options, loaded, log));
+    let done = run_on(&runtime, options, loaded, log);
     // A name that is still being looked up is nobody's business any more.
     runtime.shutdown_background();
     supervisor::finish();
@@ -77,36 +81,66 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     }))
 }
 
-async fn serve(options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<ExitCode> {
-    // Before anything runs: a signal that comes early is a signal.
-    let signals = signals::Signals::new().context("cannot listen for signals")?;
-    let connections = connections();
-    // Before the node: what cannot be served is known before others know us.
-    let (http, forward) = (listen(&loaded.settings.http).await?, listen(&loaded.settings.forward).await?);
-    let serves = forward.as_ref().map(TcpListener::local_addr).transpose()?;
-    let node = start(&loaded.settings, serves).await?;
-    offer(&node).await?;
-    let socket = socket_path::socket(&socket_path::folder(), node.name());
-    let control = match control::bind(&socket).await {
-        Ok(control) => control,
-        Err(error) => {
-            node.stop().await;
-            return Err(error);
-        }
-    };
+/// The agent's listeners. They are bound before the node starts, so a failure is known before other members see it.
+struct Listening {
+    socket: PathBuf,
+    http: Option<SocketAddr>,
+    forward: Option<TcpListener>,
+    servers: Vec<Server>,
+    /// Gives the servers the agent's routes.
+    routes: watch::Sender<Option<axum::Router>>,
+}
+
+fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<ExitCode> {
+    // First, so that a signal that arrives during the start is handled after it.
+    let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
+    let (node, mut listening) = runtime.block_on(open(&loaded.settings))?;
+    let node = startup::load(runtime, node);
+    runtime.block_on(async {
+        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log).await }.await;
+        drop(listening.routes);
+        join_all(listening.servers.into_iter().map(Server::stop)).await;
+        forget(&listening.socket);
+        outcome
+    })
+}
+
+/// Binds all sockets, and begins to answer probes.
+async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
+    let limit = ConnectionLimit::new(connections());
+    let (http, forward) = (listen(&settings.http).await?, listen(&settings.forward).await?);
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, at, connections));
-    let listeners = [Some(Listener::Unix(control, socket.clone())), http.map(Listener::Tcp)].into_iter().flatten();
-    let (limit, router) = (ConnectionLimit::new(connections), api::router(Arc::clone(&agent)));
-    let mut serving: Vec<_> = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), FINISH)).collect();
-    if let (Some(at), Some(forward), Some(upstream)) = (forward, agent.forward.clone(), agent.settings().upstream) {
+    let node = bind(settings, forward.as_ref().map(TcpListener::local_addr).transpose()?).await?;
+    let socket = socket_path::socket(&socket_path::folder(), node.name());
+    let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
+    let (router, routes) = startup::router();
+    let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
+    let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), FINISH)).collect();
+    Ok((node, Listening { socket, http: at, forward, servers, routes }))
+}
+
+async fn serve(
+    node: Node,
+    listening: &mut Listening,
+    signals: signals::Signals,
+    options: AgentOptions,
+    loaded: Loaded,
+    log: log::Log,
+) -> Result<ExitCode> {
+    offer(&node).await?;
+    let agent = Arc::new(Agent::new(node, options, loaded, log, listening.http, connections()));
+    listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
+    if let (Some(at), Some(forward), Some(upstream)) =
+        (listening.forward.take(), agent.forward.clone(), agent.settings().upstream)
+    {
         let router = forward::router(forward, upstream);
-        serving.push(Server::start(Listener::Tcp(at), ConnectionLimit::new(connections), router, agent.settings().leave_within));
+        let limit = ConnectionLimit::new(connections());
+        listening.servers.push(Server::start(Listener::Tcp(at), limit, router, agent.settings().leave_within));
     }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "what the data directory held is damaged");
     }
-    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %socket.display(), "agent runs");
+    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent runs");
     agent.kept.set(&agent.node, &agent.loaded().settings.aggregate.keep);
     if agent.settings().ring == Some(Standing::Ready) {
         tokio::spawn(become_ready(agent.node.clone()));
@@ -114,13 +148,12 @@ async fn serve(options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<E
     tokio::spawn(Arc::clone(&agent).keep_journal());
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
     tokio::spawn(tell_of_disk(Arc::clone(&agent)));
+    tokio::spawn(log_damage(Arc::clone(&agent)));
     tokio::spawn(signals.obey(Arc::clone(&agent)));
     supervisor::tell(&[NotifyState::Ready]);
     tokio::spawn(supervisor::keep(Arc::clone(&agent)));
     let left = until_gone(&agent).await;
     agent.phase.send_replace(Phase::Gone);
-    join_all(serving.into_iter().map(Server::stop)).await;
-    forget(&socket);
     left.map(|()| ExitCode::SUCCESS)
 }
 
@@ -183,14 +216,21 @@ async fn tell_of_disk(agent: Arc<Agent>) {
     }
 }
 
+/// Logs the damage that compaction finds.
+async fn log_damage(agent: Arc<Agent>) {
+    while let Ok(damage) = agent.node.handle().next_damage().await {
+        warn!(target: LOG, %damage, "compaction found damaged records in the data directory; check the disk");
+    }
+}
+
 fn forget(socket: &std::path::Path) {
     if let Err(error) = std::fs::remove_file(socket) {
         warn!(target: LOG, %error, socket = %socket.display(), "cannot remove the control socket");
     }
 }
 
-/// Starts the node where it was told to be, or on the first port that is free.
-async fn start(settings: &Settings, serves: Option<SocketAddr>) -> Result<Node> {
+/// Binds the node to the configured address, or to the first free port.
+async fn bind(settings: &Settings, serves: Option<SocketAddr>) -> Result<Starting> {
     let host = hostname();
     let at = match &settings.bind {
         Some((at, Some(port))) => return Ok(begin(settings, format!("{at}:{port}"), &host, serves).await?),
@@ -208,7 +248,7 @@ async fn start(settings: &Settings, serves: Option<SocketAddr>) -> Result<Node> 
     Err(anyhow!("the ports from {PORT} to {} of {at} are all in use: say which to take with --bind", PORT + PORTS - 1))
 }
 
-async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Node, StartError> {
+async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Starting, StartError> {
     let mut node = Node::bind(bind)
         .name(settings.node.as_deref().unwrap_or(name))
         .label(&settings.label)
@@ -244,7 +284,7 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
     for (key, value) in &settings.tags {
         node = node.tag(key, value);
     }
-    node.start().await
+    node.open().await
 }
 
 /// Says of this machine what the system tells; elsewhere than on Linux, nothing.

@@ -15,6 +15,9 @@ pub const NOT_WHOLE: &str = "not-whole";
 /// The code for what is written, but not yet safe where it was to be.
 pub const NOT_SAFE: &str = "not-safe";
 
+/// The code for an agent that is still loading its data directory.
+pub const STARTING: &str = "starting";
+
 const REFUSED_NUMBER: &str = "refused-number";
 
 /// Characters that [`abridge`] keeps at each end of a text.
@@ -100,7 +103,7 @@ impl IntoResponse for Problem {
         }
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response = (status, [(header::CONTENT_TYPE, kind)], body.to_string()).into_response();
-        if status == StatusCode::TOO_MANY_REQUESTS || code == NOT_WHOLE {
+        if status == StatusCode::TOO_MANY_REQUESTS || [NOT_WHOLE, STARTING].contains(&code) {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response

@@ -291,10 +291,10 @@ fn clocks_a_year_apart_lose_no_write() {
 }
 
 /// A small disk of its own, which is gone with it.
-struct Disk(String);
+pub(crate) struct Disk(pub(crate) String);
 
 impl Disk {
-    fn new(path: String) -> Result<Disk, String> {
+    pub(crate) fn new(path: String) -> Result<Disk, String> {
         fs::create_dir(&path).expect("a directory");
         let out = Command::new("mount").args(["-t", "tmpfs", "-o", "size=4m", "tmpfs", &path]).output();
         let out = out.map_err(|e| format!("mount: {e}"))?;

@@ -43,6 +43,7 @@ mod share;
 mod slow;
 mod snapshots;
 mod state;
+mod storage;
 mod streams;
 mod swarm;
 mod sweep;

@@ -1,7 +1,9 @@
 use super::directory::{Directory, sync};
+use super::reserve::Reserve;
 use bruit_store::{Medium, Which};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,12 +11,13 @@ use std::sync::Arc;
 /// its disk wrote nothing else meanwhile.
 const RELEASED: u64 = 4 << 20;
 
-/// A log in a directory: `NAME`; `NAME.new`, which is being written to take its place; and `NAME.damaged`, the last that could
-/// not be read whole.
+/// A log in a directory: `NAME`; `NAME.new`, which is being written to take its place; `NAME.damaged`, the last one that had
+/// damaged records; and `NAME.reserve`.
 pub(crate) struct Files {
     log: PathBuf,
     new: PathBuf,
     damaged: PathBuf,
+    reserve: Reserve,
     /// Open for appending, once something was.
     appended: Option<File>,
     /// Open for reading, once something was.
@@ -34,7 +37,8 @@ impl Files {
     pub(crate) fn new(dir: Arc<Directory>, name: &str) -> Files {
         let path = |end: &str| dir.path().join(format!("{name}{end}"));
         let (log, new, damaged) = (path(""), path(".new"), path(".damaged"));
-        Files { log, new, damaged, appended: None, read: None, next: None, old: None, unsure: false, dir }
+        let reserve = Reserve::new(path(".reserve"));
+        Files { log, new, damaged, reserve, appended: None, read: None, next: None, old: None, unsure: false, dir }
     }
 
     fn path(&self, which: Which) -> &Path {
@@ -132,8 +136,46 @@ impl Medium for Files {
             })?;
             sync(self.dir.path())?;
         }
-        Ok(self.damaged.display().to_string())
+        Ok(if self.damaged.try_exists()? { self.damaged.display().to_string() } else { String::new() })
     }
+
+    fn sync(&mut self) -> io::Result<()> {
+        File::options().append(true).open(&self.log)?.sync_data()?;
+        sync(self.dir.path())
+    }
+
+    fn reserved(&mut self) -> Option<usize> {
+        self.reserve.size()
+    }
+
+    fn reserve(&mut self, bytes: usize) -> io::Result<()> {
+        self.reserve.resize(bytes)
+    }
+
+    fn overwrite(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        let mut log = File::options().write(true).open(&self.log)?;
+        log.seek(SeekFrom::Start(at as u64))?;
+        log.write_all(bytes)?;
+        log.sync_data()
+    }
+
+    fn punch_hole(&mut self, range: Range<usize>) -> io::Result<()> {
+        let log = File::options().write(true).open(&self.log)?;
+        punch_hole(&log, range)?;
+        // Some file systems reuse the space only after the change is committed.
+        log.sync_all()
+    }
+}
+
+#[cfg(all(target_os = "linux", feature = "kv"))]
+fn punch_hole(file: &File, range: Range<usize>) -> io::Result<()> {
+    use rustix::fs::{FallocateFlags, fallocate};
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, range.start as u64, range.len() as u64)?)
+}
+
+#[cfg(not(all(target_os = "linux", feature = "kv")))]
+fn punch_hole(_: &File, _: Range<usize>) -> io::Result<()> {
+    Err(ErrorKind::Unsupported.into())
 }
 
 /// This file and its length, if it has no name any more: one that was set aside as well keeps what it has.
@@ -149,7 +191,7 @@ fn nameless(_: File) -> Option<(File, u64)> {
 }
 
 /// A new, empty file that only this user may read: who is in a cluster is nobody else's business.
-fn private(path: &Path) -> io::Result<File> {
+pub(super) fn private(path: &Path) -> io::Result<File> {
     let _ = fs::remove_file(path);
     let mut options = File::options();
     options.create_new(true).write(true);

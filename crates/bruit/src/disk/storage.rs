@@ -1,4 +1,5 @@
 use crate::error::Stopped;
+use bruit_store::Damage;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +22,10 @@ pub struct Storage {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Work {
     pub(crate) lost: u64,
+    /// How often a marker row was added since the start.
+    pub(crate) markers: u64,
+    /// The latest damage that was found since the start, with the value of `lost` that identifies it.
+    pub(crate) damage: Option<(u64, Damage)>,
     /// One for each log that there may be.
     pub(crate) logs: [Writing; 2],
 }
@@ -54,6 +59,14 @@ pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<Work>);
 impl StorageMonitor {
     pub(crate) fn now(&self) -> Storage {
         self.0.borrow().storage()
+    }
+
+    /// Waits until damage is found after this call.
+    pub(crate) async fn next_damage(&self) -> Result<Damage, Stopped> {
+        let mut work = self.0.clone();
+        let known = work.borrow().damage.clone();
+        let found = work.wait_for(|work| work.damage != known).await.map_err(|_| Stopped)?;
+        found.damage.clone().map(|(_, damage)| damage).ok_or(Stopped)
     }
 
     pub(crate) async fn turns(&self, failing: bool) -> Result<Storage, Stopped> {

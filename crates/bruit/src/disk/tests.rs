@@ -6,6 +6,9 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// The header and position tag of a record.
+const FRAMING: usize = 18;
+
 /// Memory that others see as well, and what comes before each write to it.
 struct Shared(Arc<Mutex<Memory>>, Box<dyn FnMut(usize) + Send>);
 
@@ -95,7 +98,7 @@ async fn a_disk_that_stands_still_keeps_nobody_waiting_and_is_told_all_that_came
     assert!((1..=waiting).all(|n| disk.keep(Receipt(n), batch(n)).is_none()), "they wait, and nobody for them");
     assert_eq!(disk.keep(Receipt(999), batch(999)), Some(Err(Lost)), "what does not fit is lost at once");
     go.send(()).unwrap();
-    assert_eq!(begins.recv().unwrap(), WAITING * one, "one write for all of them");
+    assert_eq!(begins.recv().unwrap(), FRAMING + WAITING * (one - FRAMING), "one record for all of them");
     go.send(()).unwrap();
     for n in 0..=waiting {
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Ok(())));
@@ -154,7 +157,10 @@ async fn what_is_kept_apart_has_a_log_from_its_first_row_on_and_both_are_found()
     let is_there = || dir.join(APART).exists();
     // The first process has nothing to keep apart; the second has, and does not end well; the third finds what is good.
     for life in 0..3 {
-        let (opened, found) = Opened::open(dir.clone(), Some(8)).unwrap();
+        let (opened, found) = {
+            let apart = Apart { lane: 8, options: Options::default() };
+            Opened::open(&Arc::new(Directory::lock(dir.clone()).unwrap()), Some(apart)).unwrap()
+        };
         let rows: Vec<_> = found.restored.iter().map(|(key, _)| key.to_vec()).collect();
         assert_eq!(rows, [vec![], vec![vec![7], vec![9]], vec![vec![7], vec![8, 0], vec![9]]][life]);
         assert_eq!(found.damage.map(|damage| damage.aside.ends_with("kv.damaged")), (life == 2).then_some(true));
@@ -173,4 +179,28 @@ async fn what_is_kept_apart_has_a_log_from_its_first_row_on_and_both_are_found()
         }
     }
     std::fs::remove_dir_all(&dir).unwrap();
+}
+
+#[tokio::test]
+async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported() {
+    let (memory, marker) = (Arc::<Mutex<Memory>>::default(), vec![8, b'd']);
+    let options = Options { damage_marker: Some(marker.clone()), ..Options::default() };
+    let apart = Table::open_with(Shared(Arc::clone(&memory), Box::new(|_| {})), options).unwrap().0;
+    let opened = Opened { table: log(&Arc::default(), |_| {}), apart: Some((8, Log(apart, None))) };
+    let mut disk = opened.run(mpsc::channel(1).1).unwrap();
+    let write = async |disk: &mut Disk, key: &[u8], value| {
+        assert_eq!(disk.keep(Receipt(0), vec![(key.to_vec(), value)]), None);
+        assert_eq!(outcome(disk).await, (Receipt(0), Ok(())));
+    };
+    let is_marked = || Table::open(memory.lock().unwrap().clone()).unwrap().1.contains_key(&marker);
+    write(&mut disk, &[8, 0], Some(vec![1; 100])).await;
+    memory.lock().unwrap().log.as_mut().unwrap()[50] ^= 1;
+    write(&mut disk, &[8, 1], Some(vec![1; bruit_store::SHORT])).await;
+    let mut work = disk.watch().0;
+    timeout(Duration::from_secs(30), work.wait_for(|work| work.damage.is_some())).await.expect("in time").map(drop).unwrap();
+    write(&mut disk, &marker, None).await;
+    assert!(is_marked());
+    timeout(Duration::from_secs(30), poll_fn(|cx| disk.poll_marked(cx))).await.expect("in time");
+    write(&mut disk, &marker, None).await;
+    assert!(!is_marked());
 }

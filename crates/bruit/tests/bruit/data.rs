@@ -189,10 +189,10 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
         std::fs::write(&table, &bytes).unwrap();
         let a = start(&dir, "a").await;
         let damage = a.damage().unwrap_or_else(|| panic!("case {i} is not reported")).clone();
-        assert_eq!(damage.good + damage.lost, bytes.len(), "case {i}");
+        assert_eq!(damage.good + damage.lost == bytes.len(), i != 3, "case {i}: only the damaged record is lost");
         assert!(damage.aside.ends_with("table.damaged"));
         assert_eq!(std::fs::read(dir.of("a").join("table.damaged")).unwrap(), bytes, "case {i}");
-        assert_eq!(names(&a).await.len() > 5, i == 0 || i == 3, "case {i}: what lies before it is there");
+        assert_eq!(names(&a).await.len() >= 19, i == 0 || i == 3, "case {i}: the intact records are there");
         a.stop().await;
         let a = start(&dir, "a").await;
         assert!(a.damage().is_none(), "case {i}: once");
@@ -308,4 +308,19 @@ fn killed_in_a_loop_it_forgets_nothing_that_it_acknowledged() {
         child.wait().expect("it ends");
     }
     assert!(safe.len() > 200, "{} were acknowledged", safe.len());
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn loading_does_not_block_the_runtime() {
+    let dir = Dir::new();
+    std::fs::create_dir_all(dir.of("a")).unwrap();
+    // Opening a named pipe blocks until it has a writer.
+    let log = dir.of("a").join("kv");
+    assert!(Command::new("mkfifo").arg(&log).status().unwrap().success());
+    let starting = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).open().await.expect("nothing is read yet");
+    let started = tokio::spawn(starting.start());
+    tokio::task::yield_now().await;
+    drop(std::fs::File::options().write(true).open(&log).unwrap());
+    assert!(matches!(started.await.unwrap(), Err(StartError::Data { .. })), "a pipe is not a log");
 }

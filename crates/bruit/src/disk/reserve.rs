@@ -1,0 +1,52 @@
+use super::files::private;
+use bruit_proto::mix;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::PathBuf;
+
+/// Bytes that are written at once.
+const PIECE: usize = 64 << 10;
+
+/// A file that only occupies space, so that the space is available when the disk is full. It is truncated, never removed: its
+/// presence shows that its log has existed.
+pub(super) struct Reserve {
+    path: PathBuf,
+    size: Option<usize>,
+}
+
+impl Reserve {
+    pub(super) fn new(path: PathBuf) -> Reserve {
+        let size = fs::metadata(&path).ok().map(|file| usize::try_from(file.len()).unwrap_or(usize::MAX));
+        Reserve { path, size }
+    }
+
+    /// `None` if there is no such file.
+    pub(super) fn size(&self) -> Option<usize> {
+        self.size
+    }
+
+    pub(super) fn resize(&mut self, size: usize) -> io::Result<()> {
+        if self.size == Some(size) {
+            return Ok(());
+        }
+        let mut file = match File::options().append(true).open(&self.path) {
+            Err(why) if why.kind() == ErrorKind::NotFound => private(&self.path)?,
+            file => file?,
+        };
+        let before = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
+        self.size = Some(before);
+        if size < before {
+            file.set_len(size as u64)?;
+            // Some file systems reuse the space only after the truncation is committed.
+            let _ = file.sync_all();
+        }
+        for at in (before..size).step_by(PIECE) {
+            // Zeros would take no space on a file system that compresses.
+            let mut filler = vec![0; PIECE];
+            filler.as_chunks_mut().0.iter_mut().zip(at as u64..).for_each(|(word, n)| *word = mix(n).to_le_bytes());
+            file.write_all(&filler[..PIECE.min(size - at)]).inspect_err(|_| _ = file.set_len(before as u64))?;
+        }
+        self.size = Some(size);
+        Ok(())
+    }
+}

@@ -1,0 +1,75 @@
+//! The two halves of a start: binding the sockets, and loading the data directory.
+
+use crate::driver::{Bound, Loaded};
+use crate::error::StartError;
+use crate::node::Node;
+use std::pin::Pin;
+use std::{fmt, io};
+
+/// What is built from the data directory.
+pub(crate) struct Contents {
+    pub(crate) loaded: Loaded,
+    /// Whether no earlier process left anything.
+    pub(crate) is_new: bool,
+    #[cfg(feature = "kv")]
+    pub(crate) kv: Option<bruit_stacks::kv::Kv>,
+}
+
+type Load = Box<dyn FnOnce() -> io::Result<Contents> + Send>;
+type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Node, StartError> + Send>;
+
+/// A node that has locked its data directory and bound its sockets, and does not run yet. See [`Builder::open`](crate::Builder::open).
+#[must_use = "it starts with `start`"]
+pub struct Starting {
+    pub(crate) bound: Bound,
+    pub(crate) load: Load,
+    pub(crate) finish: Finish,
+}
+
+impl Starting {
+    /// The node's name.
+    pub fn name(&self) -> &str {
+        self.bound.record().name()
+    }
+
+    /// Loads the data directory on this thread, which blocks and needs no runtime.
+    ///
+    /// This is optional. Its use is that the database is allocated by the thread that will run the node: some allocators reuse
+    /// freed memory only for the thread that first allocated it.
+    ///
+    /// # Errors
+    /// [`StartError`] if the data directory cannot be read.
+    pub fn load_blocking(self) -> Result<Starting, StartError> {
+        let contents = (self.load)().map_err(|source| self.bound.data_error(source))?;
+        Ok(Starting { load: Box::new(|| Ok(contents)), ..self })
+    }
+
+    /// Loads the data directory on the runtime's blocking pool, unless it is loaded already, and starts the node as
+    /// [`Builder::start`](crate::Builder::start) does.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing is left behind.
+    ///
+    /// Cancellation: the node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime with I/O and time enabled.
+    pub async fn start(self) -> Result<Node, StartError> {
+        self.boxed().await
+    }
+
+    /// Compiles the future in this crate instead of the caller's.
+    #[inline(never)]
+    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+        Box::pin(async move {
+            let contents = self.bound.load(self.load).await?;
+            (self.finish)(self.bound, contents)
+        })
+    }
+}
+
+impl fmt::Debug for Starting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Starting({:?})", self.bound.record())
+    }
+}

@@ -1,0 +1,80 @@
+//! Keeps the agent's HTTP servers responsive while its data directory loads.
+
+use anyhow::{Context, Result};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use bruit::Starting;
+use bruit_http::{Problem, STARTING, guarded};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::sync::{oneshot, watch};
+use tokio::time::timeout;
+use tower_service::Service;
+
+/// How long a request waits for the agent to start. Clients give up after 65 s.
+const REQUEST_WAIT: Duration = Duration::from_secs(30);
+/// How long a health check waits: enough for a small data directory, and less than the 1 s timeout of a Kubernetes probe.
+const PROBE_WAIT: Duration = Duration::from_millis(250);
+
+/// The agent's routes, once it has started.
+type Started = watch::Receiver<Option<Router>>;
+
+/// A router that answers probes by itself until the agent's routes are sent, and then passes every request to those. Other
+/// requests wait for them, so a client that connects early gets the same answer as one that connects later.
+pub(super) fn router() -> (Router, watch::Sender<Option<Router>>) {
+    let (routes, started) = watch::channel(None);
+    let loading = Router::new()
+        .route("/livez", get(async || "ok\n"))
+        .route("/readyz", get(async || unavailable("not-ready")))
+        .route("/{*path}", any(async || unavailable(STARTING)))
+        .route("/", any(async || unavailable(STARTING)));
+    (Router::new().fallback(dispatch).with_state((started, guarded(loading))), routes)
+}
+
+async fn dispatch(State((mut started, loading)): State<(Started, Router)>, request: Request) -> Response {
+    let wait = match request.uri().path() {
+        "/livez" => Duration::ZERO,
+        "/readyz" | "/v1/health" => PROBE_WAIT,
+        _ => REQUEST_WAIT,
+    };
+    let _ = timeout(wait, started.wait_for(Option::is_some)).await;
+    let mut router = started.borrow().clone().unwrap_or(loading);
+    router.call(request).await.into_response()
+}
+
+fn unavailable(code: &'static str) -> Problem {
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        code,
+        "the agent is starting and has not loaded its data directory yet; try again",
+    )
+}
+
+/// Loads the data directory on this thread, which will run the node, while a temporary thread drives the runtime's tasks.
+pub(super) fn load(runtime: &Runtime, node: Starting) -> Result<Starting> {
+    std::thread::scope(|scope| {
+        let (_loading, loaded) = oneshot::channel::<()>();
+        let thread = std::thread::Builder::new().name("bruit-startup".into());
+        thread.spawn_scoped(scope, || runtime.block_on(loaded)).context("cannot start a thread")?;
+        Ok(node.load_blocking()?)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::body::Body;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn a_request_that_arrives_early_is_answered_once_the_agent_has_started() {
+        let (mut router, routes) = router();
+        let mut answer = std::pin::pin!(router.call(Request::get("/v1/info").body(Body::empty()).unwrap()));
+        assert!(answer.as_mut().now_or_never().is_none());
+        routes.send_replace(Some(Router::new().route("/v1/info", get(async || StatusCode::ACCEPTED))));
+        assert_eq!(answer.await.unwrap().status(), StatusCode::ACCEPTED);
+    }
+}
