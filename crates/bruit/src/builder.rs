@@ -34,6 +34,8 @@ pub struct Builder {
     aggregate: Option<Arc<bruit_stacks::aggregate::Config>>,
     #[cfg(feature = "kv")]
     kv: Option<Arc<bruit_stacks::kv::Config>>,
+    #[cfg(feature = "kv")]
+    memory_limit: u64,
     #[cfg(feature = "ring")]
     ring: Option<crate::ring::Config>,
     membership: Membership,
@@ -53,6 +55,8 @@ impl Builder {
             aggregate: None,
             #[cfg(feature = "kv")]
             kv: None,
+            #[cfg(feature = "kv")]
+            memory_limit: u64::MAX,
             #[cfg(feature = "ring")]
             ring: None,
             membership: Membership::Full,
@@ -125,6 +129,14 @@ impl Builder {
     #[cfg(feature = "kv")]
     pub fn kv(mut self, config: impl Into<Arc<bruit_stacks::kv::Config>>) -> Builder {
         self.kv = Some(config.into());
+        self
+    }
+
+    /// The memory that the node may use, in bytes; unlimited by default. The key-value store refuses local writes beyond
+    /// [`max_for_memory`](crate::kv::max_for_memory), whatever its `max` is, and replicated ones shortly after.
+    #[cfg(feature = "kv")]
+    pub fn memory_limit(mut self, bytes: u64) -> Builder {
+        self.memory_limit = bytes;
         self
     }
 
@@ -295,7 +307,7 @@ impl Builder {
             move || {
                 let mut loaded = read()?;
                 let is_new = loaded.1.restored.is_empty();
-                let kv = kv.map(|config| crate::kv::restore(me, config, &mut loaded.1.restored));
+                let kv = kv.map(|config| crate::kv::restore(me, config, self.memory_limit, &mut loaded.1.restored));
                 Ok(Contents { loaded, is_new, kv })
             }
         };

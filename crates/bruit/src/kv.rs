@@ -4,11 +4,13 @@
 //! linearizable, and has no locks, elections or unique names.
 
 mod delete;
+mod memory;
 pub(crate) mod seed_check;
 mod watch;
 mod write;
 
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
+pub use self::memory::{max_for_memory, memory_for_max};
 pub use self::watch::{Seen, Watch};
 pub use self::write::{InvalidWrite, Versions, Write};
 
@@ -79,8 +81,10 @@ impl Drop for ChangeSender {
 }
 
 /// Builds the database from its restored rows, which takes seconds for millions of keys.
-pub(crate) fn restore(me: PeerId, config: Config, restored: &mut bruit_proto::Restored) -> Kv {
-    Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start")
+pub(crate) fn restore(me: PeerId, config: Config, memory_limit: u64, restored: &mut bruit_proto::Restored) -> Kv {
+    let mut kv = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
+    kv.limit_memory(memory::cap(memory_limit));
+    kv
 }
 
 /// Adds a replica to the stack. If the node `has_seeds`, [`seed_check`] must run.

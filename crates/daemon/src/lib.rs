@@ -9,6 +9,7 @@ mod health;
 pub mod kv;
 mod kv_health;
 mod log;
+mod memory_limit;
 mod metrics;
 mod outbox;
 pub mod process;
@@ -264,6 +265,9 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
     }
     if settings.membership != Membership::Partial {
         node = node.state(settings.state.clone()).kv(settings.kv.clone());
+    }
+    if let Some(limit) = &settings.memory_limit {
+        node = node.memory_limit(limit.bytes);
     }
     // Where nothing is said the node itself judges by where it is bound: a name may lead elsewhere by now.
     if let Some(encrypt) = settings.encrypt {

@@ -69,7 +69,7 @@ pub fn used() -> Result<f64> {
 }
 
 /// A figure in kB of one of the kernel's tables.
-fn field(table: &str, name: &str) -> Result<u64> {
+pub(crate) fn field(table: &str, name: &str) -> Result<u64> {
     let line = table.lines().find_map(|line| line.strip_prefix(name));
     line.and_then(|rest| rest.trim_end_matches("kB").trim().parse().ok()).with_context(|| format!("no {name}"))
 }

@@ -32,6 +32,7 @@ use setting::{Setting, Shape};
 pub(crate) use table::{DETECTORS, ENCRYPTS, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub(crate) use value::{digits, span};
 
+use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
 use axum::http::HeaderName;
 use bruit::ring::{OnCrash, Standing};
@@ -94,6 +95,8 @@ pub(crate) struct Settings {
     pub(crate) aggregate: aggregate::Aggregate,
     /// How much the database may hold.
     pub(crate) kv: bruit::kv::Config,
+    /// The memory that this process may use, which is detected and not configured.
+    pub(crate) memory_limit: Option<MemoryLimit>,
 }
 
 impl Settings {
@@ -207,7 +210,7 @@ pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded,
     let variables = std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v)));
     layers.push(environment(variables, &mut faults, &mut doubts));
     layers.push(options.layer());
-    let mut settings = Settings::default();
+    let mut settings = Settings { memory_limit: MemoryLimit::detect(), ..Settings::default() };
     let mut said: BTreeMap<&str, (&'static Setting, Value)> = BTreeMap::new();
     let (mut tags, mut schemas) = (BTreeMap::new(), BTreeMap::new());
     for (key, mut value) in layers.into_iter().flatten() {
@@ -227,6 +230,7 @@ pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded,
         None => {}
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| said.remove(key.name)).collect();
+    doubts.extend(kv::exceeds_memory(&settings, &values));
     ring::lacking(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
     if !values.iter().any(|x| x.0.name == "key_file") {
         guard::unsealed(&settings, &values, running).into_iter().for_each(|fault| faults.add(fault));

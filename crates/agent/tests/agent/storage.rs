@@ -9,6 +9,7 @@ use crate::machine::{Agent, Machine, ends, skipped, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 /// Writes a file for `kv import` with this many keys and values of this size, and returns its path.
@@ -90,4 +91,107 @@ fn probes_are_answered_while_the_log_loads() {
     drop(File::options().write(true).open(&log).unwrap());
     assert_eq!(agent.end().0.code(), Some(1));
     assert!(!fs::exists(machine.path("bruit/a.sock")).unwrap());
+}
+
+#[test]
+fn a_limit_that_no_machine_can_hold_is_reported() {
+    let machine = Machine::new();
+    let validated = machine.bruit(&["config", "validate", "--kv-max", "1000 TiB"]);
+    ends(&validated, 0);
+    let (agent, _) = machine.named("a", &["--kv-max", "1000 TiB"]);
+    agent.signal("-TERM");
+    for warning in [text(&validated.stderr), agent.end().1] {
+        assert!(warning.contains("kv.max is 1000 TiB, but the") && warning.contains("give the agent"), "{warning}");
+    }
+}
+
+/// The limit is a fixture that is mounted over `/proc/meminfo`, for this agent only.
+#[test]
+fn writes_are_refused_before_memory_runs_out() {
+    let machine = Machine::new();
+    let meminfo = machine.path("meminfo");
+    fs::write(&meminfo, "MemTotal: 65536 kB\nMemAvailable: 65536 kB\n").unwrap();
+    let confined = |program: &[&str]| {
+        let mut command = Command::new("unshare");
+        command.args(["-m", "sh", "-c", "mount --bind \"$0\" /proc/meminfo && exec \"$@\"", &meminfo]).args(program);
+        command.env("XDG_RUNTIME_DIR", &machine.0);
+        command
+    };
+    if !confined(&["true"]).output().is_ok_and(|out| out.status.success()) {
+        return skipped("a memory limit", "this needs a mount namespace");
+    }
+    let _agent = Agent::of(&mut confined(&[env!("CARGO_BIN_EXE_bruit"), "agent", "--node", "a", "--bind", "127.0.0.1:0"]));
+    ends(&machine.bruit(&["kv", "import", &rows(&machine, 1_500, 20_000)]), 7);
+    let bytes = machine.json(&["kv", "status"])["bytes"].as_u64().unwrap();
+    assert!((16 << 20..=18 << 20).contains(&bytes), "{bytes} bytes");
+    ends(&machine.bruit(&["kv", "del", "k/0000000"]), 0);
+}
+
+fn flip(path: &str, at: u64) {
+    let (log, mut byte) = (File::options().read(true).write(true).open(path).unwrap(), [0]);
+    log.read_exact_at(&mut byte, at).unwrap();
+    log.write_all_at(&[byte[0] ^ 1], at).unwrap();
+}
+
+#[test]
+fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
+    let damages: [fn(&str); 3] = [
+        |log| flip(log, fs::metadata(log).unwrap().len() / 2),
+        |log| fs::write(log, b"").unwrap(),
+        |log| fs::remove_file(log).unwrap(),
+    ];
+    for damage in damages {
+        let machine = Machine::new();
+        let (dir_a, dir_b) = (machine.path("a"), machine.path("b"));
+        let (a, at) = machine.named("a", &["--data-dir", &dir_a]);
+        let (b, at_b) = machine.named("b", &["--data-dir", &dir_b, "--join", &at]);
+        machine.until(&["kv", "status", "--agent", "b"], |status| status["stage"] == "whole");
+        let keys = ["k1", "k2", "k3", "k4", "k5"];
+        keys.iter().for_each(|key| ends(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--agent", "a"]), 0));
+        drop((a, b));
+        damage(&machine.path("a/kv"));
+        let restart = || machine.named_at("a", &at, &["--data-dir", &dir_a]).0;
+        for _ in 0..2 {
+            let _a = restart();
+            assert_eq!(get(&machine, "/v1/kv/k1").0, 503);
+        }
+        let (_a, _b) = (restart(), machine.named_at("b", &at_b, &["--data-dir", &dir_b]));
+        until("it is repaired", || get(&machine, "/v1/kv/k1").0 == 200);
+        keys.iter().for_each(|key| has(&machine, "a", key, b"1"));
+    }
+}
+
+#[test]
+fn a_single_agent_comes_back_by_itself_after_a_torn_write() {
+    let machine = Machine::new();
+    let args = ["--data-dir", &machine.path("data")];
+    let (agent, _) = machine.named("a", &args);
+    ends(&machine.bruit(&["kv", "put", "k", "1"]), 0);
+    drop(agent);
+    File::options().append(true).open(machine.path("data/kv")).unwrap().write_all(&[0; 4096]).unwrap();
+    let _agent = machine.named("a", &args);
+    has(&machine, "a", "k", b"1");
+}
+
+#[test]
+fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
+    let machine = Machine::new();
+    let (args, log) = (["--data-dir", &machine.path("data")], machine.path("data/kv"));
+    let (agent, _) = machine.named("a", &args);
+    ends(&machine.bruit(&["kv", "put", "revoked", "yes"]), 0);
+    ends(&machine.bruit(&["kv", "put", "limit", "old"]), 0);
+    for change in [&["kv", "del", "revoked"][..], &["kv", "put", "limit", "new"]] {
+        let before = fs::metadata(&log).unwrap().len();
+        ends(&machine.bruit(change), 0);
+        flip(&log, (before + fs::metadata(&log).unwrap().len()) / 2);
+    }
+    ends(&machine.bruit(&["kv", "import", &rows(&machine, 3, 100_000)]), 0);
+    let has_marker_deletion = || fs::read(&log).unwrap().windows(4).any(|change| change == [2, 8, b'd', 0]);
+    until("the marker is deleted", || fs::exists(machine.path("data/kv.damaged")).unwrap() && has_marker_deletion());
+    agent.signal("-TERM");
+    let logged = agent.end().1;
+    assert!(logged.contains("compaction found damaged records"), "{logged}");
+    let _agent = machine.named("a", &args);
+    has(&machine, "a", "limit", b"new");
+    lacks(&machine, "a", "revoked");
 }

@@ -1,8 +1,10 @@
 //! `[kv]`: how much the database may hold.
 
-use super::Settings;
-use super::fault::{Invalid, invalid};
+use super::fault::{Fault, Invalid, invalid};
 use super::value::only;
+use super::{Setting, Settings, Value};
+use bruit::Membership;
+use bruit::kv::{max_for_memory, memory_for_max};
 
 /// Units of a size, in small letters, as powers of 1,024. Whoever writes `MB` means `MiB`, most often.
 const UNITS: [(&str, u32); 4] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)];
@@ -26,9 +28,42 @@ pub(super) fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<()
     Ok(())
 }
 
+/// A warning if `kv.max` does not fit into memory. It is not an error, because the default must work in a small container.
+pub(super) fn exceeds_memory(settings: &Settings, values: &[(&'static Setting, Value)]) -> Option<Fault> {
+    let limit = settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
+    let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
+    let (fits, needed) = (max_for_memory(limit.bytes) >> 20, memory_for_max(settings.kv.max));
+    (needed > limit.bytes).then(|| Fault {
+        message: format!(
+            "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are refused",
+            only(&value.texts)
+        ),
+        at: value.at.clone(),
+        help: Some(format!(
+            "give the agent {} MiB of memory, or set kv.max to {fits} MiB on all nodes",
+            needed.div_ceil(1 << 20)
+        )),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::memory_limit::MemoryLimit;
+    use crate::settings::defaults;
+
+    #[test]
+    fn a_limit_that_does_not_fit_is_reported_with_remedies_that_do() {
+        let warning = |memory_mib: u64, max_mib: u64| {
+            let memory_limit = Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
+            let kv = bruit::kv::Config { max: max_mib << 20, ..Default::default() };
+            exceeds_memory(&Settings { memory_limit, kv, ..Settings::default() }, &defaults())
+        };
+        let Fault { message, help, .. } = warning(128, 256).unwrap();
+        assert!(message.contains("kv.max is 256 MiB, but the cgroup's memory limit of 128 MiB (memory.max) allows only 46 MiB"));
+        assert_eq!(help.unwrap(), "give the agent 593 MiB of memory, or set kv.max to 46 MiB on all nodes");
+        assert!(warning(593, 256).is_none() && warning(128, 46).is_none() && warning(128, 47).is_some());
+    }
 
     #[test]
     fn sizes_are_spelled_in_many_ways() {
