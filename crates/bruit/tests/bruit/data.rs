@@ -178,6 +178,8 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
     for i in 0..20 {
         let appended = a.handle().command(move |full, cx| full.append(cx, What::Join, &format!("n{i}"), "ops")).await;
         appended.unwrap().unwrap();
+        // Batches that are written together share one record.
+        until("it is stored", || async { names(&a).await.len() == i + 1 }).await;
     }
     a.stop().await;
     let table = dir.of("a").join("table");
