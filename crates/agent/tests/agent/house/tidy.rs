@@ -137,6 +137,26 @@ fn integration_tests_are_one_binary_per_crate() {
     none_of("a test outside its crate's test binary", &offences);
 }
 
+/// A crate without unit tests or doctests switches their harness off, and would silently skip any that are added later.
+#[test]
+fn no_test_is_switched_off() {
+    let all = texts(&["rs", "toml"]);
+    let mut offences = Vec::new();
+    for manifest in all.iter().filter(|t| t.path.ends_with("/Cargo.toml")) {
+        let lib = manifest.text.split("[lib]\n").nth(1).and_then(|rest| rest.split("\n\n").next()).unwrap_or_default();
+        for (setting, signs) in [("test = false", ["#[test]", "#[tokio::test"]), ("doctest = false", ["/// ```", "//! ```"])] {
+            let has_tests =
+                |t: &&Text| t.is_source() && t.krate() == manifest.krate() && signs.iter().any(|s| t.text.contains(s));
+            if lib.lines().any(|line| line == setting) {
+                offences.extend(
+                    all.iter().filter(has_tests).map(|t| format!("{}: remove `{setting}` from {}", t.path, manifest.path)),
+                );
+            }
+        }
+    }
+    none_of("a test that is never run", &offences);
+}
+
 #[test]
 fn what_is_absent_would_be_seen() {
     let text = Text { path: "crates/x/src/y.rs".into(), text: "use std::fs; // std::thread\n".into() };
