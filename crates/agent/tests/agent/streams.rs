@@ -129,15 +129,24 @@ fn thousands_of_idle_connections_keep_nobody_out() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let mut stream = BufReader::new(subscribe(&machine)).lines();
-    let _idle: Vec<UnixStream> = (0..3000).map(|_| connect(&machine, "a")).collect();
-    let _half: Vec<UnixStream> = (0..1000)
-        .map(|_| {
-            let mut stream = connect(&machine, "a");
-            let _ = stream.write_all(b"POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: 60000\r\n");
-            stream
-        })
-        .collect();
-    // The command gives up after 2.5 s, long before the ten seconds after which idle connections are closed anyway.
+    let mut idle = Vec::new();
+    for i in 0..4000 {
+        let mut connection = connect(&machine, "a");
+        if i >= 3000 {
+            let _ = connection.write_all(
+                b"POST /v1/events HTTP/1.1
+Host: x
+Content-Length: 60000
+",
+            );
+        }
+        idle.push(connection);
+        // A command gives up after 2.5 s, long before the ten seconds after which idle connections are closed anyway. Asked
+        // often, it never queues behind more connections than a slow machine accepts in that time.
+        if i % 100 == 0 {
+            ends(&machine.bruit(&["info"]), 0);
+        }
+    }
     ends(&machine.bruit(&["event", "e"]), 0);
     assert!(stream.any(|line| line.expect("a stream is no idle connection").contains("\"e\"")));
 }

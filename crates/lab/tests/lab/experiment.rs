@@ -4,7 +4,6 @@ use bruit_lab::antientropy::spread;
 use bruit_lab::epidemic::course;
 use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
-use bruit_sim::cycles::Overlay;
 
 pub(super) const QUIET: Experiment =
     Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
@@ -353,7 +352,6 @@ mod adding {
 
 mod averaging {
     use super::QUIET;
-    use bruit_aggregate::averaging::Method;
 
     use bruit_lab::experiment::Experiment;
     use bruit_lab::experiment::{Halves, Latency, Outcome, Round, run};

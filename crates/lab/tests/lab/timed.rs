@@ -4,7 +4,6 @@ use crate::experiment::QUIET;
 use bruit_lab::experiment::timed::*;
 use bruit_lab::experiment::{Crash, Halves, Known};
 use bruit_lab::experiment::{Experiment, Outcome, Round};
-use bruit_sim::cycles::Overlay;
 
 /// The offset basis and the prime of FNV-1a.
 const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);

@@ -1,6 +1,7 @@
 //! Documents cannot rot: what they name is there.
 
 use super::repository::{Text, none_of, quoted, root, table, texts};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 const PAPER: [&str; 3] = ["clause", "our function", "our test"];
@@ -8,20 +9,31 @@ const PAPER: [&str; 3] = ["clause", "our function", "our test"];
 const CLAUSES: usize = 30;
 const HOPS: [&str; 4] = ["hop", "file", "function", "what happens"];
 
-/// Whether some text defines what is named: a function, type, constant, variant or recorded story. Of a path the last
-/// segment counts, of `X::{a, b}` each.
-fn has(texts: &[Text], name: &str) -> bool {
+/// Whether what is named is defined. Of a path the last segment counts, of `X::{a, b}` each.
+fn has(defined: &BTreeSet<&str>, name: &str) -> bool {
     let last = name.rsplit("::").next().unwrap_or_default();
-    last.trim_matches(['{', '}']).split(", ").all(|word| texts.iter().any(|t| defines(t, word)))
+    last.trim_matches(['{', '}']).split(", ").all(|word| defined.contains(word))
 }
 
-fn defines(text: &Text, word: &str) -> bool {
-    let ends = |after: &str| after.chars().next().is_none_or(|c| !c.is_alphanumeric() && c != '_');
-    let heads = ["fn ", "struct ", "enum ", "trait ", "const ", "type "].map(|head| format!("{head}{word}"));
-    let variants = [",", " {", "("].map(|tail| format!("    {word}{tail}"));
-    text.path.ends_with(&format!("/stories/{word}.txt"))
-        || variants.iter().any(|v| text.text.contains(v.as_str()))
-        || heads.iter().any(|h| text.text.match_indices(h.as_str()).any(|(i, _)| ends(&text.text[i + h.len()..])))
+/// The names of the functions, types, constants and variants of a file, or the name of a recorded story.
+fn definitions(text: &Text) -> Vec<&str> {
+    fn identifier(code: &str) -> (&str, &str) {
+        code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()))
+    }
+    if let Some((_, story)) = text.path.split_once("/stories/") {
+        return story.strip_suffix(".txt").into_iter().collect();
+    }
+    let mut names = Vec::new();
+    for line in text.text.lines() {
+        let (first, rest) = identifier(line.trim_start());
+        if line.starts_with("    ") && [",", " {", "("].iter().any(|tail| rest.starts_with(tail)) {
+            names.push(first);
+        }
+        let words: Vec<&str> = line.split_ascii_whitespace().collect();
+        let items = words.windows(2).filter(|pair| matches!(pair[0], "fn" | "struct" | "enum" | "trait" | "const" | "type"));
+        names.extend(items.map(|pair| identifier(pair[1]).0));
+    }
+    names
 }
 
 /// The headings of a page, as links name them.
@@ -64,13 +76,14 @@ fn every_path_that_is_named_is_there() {
 #[test]
 fn every_clause_of_a_paper_has_its_function_and_its_test() {
     let code = texts(&["rs", "txt"]);
+    let defined: BTreeSet<&str> = code.iter().flat_map(definitions).collect();
     let mut missing = Vec::new();
     let mut clauses = 0;
     for paper in texts(&["md"]).iter().filter(|t| t.path.starts_with("docs/papers/")) {
         for row in table(&paper.text, &PAPER) {
             clauses += 1;
             let names = row[1..3].iter().flat_map(|cell| quoted(cell));
-            missing.extend(names.filter(|n| !has(&code, n)).map(|n| format!("{}: {}: {n}", paper.path, row[0])));
+            missing.extend(names.filter(|n| !has(&defined, n)).map(|n| format!("{}: {}: {n}", paper.path, row[0])));
         }
     }
     none_of("a function or test that is not there", &missing);
@@ -86,7 +99,7 @@ fn every_hop_of_a_packet_is_there() {
     for row in &rows {
         let path = quoted(row[1]).next().unwrap_or_else(|| panic!("hop {}: no file", row[0]));
         let file = code.iter().find(|t| t.path == path);
-        let absent = quoted(row[2]).filter(|n| !file.is_some_and(|f| defines(f, n)));
+        let absent = quoted(row[2]).filter(|n| !file.is_some_and(|f| definitions(f).contains(n)));
         missing.extend(absent.map(|n| format!("hop {}: {path}: {n}", row[0])));
     }
     none_of("a hop that is not there", &missing);
