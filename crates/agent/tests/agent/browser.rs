@@ -53,8 +53,8 @@ fn passes(command: &mut Command) {
 /// The checks in one file, each a test with a name.
 #[track_caller]
 fn checks(file: &str) {
-    let Some(installed) = tools::installed() else { return };
     let _slot = Slot::take();
+    let Some(installed) = tools::installed() else { return };
     let mut node = Command::new("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(HERE).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));

@@ -69,10 +69,7 @@ impl Demo {
 
     #[track_caller]
     fn allows(&self, schema: &Value, value: &Value) {
-        let whole = json!({ "allOf": [schema], "components": self.document["components"] });
-        let validator = jsonschema::validator_for(&whole).expect("a schema");
-        let wrong: Vec<String> = validator.iter_errors(value).map(|e| format!("{}: {e}", e.instance_path())).collect();
-        assert!(wrong.is_empty(), "{wrong:?}: {value}");
+        crate::schema::validate(&self.document, schema, value);
     }
 
     fn post(&self, what: &str, body: Value) -> u16 {

@@ -73,10 +73,7 @@ impl Document {
     /// Checks a value against what the document says of it.
     #[track_caller]
     fn allows(&self, schema: &Value, value: &Value) {
-        let whole = json!({ "allOf": [schema], "components": self.0["components"] });
-        let validator = jsonschema::validator_for(&whole).expect("a schema");
-        let wrong: Vec<String> = validator.iter_errors(value).map(|e| format!("{}: {e}", e.instance_path())).collect();
-        assert!(wrong.is_empty(), "{wrong:?}: {value}");
+        crate::schema::validate(&self.0, schema, value);
     }
 
     /// Checks an answer to a request on this path.

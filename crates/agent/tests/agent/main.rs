@@ -37,6 +37,7 @@ mod programs;
 mod reload;
 mod restart;
 mod ring;
+mod schema;
 mod sealed;
 mod settings;
 mod share;

@@ -38,6 +38,7 @@ fn seeds_of_partial_views_and_of_the_ring_find_nothing() {
 
 /// Each found a fault once.
 #[test]
+#[ignore = "part of the full campaign"]
 fn seeds_that_found_something_find_nothing() {
     let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705";
     for seed in seeds.split(' ') {

@@ -45,7 +45,9 @@ export async function open() {
     await page.goto(address);
     return Object.assign(page, { faults });
   }
-  return { visit, close: () => browser.close() };
+  /** An open page draws all the time, and takes the processor from the next check. */
+  const closePages = () => Promise.all(browser.contexts().map((context) => context.close()));
+  return { visit, closePages, close: () => browser.close() };
 }
 
 /** Waits until this many nodes are drawn with this status. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { copyFileSync } from "node:fs";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
 import { FOLDER, open, PHONE, quiet, SCREEN, shot, until, violations } from "./browser.mjs";
 
@@ -12,6 +12,7 @@ before(async () => {
   running = await lab();
   browser = await open();
 });
+afterEach(() => browser.closePages());
 after(async () => {
   await browser?.close();
   await running?.stop();

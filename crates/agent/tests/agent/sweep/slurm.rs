@@ -72,7 +72,8 @@ impl Slurm<'_> {
             if let Some(answer) = answer() {
                 return answer;
             }
-            deadline.pause(format_args!("{what}: {}", self.folder.read("slurmctld.log")));
+            let log = fs::read_to_string(self.folder.0.join("slurmctld.log")).unwrap_or_default();
+            deadline.pause(format_args!("{what}: {log}"));
         }
     }
 }
