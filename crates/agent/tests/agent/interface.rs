@@ -2,7 +2,7 @@
 
 use crate::http::{connect, get, post};
 use crate::machine::{Machine, live};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 
