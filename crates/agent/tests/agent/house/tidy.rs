@@ -6,7 +6,7 @@ use super::repository::{Text, none_of, texts};
 const MAX_LINES: usize = 600;
 
 /// The crates that meet the real world. All others are told the time, handed their dice and lend their effects.
-pub(crate) const REAL: [&str; 5] = ["bruit", "http", "observer", "daemon", "agent"];
+pub(crate) const REAL: [&str; 6] = ["bruit", "http", "observer", "daemon", "agent", "blackbox"];
 
 /// This file names what must not be named.
 const THIS: &str = "crates/agent/tests/agent/house/tidy.rs";

@@ -1,0 +1,108 @@
+//! The checker: a pure function from a history to the rules that it violates.
+
+mod copies;
+pub(crate) mod kv;
+
+use crate::history::{ClusterEvent, Entry, History};
+use crate::report::Counts;
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
+
+/// How many violations of one rule are shown.
+const EXAMPLES: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rule {
+    LostWrite,
+    ResurrectedDelete,
+    IncompleteReplica,
+    UnwrittenValue,
+    WriteOrder,
+    WatchReplay,
+    Convergence,
+    Ttl,
+    Readiness,
+    AgentExit,
+}
+
+impl Rule {
+    /// The rule's name, and what it requires.
+    fn text(self) -> (&'static str, &'static str) {
+        match self {
+            Rule::LostWrite => ("lost-write", "an acknowledged write is kept unless faults destroyed all of its copies"),
+            Rule::ResurrectedDelete => ("resurrected-delete", "an acknowledged delete is not undone by an older value"),
+            Rule::IncompleteReplica => {
+                ("incomplete-replica", "a new or repaired node answers only when it has all replicated keys")
+            }
+            Rule::UnwrittenValue => ("unwritten-value", "a read returns only what a client wrote and the agent did not refuse"),
+            Rule::WriteOrder => ("write-order", "a write supersedes the version it replaces, and those written seconds earlier"),
+            Rule::WatchReplay => ("watch-replay", "replaying a watch gives the state of its node"),
+            Rule::Convergence => ("convergence", "after the faults end, all replicas are ready and have the same data"),
+            Rule::Ttl => ("ttl", "replicas agree on keys with a TTL, and such keys expire"),
+            Rule::Readiness => ("readiness", "a node becomes ready after the faults end, and a ready node serves reads"),
+            Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Verdict {
+    /// How often each rule was applied.
+    pub(crate) checks: Counts,
+    /// The evidence for each violated rule, by the time of the violation.
+    pub(crate) violations: BTreeMap<Rule, BTreeMap<Duration, String>>,
+}
+
+impl Verdict {
+    /// Counts one application of a rule to an entry, and records a violation unless it `holds`. An entry violates a rule only
+    /// once, so that one incomplete listing does not crowd out the other examples.
+    fn require(&mut self, rule: Rule, entry: &Entry, holds: bool, evidence: impl FnOnce() -> String) {
+        self.checks.add(rule.text().0, 1);
+        if !holds {
+            self.violations.entry(rule).or_default().entry(entry.span.end).or_insert_with(evidence);
+        }
+    }
+
+    /// One paragraph for each violated rule.
+    pub(crate) fn describe(&self) -> Vec<String> {
+        let paragraph = |(rule, violations): (&Rule, &BTreeMap<_, String>)| {
+            let (name, requirement) = rule.text();
+            let mut text = format!("rule {name}: {requirement} (violations: {})\n", violations.len());
+            for violation in violations.values().take(EXAMPLES) {
+                let _ = writeln!(text, "  - {violation}");
+            }
+            text
+        };
+        self.violations.iter().map(paragraph).collect()
+    }
+}
+
+/// Formats a finding with the history entries that prove it, in the order in which they ended.
+fn evidence<'a>(finding: String, entries: impl IntoIterator<Item = &'a Entry>) -> String {
+    let mut entries: Vec<&Entry> = entries.into_iter().collect();
+    entries.sort_by_key(|entry| entry.span.end);
+    entries.into_iter().fold(finding, |text, entry| format!("{text}\n    {entry}"))
+}
+
+/// Checks a history in which every operation that has started is recorded.
+pub(crate) fn run(history: &History) -> Verdict {
+    let mut verdict = Verdict::default();
+    check_processes(history, &mut verdict);
+    kv::check(history, &mut verdict);
+    verdict
+}
+
+fn check_processes(history: &History, verdict: &mut Verdict) {
+    for (entry, event) in history.cluster_events() {
+        let (rule, finding) = match event {
+            ClusterEvent::Ready(_) => (Rule::Readiness, None),
+            ClusterEvent::HandedOver(_) => (Rule::AgentExit, None),
+            ClusterEvent::NeverReady(node, detail) => (Rule::Readiness, Some(format!("{node} is not ready: {}", detail.trim()))),
+            ClusterEvent::Crashed(node, status) => (Rule::AgentExit, Some(format!("{node} ended with {status}; see its log"))),
+            ClusterEvent::NeverExited(node) => (Rule::AgentExit, Some(format!("{node} did not exit"))),
+            ClusterEvent::Fault(_) | ClusterEvent::MemoryLost(_) => continue,
+        };
+        verdict.require(rule, entry, finding.is_none(), || evidence(finding.unwrap_or_default(), [entry]));
+    }
+}

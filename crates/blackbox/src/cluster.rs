@@ -1,0 +1,138 @@
+//! The agent processes of a round, with their network, disks and clocks.
+
+mod disk;
+mod network;
+
+use crate::node::{Node, NodeSet};
+use crate::plan::Layout;
+use crate::process::{self, command};
+use crate::sandbox::ROOT;
+use anyhow::{Context, Result};
+use disk::Disk;
+use network::Network;
+use rustix::process::{Pid, Signal, kill_process};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, ExitStatus};
+
+const PORT: u16 = 7946;
+
+pub(crate) struct Cluster {
+    bruit: PathBuf,
+    layout: Layout,
+    pub(crate) network: Network,
+    agents: BTreeMap<Node, Child>,
+}
+
+impl Cluster {
+    /// Sets up the network and the disks. No agent runs yet.
+    pub(crate) fn create(bruit: &Path, layout: Layout) -> Result<Cluster> {
+        let cluster = Cluster { bruit: bruit.into(), layout, network: Network::create(layout.nodes)?, agents: BTreeMap::new() };
+        layout.disks.iter().try_for_each(|node| Disk::of(node).mount())?;
+        layout.skewed.iter().try_for_each(|node| cluster.set_clock(node, 0))?;
+        process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
+        Ok(cluster)
+    }
+
+    pub(crate) fn start(&mut self, node: Node, seeds: NodeSet) -> Result<()> {
+        let endpoint = |node| format!("{}:{PORT}", network::address(node));
+        let mut agent = network::command_at(node, "env");
+        if self.layout.skewed.contains(node) {
+            agent.arg(format!("LD_PRELOAD={}", faketime_library().context("libfaketime is not installed")?.display()));
+            agent.arg(format!("FAKETIME_TIMESTAMP_FILE={}", node_file(node, "clock").display()));
+            agent.args(["FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_CACHE_DURATION=1"]);
+        }
+        // nsenter and env replace themselves with the agent, so signals to the child reach it.
+        agent.env("XDG_RUNTIME_DIR", ROOT).arg(&self.bruit);
+        agent.args(["agent", "--node", &node.to_string(), "--bind", &endpoint(node), "--leave-within", "5s"]);
+        agent.args(seeds.iter().flat_map(|seed| ["--join".into(), endpoint(seed)]));
+        if self.layout.encrypted {
+            agent.arg("--key-file").arg(key_file());
+        } else {
+            agent.args(["--encrypt", "off"]);
+        }
+        if self.layout.disks.contains(node) {
+            agent.arg("--data-dir").arg(Disk::of(node).data_dir());
+        }
+        let log = File::options().create(true).append(true).open(node_file(node, "log"))?;
+        let child = agent.stdout(log.try_clone()?).stderr(log).spawn().with_context(|| format!("cannot start {node}"))?;
+        self.agents.insert(node, child);
+        Ok(())
+    }
+
+    pub(crate) fn signal(&self, node: Node, signal: Signal) -> Result<()> {
+        let agent = self.agents.get(&node).with_context(|| format!("cannot signal {node}: it is not running"))?;
+        Ok(kill_process(Pid::from_child(agent), signal)?)
+    }
+
+    /// Kills an agent and waits until its process is gone.
+    pub(crate) fn kill(&mut self, node: Node) -> Result<()> {
+        let mut agent = self.agents.remove(&node).with_context(|| format!("cannot kill {node}: it is not running"))?;
+        agent.kill()?;
+        agent.wait()?;
+        Ok(())
+    }
+
+    /// Returns the status of an agent that has exited, once.
+    pub(crate) fn exit_status(&mut self, node: Node) -> Option<ExitStatus> {
+        let status = self.agents.get_mut(&node)?.try_wait().ok()??;
+        self.agents.remove(&node);
+        Some(status)
+    }
+
+    pub(crate) fn disk(&self, node: Node) -> Disk {
+        Disk::of(node)
+    }
+
+    /// Sets the offset of a skewed node's wall clock. A running agent sees it within two seconds.
+    pub(crate) fn set_clock(&self, node: Node, seconds: i64) -> Result<()> {
+        // libfaketime must never read a half-written file.
+        let temporary = node_file(node, "clock.new");
+        fs::write(&temporary, format!("{seconds:+}\n"))?;
+        Ok(fs::rename(temporary, node_file(node, "clock"))?)
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in self.layout.nodes.iter() {
+            let _ = self.kill(node);
+        }
+    }
+}
+
+fn node_file(node: Node, extension: &str) -> PathBuf {
+    format!("{ROOT}/{node}.{extension}").into()
+}
+
+fn key_file() -> PathBuf {
+    Path::new(ROOT).join("cluster.key")
+}
+
+pub(crate) fn control_socket(node: Node) -> PathBuf {
+    format!("{ROOT}/bruit/{node}.sock").into()
+}
+
+/// Finds the thread-safe build of libfaketime.
+pub(crate) fn faketime_library() -> Option<PathBuf> {
+    let multiarch = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
+    let dirs = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].map(PathBuf::from).into_iter().chain(multiarch);
+    dirs.map(|dir| dir.join("faketime/libfaketimeMT.so.1")).find(|library| library.is_file())
+}
+
+/// Uses each kernel feature that a round needs.
+pub(crate) fn probe() -> Result<()> {
+    let mut network = Network::create(NodeSet::first(1))?;
+    network.block_probes(Node(0))?;
+    network.throttle(Node(0), 1000)?;
+    Disk::of(Node(0)).mount()
+}
+
+/// Copies the agents' logs and data directories out of the sandbox.
+pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
+    for node in layout.nodes.iter().filter(|node| node_file(*node, "log").exists()) {
+        fs::copy(node_file(node, "log"), dir.join(format!("{node}.log")))?;
+    }
+    layout.disks.iter().try_for_each(|node| disk::copy_dir(&Disk::of(node).data_dir(), &dir.join(format!("{node}.data"))))
+}

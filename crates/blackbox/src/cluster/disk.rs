@@ -1,0 +1,86 @@
+//! A node's disk: a small tmpfs that contains its data directory.
+
+use super::node_file;
+use crate::node::Node;
+use crate::process::{command, run};
+use anyhow::{Context, Result, ensure};
+use fastrand::Rng;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Many times what a round writes, and still quick to fill.
+const SIZE: &str = "size=64m";
+/// The log's first line names its format. An agent refuses to start on a format that it does not know, so that line is spared.
+const HEADER_BYTES: usize = 64;
+
+pub(crate) struct Disk {
+    mount_point: PathBuf,
+    backup_dir: PathBuf,
+}
+
+impl Disk {
+    pub(super) fn of(node: Node) -> Disk {
+        Disk { mount_point: node_file(node, "disk"), backup_dir: node_file(node, "backup") }
+    }
+
+    pub(super) fn mount(&self) -> Result<()> {
+        fs::create_dir(&self.mount_point)?;
+        run(command("mount").args(["-t", "tmpfs", "-o", SIZE, "tmpfs"]).arg(&self.mount_point), "")?;
+        Ok(fs::create_dir(self.data_dir())?)
+    }
+
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.mount_point.join("data")
+    }
+
+    pub(crate) fn wipe(&self) -> Result<()> {
+        fs::remove_dir_all(self.data_dir())?;
+        Ok(fs::create_dir(self.data_dir())?)
+    }
+
+    pub(crate) fn backup(&self) -> Result<()> {
+        copy_dir(&self.data_dir(), &self.backup_dir)
+    }
+
+    pub(crate) fn restore(&self) -> Result<()> {
+        copy_dir(&self.backup_dir, &self.data_dir())
+    }
+
+    /// Flips one to three bits in the first half of the `kv` log. Damage to the last record would look like a write that a
+    /// crash interrupted, which an agent may drop silently.
+    pub(crate) fn corrupt(&self, rng: &mut Rng) -> Result<()> {
+        let path = self.data_dir().join("kv");
+        let mut log = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let half = log.iter().rposition(|byte| *byte != 0).unwrap_or(0) / 2;
+        ensure!(half > HEADER_BYTES, "cannot corrupt {}: it has only {} bytes", path.display(), log.len());
+        for _ in 0..rng.u8(1..=3) {
+            log[rng.usize(HEADER_BYTES..half)] ^= 1 << rng.u8(..8);
+        }
+        Ok(fs::write(path, log)?)
+    }
+
+    /// Takes all free space with a file beside the data directory.
+    pub(crate) fn fill(&self) -> Result<()> {
+        match io::copy(&mut io::repeat(1), &mut File::create(self.ballast())?) {
+            Err(error) if error.kind() != ErrorKind::StorageFull => Err(error).context("cannot fill the disk"),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn free(&self) -> Result<()> {
+        Ok(fs::remove_file(self.ballast())?)
+    }
+
+    fn ballast(&self) -> PathBuf {
+        self.mount_point.join("ballast")
+    }
+}
+
+/// Replaces `to` with a copy of `from`.
+pub(super) fn copy_dir(from: &Path, to: &Path) -> Result<()> {
+    if to.exists() {
+        fs::remove_dir_all(to)?;
+    }
+    run(command("cp").arg("-a").arg(from).arg(to), "")
+}

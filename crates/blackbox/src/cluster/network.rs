@@ -1,0 +1,78 @@
+//! One network namespace for each node, all connected to a bridge in the sandbox.
+
+use crate::node::{Node, NodeSet};
+use crate::process::{command, run};
+use anyhow::Result;
+use std::process::Command;
+
+pub(crate) struct Network {
+    nodes: NodeSet,
+    /// Nodes with firewall rules.
+    filtered: NodeSet,
+    throttled: NodeSet,
+}
+
+/// A node's address, from the documentation range of RFC 5737. The sandbox has no route to any other network.
+pub(super) fn address(node: Node) -> String {
+    format!("192.0.2.{}", node.0 + 1)
+}
+
+/// A command that runs in a node's network namespace.
+pub(super) fn command_at(node: Node, program: &str) -> Command {
+    let mut nsenter = command("nsenter");
+    nsenter.arg(format!("--net=/run/netns/{node}")).arg(program);
+    nsenter
+}
+
+impl Network {
+    pub(super) fn create(nodes: NodeSet) -> Result<Network> {
+        run(command("ip").args(["-batch", "-"]), "link add hub up type bridge\n")?;
+        for node in nodes.iter() {
+            let outside = format!("netns add {node}\nlink add {node} up master hub type veth peer name eth0 netns {node}\n");
+            let inside = format!("address add {}/24 dev eth0\nlink set eth0 up\nlink set lo up\n", address(node));
+            run(command("ip").args(["-batch", "-"]), &outside)?;
+            run(command_at(node, "ip").args(["-batch", "-"]), &inside)?;
+        }
+        Ok(Network { nodes, filtered: NodeSet::EMPTY, throttled: NodeSet::EMPTY })
+    }
+
+    /// Drops packets at the receivers, so that the senders get no error.
+    pub(crate) fn block(&mut self, from: NodeSet, to: NodeSet) -> Result<()> {
+        let rules: String = from.iter().map(|node| format!("ip saddr {} drop\n", address(node))).collect();
+        to.iter().try_for_each(|node| self.add_rules(node, &rules))
+    }
+
+    pub(crate) fn block_probes(&mut self, node: Node) -> Result<()> {
+        self.add_rules(node, "ip protocol udp drop\ntcp flags & syn == syn drop\n")
+    }
+
+    pub(crate) fn throttle(&mut self, node: Node, kbit: u32) -> Result<()> {
+        self.throttled = self.throttled.with(node);
+        configure_link(node, "replace", &format!("tbf rate {kbit}kbit burst 16kb latency 50ms"))
+    }
+
+    pub(crate) fn heal(&mut self) -> Result<()> {
+        for node in self.nodes.iter() {
+            if self.filtered.contains(node) {
+                run(command_at(node, "nft").args(["flush", "ruleset"]), "")?;
+            }
+            if self.throttled.contains(node) {
+                configure_link(node, "delete", "")?;
+            }
+        }
+        (self.filtered, self.throttled) = (NodeSet::EMPTY, NodeSet::EMPTY);
+        Ok(())
+    }
+
+    fn add_rules(&mut self, node: Node, rules: &str) -> Result<()> {
+        self.filtered = self.filtered.with(node);
+        let table = format!("table ip faults {{\nchain input {{\ntype filter hook input priority 0\n{rules}}}\n}}\n");
+        run(command_at(node, "nft").arg(table), "")
+    }
+}
+
+/// Changes the root queueing discipline at both ends of a node's link.
+fn configure_link(node: Node, action: &str, discipline: &str) -> Result<()> {
+    run(command("tc").args(["-batch", "-"]), &format!("qdisc {action} dev {node} root {discipline}\n"))?;
+    run(command_at(node, "tc").args(["-batch", "-"]), &format!("qdisc {action} dev eth0 root {discipline}\n"))
+}

@@ -1,0 +1,279 @@
+//! The faults, and the nemesis, which executes a plan's steps one at a time and records them.
+
+use crate::check;
+use crate::cluster::Cluster;
+use crate::history::{ClusterEvent, Event};
+use crate::node::{Node, NodeSet};
+use crate::plan::Step;
+use crate::process::{DEADLINE, poll};
+use crate::workload::{Context, Workload};
+use fastrand::Rng;
+use rustix::process::Signal;
+use std::thread;
+use std::time::Duration;
+
+/// The interval of readiness probes. It is short, to catch a node that reports readiness too early.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// The fewest client operations in a [`Step::Wait`], so that a slow machine still tests something.
+const MIN_OPERATIONS: u64 = 10;
+
+/// A change to the cluster or its environment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// SIGKILL.
+    Kill(Node),
+    /// SIGTERM, and a wait for the exit.
+    Terminate(Node),
+    /// `bruit leave`, and a wait for the exit.
+    Leave(Node),
+    /// Starts a stopped agent, with all other nodes as seeds.
+    Start(Node),
+    Pause(Node),
+    Resume(Node),
+    /// Drops all packets between two sets of nodes.
+    Partition(NodeSet, NodeSet),
+    /// Drops all packets in one direction only.
+    OneWayPartition {
+        from: NodeSet,
+        to: NodeSet,
+    },
+    /// Drops UDP and new TCP connections to a node. Probes fail, while open transfers continue.
+    BlockProbes(Node),
+    /// Limits a node's link in both directions.
+    Throttle {
+        node: Node,
+        kbit: u32,
+    },
+    /// Ends all network faults.
+    Heal,
+    /// Empties the data directory of a stopped agent.
+    Wipe(Node),
+    /// Copies the data directory of a stopped agent.
+    Backup(Node),
+    /// Replaces the data directory of a stopped agent with its last backup.
+    Restore(Node),
+    /// Flips bits in the `kv` log of a stopped agent.
+    Corrupt(Node),
+    FillDisk(Node),
+    FreeDisk(Node),
+    /// Sets the offset of a node's wall clock from the true time.
+    StepClock {
+        node: Node,
+        seconds: i64,
+    },
+}
+
+impl Fault {
+    /// The name under which the summary counts this fault. Repairs and preparations have none.
+    pub(crate) fn kind(self) -> Option<&'static str> {
+        Some(match self {
+            Fault::Kill(_) => "kill",
+            Fault::Terminate(_) => "SIGTERM",
+            Fault::Leave(_) => "leave",
+            Fault::Pause(_) => "pause",
+            Fault::Partition(..) => "partition",
+            Fault::OneWayPartition { .. } => "one-way partition",
+            Fault::BlockProbes(_) => "blocked probes",
+            Fault::Throttle { .. } => "slow link",
+            Fault::Wipe(_) => "wipe",
+            Fault::Restore(_) => "restore",
+            Fault::Corrupt(_) => "corruption",
+            Fault::FillDisk(_) => "full disk",
+            Fault::StepClock { .. } => "clock step",
+            Fault::Start(_) | Fault::Resume(_) | Fault::Heal | Fault::Backup(_) | Fault::FreeDisk(_) => return None,
+        })
+    }
+}
+
+/// The reason why a round ends early.
+pub(crate) enum Interrupt {
+    /// The history contains a violation.
+    Violation,
+    /// The harness failed.
+    Error(anyhow::Error),
+}
+
+impl From<anyhow::Error> for Interrupt {
+    fn from(error: anyhow::Error) -> Interrupt {
+        Interrupt::Error(error)
+    }
+}
+
+type Outcome = Result<(), Interrupt>;
+
+pub(crate) struct Nemesis<'a> {
+    cluster: Cluster,
+    cx: &'a Context,
+    workloads: &'a [Box<dyn Workload>],
+    rng: Rng,
+    /// Nodes that were started and have not been seen ready since.
+    starting: NodeSet,
+    /// Stopped nodes whose graceful stop succeeded.
+    handed_over: NodeSet,
+}
+
+impl<'a> Nemesis<'a> {
+    pub(crate) fn new(cluster: Cluster, cx: &'a Context, workloads: &'a [Box<dyn Workload>], rng: Rng) -> Nemesis<'a> {
+        Nemesis { cluster, cx, workloads, rng, starting: NodeSet::EMPTY, handed_over: NodeSet::EMPTY }
+    }
+
+    /// Starts a new cluster: all nodes at once with each other as seeds, or the first one ahead without seeds.
+    pub(crate) fn form_cluster(&mut self, simultaneous: bool) -> Outcome {
+        let nodes = self.cx.layout.nodes;
+        for node in nodes.iter() {
+            if node == Node(0) && !simultaneous {
+                self.cluster.start(node, NodeSet::EMPTY)?;
+                self.poll_ready(node)?;
+            } else {
+                self.cluster.start(node, nodes.without(node))?;
+            }
+        }
+        nodes.iter().try_for_each(|node| self.poll_ready(node))
+    }
+
+    /// Lets the workloads load their initial data, and then starts their clients.
+    pub(crate) fn prepare(&mut self) -> Outcome {
+        self.workloads.iter().for_each(|workload| workload.prepare(self.cx));
+        self.execute(Step::Settle)
+    }
+
+    /// Waits for the final state, with the clients stopped.
+    pub(crate) fn finish(&mut self) -> Outcome {
+        self.settle(true)
+    }
+
+    pub(crate) fn execute(&mut self, step: Step) -> Outcome {
+        self.check_processes()?;
+        match step {
+            Step::Inject(fault) => self.inject(fault)?,
+            Step::WipeIfHandedOver(node) if self.handed_over.contains(node) => self.inject(Fault::Wipe(node))?,
+            Step::WipeIfHandedOver(_) => {}
+            Step::Wait(duration) => {
+                let target = self.cx.operations() + MIN_OPERATIONS;
+                thread::sleep(duration);
+                poll(DEADLINE, PROBE_INTERVAL, || (self.cx.operations() >= target).then_some(()));
+            }
+            Step::AwaitReady(node) => self.await_ready(node)?,
+            Step::Settle => {
+                self.cx.layout.nodes.iter().try_for_each(|node| self.await_ready(node))?;
+                self.settle(false)?;
+                self.cx.resume_clients();
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies a fault and records it. The record of a lost copy follows the exit of its process and precedes the next start,
+    /// which the checker relies on.
+    fn inject(&mut self, fault: Fault) -> Outcome {
+        let start = self.cx.history.now();
+        let cluster = &mut self.cluster;
+        match fault {
+            Fault::Kill(node) => cluster.kill(node)?,
+            Fault::Terminate(node) => {
+                cluster.signal(node, Signal::TERM)?;
+                if self.await_exit(node)? {
+                    self.handed_over = self.handed_over.with(node);
+                }
+            }
+            Fault::Leave(node) => {
+                if self.cx.client.cli(node, &["leave"], DEADLINE).is_some_and(|output| output.code == 0) {
+                    self.await_exit(node)?;
+                    self.handed_over = self.handed_over.with(node);
+                } else {
+                    cluster.kill(node)?;
+                }
+            }
+            Fault::Start(node) => {
+                cluster.start(node, self.cx.layout.nodes.without(node))?;
+                (self.starting, self.handed_over) = (self.starting.with(node), self.handed_over.without(node));
+            }
+            Fault::Pause(node) => cluster.signal(node, Signal::STOP)?,
+            Fault::Resume(node) => cluster.signal(node, Signal::CONT)?,
+            Fault::Partition(a, b) => cluster.network.block(a, b).and_then(|()| cluster.network.block(b, a))?,
+            Fault::OneWayPartition { from, to } => cluster.network.block(from, to)?,
+            Fault::BlockProbes(node) => cluster.network.block_probes(node)?,
+            Fault::Throttle { node, kbit } => cluster.network.throttle(node, kbit)?,
+            Fault::Heal => cluster.network.heal()?,
+            Fault::Wipe(node) => cluster.disk(node).wipe()?,
+            Fault::Backup(node) => cluster.disk(node).backup()?,
+            Fault::Restore(node) => cluster.disk(node).restore()?,
+            Fault::Corrupt(node) => cluster.disk(node).corrupt(&mut self.rng)?,
+            Fault::FillDisk(node) => cluster.disk(node).fill()?,
+            Fault::FreeDisk(node) => cluster.disk(node).free()?,
+            Fault::StepClock { node, seconds } => cluster.set_clock(node, seconds)?,
+        }
+        self.cx.history.record(start, Event::Cluster(ClusterEvent::Fault(fault)));
+        if let Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node) = fault {
+            if self.handed_over.contains(node) {
+                self.record(ClusterEvent::HandedOver(node));
+            }
+            if !self.cx.layout.disks.contains(node) {
+                self.record(ClusterEvent::MemoryLost(node));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for an agent that was asked to stop, and returns whether it exited with 0.
+    fn await_exit(&mut self, node: Node) -> Result<bool, Interrupt> {
+        match poll(DEADLINE, PROBE_INTERVAL, || self.cluster.exit_status(node)) {
+            // 101 is the exit code of a panic.
+            Some(status) if status.code().is_some_and(|code| code != 101) => Ok(status.success()),
+            Some(status) => Err(self.violation(ClusterEvent::Crashed(node, status.to_string()))),
+            None => Err(self.violation(ClusterEvent::NeverExited(node))),
+        }
+    }
+
+    fn await_ready(&mut self, node: Node) -> Outcome {
+        self.poll_ready(node)?;
+        if self.starting.contains(node) {
+            self.starting = self.starting.without(node);
+            self.record(ClusterEvent::Ready(node));
+            self.workloads.iter().for_each(|workload| workload.on_ready(self.cx, node));
+        }
+        Ok(())
+    }
+
+    fn poll_ready(&mut self, node: Node) -> Outcome {
+        let cx = self.cx;
+        let result = poll(DEADLINE, PROBE_INTERVAL, || match self.check_processes() {
+            Ok(()) => cx.client.is_ready(node).then_some(Ok(())),
+            crashed => Some(crashed),
+        });
+        result.unwrap_or_else(|| {
+            let detail =
+                cx.client.get(node, "/readyz?verbose").map_or_else(|error| error.to_string(), |response| response.text());
+            Err(self.violation(ClusterEvent::NeverReady(node, detail)))
+        })
+    }
+
+    /// Suspends the clients, waits for the workloads to converge, and checks the history so far.
+    fn settle(&mut self, is_last: bool) -> Outcome {
+        self.cx.suspend_clients();
+        self.workloads.iter().for_each(|workload| workload.settle(self.cx, is_last));
+        self.check_processes()?;
+        if self.cx.history.inspect(|history| check::run(history).violations.is_empty()) {
+            Ok(())
+        } else {
+            Err(Interrupt::Violation)
+        }
+    }
+
+    /// Fails if an agent has exited without being asked to.
+    fn check_processes(&mut self) -> Outcome {
+        match self.cx.layout.nodes.iter().find_map(|node| Some((node, self.cluster.exit_status(node)?))) {
+            Some((node, status)) => Err(self.violation(ClusterEvent::Crashed(node, status.to_string()))),
+            None => Ok(()),
+        }
+    }
+
+    fn record(&self, event: ClusterEvent) {
+        self.cx.history.record(self.cx.history.now(), Event::Cluster(event));
+    }
+
+    fn violation(&self, event: ClusterEvent) -> Interrupt {
+        self.record(event);
+        Interrupt::Violation
+    }
+}

@@ -1,0 +1,130 @@
+//! The record of a round: what the clients saw, and what was done to the cluster.
+
+pub(crate) mod kv;
+
+use crate::faults::Fault;
+use crate::node::{Node, NodeSet};
+use crate::report::Counts;
+use std::fmt;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+#[derive(Clone, Debug)]
+pub(crate) enum ClusterEvent {
+    Fault(Fault),
+    /// A graceful stop reported success, so another node has everything that this one had.
+    HandedOver(Node),
+    /// A node without a data directory stopped.
+    MemoryLost(Node),
+    /// `/readyz` passed for the first time since the node was started.
+    Ready(Node),
+    /// `/readyz` still failed at the deadline, with this response.
+    NeverReady(Node, String),
+    /// An agent panicked or exited without being asked to, with this status.
+    Crashed(Node, String),
+    /// An agent that was asked to stop still ran at the deadline.
+    NeverExited(Node),
+}
+
+/// Each workload has a variant.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    Cluster(ClusterEvent),
+    Kv(kv::Event),
+}
+
+/// An interval on the harness's monotonic clock, measured from the start of the round.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    pub(crate) start: Duration,
+    pub(crate) end: Duration,
+}
+
+/// An event that took effect at some point of its span. An operation with an unknown outcome may also take effect later.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    pub(crate) span: Span,
+    pub(crate) event: Event,
+}
+
+#[derive(Debug)]
+pub(crate) struct History {
+    pub(crate) nodes: NodeSet,
+    /// In the order in which they ended.
+    pub(crate) entries: Vec<Entry>,
+}
+
+impl History {
+    pub(crate) fn cluster_events(&self) -> impl Iterator<Item = (&Entry, &ClusterEvent)> {
+        self.entries.iter().filter_map(|entry| if let Event::Cluster(event) = &entry.event { Some((entry, event)) } else { None })
+    }
+
+    pub(crate) fn kv_events(&self) -> impl Iterator<Item = (&Entry, &kv::Event)> {
+        self.entries.iter().filter_map(|entry| if let Event::Kv(event) = &entry.event { Some((entry, event)) } else { None })
+    }
+
+    /// Counts the operations and the faults by kind.
+    pub(crate) fn counts(&self) -> (Counts, Counts) {
+        let (mut operations, mut faults) = (Counts::default(), Counts::default());
+        for entry in &self.entries {
+            let (counts, kind) = match &entry.event {
+                Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),
+                Event::Cluster(ClusterEvent::MemoryLost(_)) => (&mut faults, Some("restart without a data directory")),
+                Event::Cluster(_) => continue,
+                Event::Kv(event) => (&mut operations, event.kind()),
+            };
+            if let Some(kind) = kind {
+                counts.add(kind, 1);
+            }
+        }
+        (operations, faults)
+    }
+}
+
+impl fmt::Display for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:7.3} ..{:7.3}  ", self.span.start.as_secs_f64(), self.span.end.as_secs_f64())?;
+        match &self.event {
+            Event::Cluster(ClusterEvent::Fault(fault)) => write!(f, "** {fault:?}"),
+            Event::Cluster(event) => write!(f, "** {event:?}"),
+            Event::Kv(event) => event.fmt(f),
+        }
+    }
+}
+
+/// One entry a line, with listings in full.
+impl fmt::Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.entries.iter().try_for_each(|entry| writeln!(f, "{entry:#}"))
+    }
+}
+
+/// A history that several threads append to.
+pub(crate) struct Recorder {
+    origin: Instant,
+    history: Mutex<History>,
+}
+
+impl Recorder {
+    pub(crate) fn new(nodes: NodeSet) -> Recorder {
+        Recorder { origin: Instant::now(), history: Mutex::new(History { nodes, entries: Vec::new() }) }
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.origin.elapsed()
+    }
+
+    /// Appends an event that began at `start` and ends now.
+    pub(crate) fn record(&self, start: Duration, event: Event) {
+        let mut history = self.history.lock().expect("no thread panics with the lock");
+        history.entries.push(Entry { span: Span { start, end: self.now() }, event });
+    }
+
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&History) -> T) -> T {
+        inspect(&self.history.lock().expect("no thread panics with the lock"))
+    }
+
+    pub(crate) fn into_history(self) -> History {
+        self.history.into_inner().expect("no thread panics with the lock")
+    }
+}

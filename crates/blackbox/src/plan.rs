@@ -1,0 +1,178 @@
+//! The cluster layout and the fault schedule of a round: a pure function of the seed.
+
+mod scenarios;
+
+use crate::faults::Fault;
+use crate::node::{Node, NodeSet};
+use fastrand::Rng;
+use scenarios::{SCENARIOS, Script};
+use std::fmt;
+use std::time::Duration;
+
+/// Distinct scenarios in a round. More would make a replay tedious.
+const SCENARIOS_PER_ROUND: usize = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Layout {
+    pub(crate) nodes: NodeSet,
+    /// Nodes with a data directory.
+    pub(crate) disks: NodeSet,
+    /// Nodes whose clocks may be stepped.
+    pub(crate) skewed: NodeSet,
+    pub(crate) encrypted: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Step {
+    Inject(Fault),
+    /// Wipes a stopped node only if its graceful stop succeeded.
+    WipeIfHandedOver(Node),
+    /// Lets the clients run.
+    Wait(Duration),
+    /// Waits for `/readyz`.
+    AwaitReady(Node),
+    /// Waits until all nodes are ready and have converged, and checks the history.
+    Settle,
+}
+
+/// A sequence of steps that starts and ends with a healthy, converged cluster.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Episode {
+    pub(crate) name: &'static str,
+    pub(crate) steps: Vec<Step>,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Plan {
+    pub(crate) layout: Layout,
+    /// Whether all nodes start at once with each other as seeds.
+    pub(crate) simultaneous_start: bool,
+    pub(crate) episodes: Vec<Episode>,
+}
+
+impl Plan {
+    pub(crate) fn generate(rng: &mut Rng) -> Plan {
+        let nodes = NodeSet::first([3, 3, 4, 5][rng.usize(..4)]);
+        let disks = match rng.u8(..4) {
+            0 => NodeSet::EMPTY,
+            1 => nodes.iter().filter(|_| rng.bool()).collect(),
+            _ => nodes,
+        };
+        let mut scenarios: Vec<_> = SCENARIOS.iter().filter(|scenario| !scenario.needs_disk || !disks.is_empty()).collect();
+        rng.shuffle(&mut scenarios);
+        let mut episodes = Vec::new();
+        for scenario in scenarios.into_iter().take(SCENARIOS_PER_ROUND) {
+            episodes.push(Episode { name: scenario.name, steps: Script::build(rng, nodes, disks, scenario.script) });
+        }
+        // A restore goes back to a backup from any earlier point of the round.
+        let restored = |(index, episode): (usize, &Episode)| {
+            episode.faults().find_map(|fault| if let Fault::Restore(node) = fault { Some((index, node)) } else { None })
+        };
+        if let Some((index, node)) = episodes.iter().enumerate().find_map(restored) {
+            let steps = Script::build(rng, nodes, disks, |script| scenarios::backup(script, node));
+            episodes.insert(rng.usize(..=index), Episode { name: "backup", steps });
+        }
+        let stepped = |fault| if let Fault::StepClock { node, .. } = fault { Some(node) } else { None };
+        let skewed = episodes.iter().flat_map(Episode::faults).filter_map(stepped).collect();
+        Plan { layout: Layout { nodes, disks, skewed, encrypted: rng.bool() }, simultaneous_start: rng.bool(), episodes }
+    }
+}
+
+impl Episode {
+    fn faults(&self) -> impl Iterator<Item = Fault> {
+        self.steps.iter().filter_map(|step| if let Step::Inject(fault) = step { Some(*fault) } else { None })
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{:?}\nsimultaneous start: {}", self.layout, self.simultaneous_start)?;
+        for episode in &self.episodes {
+            writeln!(f, "{}", episode.name)?;
+            episode.steps.iter().try_for_each(|step| writeln!(f, "  {step:?}"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    fn plan(seed: u64) -> Plan {
+        Plan::generate(&mut Rng::with_seed(seed))
+    }
+
+    #[test]
+    fn a_seed_determines_its_plan() {
+        assert_eq!(plan(7), plan(7));
+        assert_ne!(plan(7), plan(8));
+    }
+
+    #[test]
+    fn a_few_seeds_cover_every_scenario_and_fault() {
+        let episodes: Vec<Episode> = (1..=20).flat_map(|seed| plan(seed).episodes).collect();
+        assert!(SCENARIOS.iter().all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name)));
+        let kinds: BTreeSet<_> = episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
+        assert_eq!(kinds.len(), 13, "{kinds:?}");
+    }
+
+    /// Follows each plan with a model of the cluster.
+    #[test]
+    fn plans_are_executable_and_never_destroy_every_replica() {
+        for seed in 0..3000 {
+            let Plan { layout, episodes, .. } = plan(seed);
+            let [mut stopped, mut paused, mut empty, mut full, mut backups] = [NodeSet::EMPTY; 5];
+            let (mut is_cut, mut is_throttled) = (false, false);
+            for step in episodes.iter().flat_map(|episode| &episode.steps) {
+                let require = |condition: bool| assert!(condition, "seed {seed}: {step:?}");
+                let has_idle_disk = |node| stopped.contains(node) && layout.disks.contains(node);
+                match *step {
+                    Step::Inject(Fault::Kill(node) | Fault::Terminate(node) | Fault::Leave(node)) => {
+                        require(!stopped.union(paused).contains(node));
+                        stopped = stopped.with(node);
+                        empty = empty.union(NodeSet::of(node).difference(layout.disks));
+                    }
+                    Step::Inject(Fault::Start(node)) => {
+                        require(stopped.contains(node));
+                        stopped = stopped.without(node);
+                    }
+                    Step::Inject(Fault::Wipe(node) | Fault::Corrupt(node)) | Step::WipeIfHandedOver(node) => {
+                        require(has_idle_disk(node));
+                        empty = empty.with(node);
+                    }
+                    Step::Inject(Fault::Backup(node)) => {
+                        require(has_idle_disk(node));
+                        backups = backups.with(node);
+                    }
+                    Step::Inject(Fault::Restore(node)) => require(has_idle_disk(node) && backups.contains(node)),
+                    Step::Inject(Fault::Pause(node)) => {
+                        require(!stopped.contains(node));
+                        paused = paused.with(node);
+                    }
+                    Step::Inject(Fault::Resume(node)) => paused = paused.without(node),
+                    Step::Inject(Fault::FillDisk(node)) => full = full.with(node),
+                    Step::Inject(Fault::FreeDisk(node)) => full = full.without(node),
+                    Step::Inject(Fault::Partition(..) | Fault::OneWayPartition { .. } | Fault::BlockProbes(_)) => is_cut = true,
+                    Step::Inject(Fault::Throttle { .. }) => is_throttled = true,
+                    Step::Inject(Fault::Heal) => (is_cut, is_throttled) = (false, false),
+                    Step::Inject(Fault::StepClock { node, .. }) => require(layout.skewed == NodeSet::of(node)),
+                    Step::Wait(_) => {}
+                    Step::AwaitReady(node) => {
+                        require(!is_cut && stopped.union(paused).is_empty());
+                        empty = empty.without(node);
+                    }
+                    Step::Settle => {
+                        require(!is_cut && !is_throttled && stopped.union(paused).union(full).is_empty());
+                        empty = NodeSet::EMPTY;
+                    }
+                }
+                require(empty != layout.nodes);
+                // Empty nodes that reach only each other may found a new cluster.
+                let reach_a_replica = !is_cut && stopped.union(paused).difference(empty).is_empty();
+                require(empty.difference(stopped).len() <= 1 || reach_a_replica);
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! One round: a fresh cluster, the episodes of one plan, and a check of the history after each episode.
+
+use crate::check;
+use crate::client::Client;
+use crate::cluster::{self, Cluster};
+use crate::faults::{Interrupt, Nemesis};
+use crate::history::Recorder;
+use crate::options::Options;
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::workload::{self, Context, Workload};
+use anyhow::{Context as _, Result};
+use fastrand::Rng;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+/// Concurrent clients of each workload at each node. With two, reads continue while a write waits for acknowledgements.
+const CLIENTS_PER_NODE: usize = 2;
+/// The longest pause between two operations of a client. It keeps the load low enough for unoptimised agents.
+const MAX_THINK_TIME_MS: u64 = 300;
+
+pub(crate) fn artifact_dir(options: &Options, seed: u64) -> PathBuf {
+    options.out.join(format!("seed-{seed}"))
+}
+
+/// Runs the round of `options.seed`. Call it only inside a sandbox.
+pub(crate) fn run(options: &Options) -> Result<Report> {
+    let mut rng = Rng::with_seed(options.seed);
+    let plan = Plan::generate(&mut rng);
+    let cluster = Cluster::create(&options.bruit, plan.layout)?;
+    let began = SystemTime::now();
+    let cx = Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
+    let workloads = workload::all(&plan.layout);
+    let mut nemesis = Nemesis::new(cluster, &cx, &workloads, rng.fork());
+
+    let outcome = thread::scope(|scope| {
+        let _stop_clients = StopOnDrop(&cx);
+        nemesis.form_cluster(plan.simultaneous_start)?;
+        for workload in &workloads {
+            for node in plan.layout.nodes.iter() {
+                let (cx, workload): (_, &dyn Workload) = (&cx, workload.as_ref());
+                scope.spawn(move || workload.follow(cx, node));
+                for mut rng in [(); CLIENTS_PER_NODE].map(|()| rng.fork()) {
+                    scope.spawn(move || {
+                        while cx.run_operation(|| workload.operate(cx, node, &mut rng)) {
+                            thread::sleep(Duration::from_millis(rng.u64(..MAX_THINK_TIME_MS)));
+                        }
+                    });
+                }
+            }
+        }
+        nemesis.prepare()?;
+        for (index, episode) in plan.episodes.iter().enumerate() {
+            if index > 0 && options.duration.is_some_and(|limit| cx.history.now() >= limit) {
+                break;
+            }
+            eprintln!("seed {}: episode {} of {}: {}", options.seed, index + 1, plan.episodes.len(), episode.name);
+            episode.steps.iter().try_for_each(|step| nemesis.execute(*step))?;
+        }
+        nemesis.finish()
+    });
+    drop(nemesis);
+
+    let history = cx.history.into_history();
+    let verdict = check::run(&history);
+    if outcome.is_err() || !verdict.violations.is_empty() {
+        let dir = artifact_dir(options, options.seed);
+        let history = format!("time 0 is {}\n{history}", humantime::format_rfc3339_millis(began));
+        save(&dir, &plan, &history).with_context(|| format!("cannot save the round in {}", dir.display()))?;
+    }
+    if let Err(Interrupt::Error(error)) = outcome {
+        return Err(error);
+    }
+    let (operations, faults) = history.counts();
+    Ok(Report { operations, faults, violations: verdict.describe(), checks: verdict.checks })
+}
+
+fn save(dir: &Path, plan: &Plan, history: &str) -> Result<()> {
+    if dir.exists() {
+        fs::remove_dir_all(dir)?;
+    }
+    fs::create_dir_all(dir)?;
+    fs::write(dir.join("plan.txt"), plan.to_string())?;
+    fs::write(dir.join("history.txt"), history)?;
+    cluster::save_files(&plan.layout, dir)
+}
+
+/// Ends the client threads on every path out of their scope.
+struct StopOnDrop<'a>(&'a Context);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
