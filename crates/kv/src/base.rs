@@ -89,6 +89,8 @@ pub struct Base {
     pub(crate) clock: Clock,
     /// Node time in milliseconds, in which deadlines are kept.
     pub(crate) now: u64,
+    /// Milliseconds that the entry of this turn is known to have spent in transit.
+    pub(crate) transit: u64,
     pub(crate) unsaved: Unsaved,
     journal: Journal,
     bytes: u64,
@@ -117,6 +119,7 @@ impl Base {
             due: BTreeSet::new(),
             clock: Clock::default(),
             now: 0,
+            transit: 0,
             unsaved: Unsaved::default(),
             journal: Journal::default(),
             bytes: 0,
@@ -377,7 +380,7 @@ impl Base {
 
     /// Advances node time and expires a slice of the entries that are due.
     pub(crate) fn expire(&mut self, now: u64) {
-        self.now = self.now.max(now);
+        (self.now, self.transit) = (self.now.max(now), 0);
         for _ in 0..SLICE {
             let Some(&(until, name)) = self.due.first() else { break };
             if until > self.now {
@@ -428,7 +431,7 @@ impl Base {
 
     /// As it is kept.
     fn arrived(&self, item: Item) -> Held {
-        let until = |left: u64| self.now.saturating_add(left).min(NEVER - 1);
+        let until = |left: u64| self.now.saturating_add(left.saturating_sub(self.transit)).min(NEVER - 1);
         match item {
             Item::Value(row) => {
                 let past = |past| if past == NEVER { NEVER } else { until(past) };

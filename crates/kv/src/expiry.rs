@@ -10,6 +10,8 @@
 //! * After a restart the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer audits itself.
 //!   If all replicas have restarted, one of them stops waiting first and becomes the reference.
 //! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever makes a deadline later.
+//!
+//! An update that arrives late is audited too, and the time that a large entry takes to arrive is deducted from its TTL.
 
 use crate::item::Item;
 use crate::kv::{Cx, Kv};
@@ -17,7 +19,7 @@ use crate::message::Message;
 use crate::name::Name;
 use bruit_antientropy as antientropy;
 use bruit_kit::{Hlc, Version};
-use bruit_proto::{Duration, PeerId, Rng, Time};
+use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall};
 use std::collections::BTreeMap;
 
 /// Deadlines within this many milliseconds of each other count as equal.
@@ -32,6 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 3;
 /// About this many nodes audit a replica that appears, however large the cluster is.
 const AUDITORS: u32 = 4;
+/// The most late updates that wait for an audit; more than a socket buffer holds.
+const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
@@ -43,6 +47,10 @@ pub(crate) struct Expiry {
     silent_rounds: u32,
     /// An audit should start, with this peer if one is given.
     requested: Option<Option<PeerId>>,
+    /// Entries with a TTL whose update was older than the tolerance when it arrived.
+    delayed: Vec<Name>,
+    /// When the large entry that each stream is carrying began to arrive.
+    first_pieces: BTreeMap<StreamId, Time>,
     audit: Option<Audit>,
 }
 
@@ -86,6 +94,25 @@ impl Expiry {
         }
     }
 
+    /// An update has brought this new version of a value with a TTL.
+    pub(crate) fn on_update(&mut self, version: Version<Name>, wall: Wall) {
+        if version.at.wall().0 + TOLERANCE_MS < wall.0 && self.delayed.len() < MAX_DELAYED {
+            self.delayed.push(version.key);
+        }
+    }
+
+    /// A piece of a large entry has arrived. Returns for how long the entry has been arriving.
+    pub(crate) fn on_piece(&mut self, stream: StreamId, is_first: bool, now: Time) -> Duration {
+        if is_first {
+            self.first_pieces.insert(stream, now);
+        }
+        self.first_pieces.get(&stream).map_or(Duration::ZERO, |first| now.since(*first))
+    }
+
+    pub(crate) fn retain_streams(&mut self, is_open: impl Fn(StreamId) -> bool) {
+        self.first_pieces.retain(|stream, _| is_open(*stream));
+    }
+
     /// The monotonic clock may have stopped for a while.
     pub(crate) fn on_clock_step(&mut self) {
         self.requested = Some(None);
@@ -95,7 +122,8 @@ impl Expiry {
 impl Kv {
     /// Returns when it must be called again.
     pub(crate) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let is_due = self.expiry.audit.is_some() || self.expiry.requested.is_some() || !self.expiry.unverified.is_empty();
+        let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
+        let is_due = audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
         if !is_due || self.replicas.readable().next().is_none() {
             return None;
         }
@@ -117,7 +145,7 @@ impl Kv {
         }
         self.base_mut().collect_duplicates(audit.asked.keys().copied().collect());
         if is_over && self.expiry.unverified.is_empty() {
-            return None;
+            return (!self.expiry.delayed.is_empty() || self.expiry.requested.is_some()).then_some(cx.now);
         }
         if is_over {
             // The sample may have been overwritten or forgotten. The next round takes other entries.
@@ -129,8 +157,12 @@ impl Kv {
     }
 
     fn start_audit(&mut self, now: Time) -> Audit {
+        let audit = Audit { retry_at: now + RETRY_INTERVAL, ..Audit::default() };
+        if self.expiry.unverified.is_empty() && !self.expiry.delayed.is_empty() {
+            return Audit { queue: std::mem::take(&mut self.expiry.delayed), ..audit };
+        }
         let peer = self.expiry.requested.take().flatten().filter(|_| self.expiry.unverified.is_empty());
-        Audit { peer, queue: self.sample(), is_sample: true, retry_at: now + RETRY_INTERVAL, ..Audit::default() }
+        Audit { peer, queue: self.sample(), is_sample: true, ..audit }
     }
 
     /// The entries that expire last, since only an entry that is still live somewhere shows a difference.
@@ -170,7 +202,9 @@ impl Kv {
             }
             // The lowest id is the first to answer when all replicas have restarted.
             let any = if asked.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
-            cx.send(audit.peer.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(asked.version));
+            // The writer's deadline includes no delay.
+            let preferred = audit.peer.or((asked.attempts == 0).then_some(asked.version.by));
+            cx.send(preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(asked.version));
             asked.attempts += 1;
         }
     }
@@ -182,8 +216,9 @@ impl Kv {
             return;
         }
         audit.answered = true;
-        let (mine, at_most) = (self.base().remaining(version.key), theirs.remaining());
-        let at_least = at_most.saturating_sub(now.since(asked.since).as_millis() as u64);
+        let (mine, sent) = (self.base().remaining(version.key), theirs.remaining());
+        let at_most = sent.saturating_sub(self.base().transit);
+        let at_least = sent.saturating_sub(now.since(asked.since).as_millis() as u64);
         let is_unverified = !self.expiry.unverified.is_empty();
         if mine > at_most.saturating_add(TOLERANCE_MS) || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least) {
             self.base_mut().correct(theirs);

@@ -281,6 +281,9 @@ impl Kv {
             antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => self.transfer.on_activity(cx.now),
             _ => {}
         }
+        if let (antientropy::Message::Piece { at, .. }, Some(stream)) = (&message, from.path.stream()) {
+            self.base_mut().transit = self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
+        }
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
     }
 
@@ -341,11 +344,11 @@ impl Kv {
 
     fn tick(&mut self, cx: Cx<'_, '_>) {
         self.schedule.last_tick = cx.now;
-        self.expire(cx);
         self.saver.resume();
         if self.saver.detect_clock_step(self.repair.ledger()) {
             self.expiry.on_clock_step();
         }
+        self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
         self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
     }
@@ -462,7 +465,6 @@ impl Protocol for Kv {
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         self.expire(cx);
         self.transfer.on_activity(cx.now);
-        // Entries that waited in a socket buffer arrive with too much time remaining.
         self.expiry.on_clock_step();
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
         self.flush(cx);

@@ -42,8 +42,11 @@ impl Kv {
         let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
         let below = below.filter(|segment| ring.among(*segment, self.me).next().is_some());
         for item in items {
-            let version = item.version();
+            let (version, expires) = (item.version(), (1..u64::MAX).contains(&item.remaining()));
             if self.base_mut().insert(item) {
+                if expires {
+                    self.expiry.on_update(version, self.repair.ledger().clock.wall());
+                }
                 self.counters.heard += 1;
             } else {
                 self.counters.known += 1;

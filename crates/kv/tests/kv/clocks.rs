@@ -1,8 +1,9 @@
 //! Wrong and stepping wall clocks: the order of writes, and TTLs.
 
 use crate::common::{Cluster, del, millis, put};
-use bruit_kv::Order;
-use bruit_proto::Duration;
+use bruit_kit::{Set, Version};
+use bruit_kv::{Message, Name, Order};
+use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const TTL: Duration = Duration::from_secs(600);
@@ -95,4 +96,20 @@ fn replicas_agree_after_all_restart_and_one_fast_clock_expires_nothing() {
             assert!(agreed_time_left(&cluster) >= millis(495_000));
         }
     }
+}
+
+/// As when it waits in the socket buffer of a paused process.
+#[test]
+fn an_update_that_arrives_late_does_not_extend_its_ttl() {
+    let mut cluster = Cluster::new(2, 64, 0);
+    cluster.h.cut(1, 2);
+    let stamp = cluster.write(1, &[Order { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
+    let item = cluster.h.site(1).base().get(Version::new(Name::of("lease"), stamp.at).by(stamp.by)).unwrap();
+    cluster.h.run(millis(10_000));
+    cluster.h.heal();
+    let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
+    cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, Message::Tell(PeerId(1), PeerId(2), vec![item])));
+    cluster.h.run(millis(100));
+    let base = cluster.h.site(2).base();
+    assert_eq!(base.left(base.row("lease").unwrap()).map(|left| left / 1000), Some(589));
 }
