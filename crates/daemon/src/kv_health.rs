@@ -57,12 +57,15 @@ impl KvHealth {
 /// Why the replica is not synced, and what to do about it.
 pub(crate) fn sync_problem(status: &SyncStatus) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
+    const CHECK_LOG: &str = "the log names it, and it needs both TCP and UDP";
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
         _ => "",
     };
     let waiting = match status.awaiting? {
-        Awaiting::Seeds => format!("a seed that may hold the cluster's data has not been reached; {NEW_CLUSTER}"),
+        Awaiting::Seeds => {
+            format!("a seed that may hold the cluster's data cannot be resolved or reached; {CHECK_LOG}; {NEW_CLUSTER}")
+        }
         Awaiting::FailedMembers => format!("a failed member may hold the cluster's data; {NEW_CLUSTER}"),
         Awaiting::Members => "waiting for the members to report whether they hold data".into(),
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),

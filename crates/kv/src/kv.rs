@@ -437,7 +437,14 @@ impl Protocol for Kv {
                 self.discovery.reset_backoff();
                 self.greet(cx, peer);
             }
-            Change::Down | Change::Left => self.replicas.remove(peer),
+            Change::Down => self.replicas.remove(peer),
+            Change::Left => {
+                // Its data may exist only here now, and without a disk it would end with this process.
+                if !self.config.disk && self.replicas.is_active(peer) && self.has_data() {
+                    self.saver.set_unreplicated_writes(true);
+                }
+                self.replicas.remove(peer);
+            }
             Change::Changed | Change::Suspected => {}
         }
         self.in_repair(cx, |repair, cx| repair.on_peer(cx, peer, change));

@@ -122,7 +122,7 @@ impl Saver {
         self.damage != Damage::None
     }
 
-    /// Whether this node has accepted writes since its copy last matched a peer's.
+    /// Whether this node has accepted or taken over writes since its copy last matched a peer's.
     pub(crate) fn has_unreplicated_writes(&self) -> bool {
         self.has_unreplicated_writes
     }

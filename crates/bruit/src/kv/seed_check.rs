@@ -42,21 +42,20 @@ impl SeedCheck {
         let lookups = resolve_all(&self.seeds, Instant::now() + LOOKUP_TIMEOUT).await;
         // Only the answer that a name does not exist rules out a node behind it.
         let is_unresolved = lookups.iter().any(|lookup| lookup.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound));
-        let mut seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().flatten().collect();
-        seeds.iter_mut().for_each(|addresses| addresses.retain(|address| !self.own.contains(*address)));
+        let seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().flatten().collect();
         let (end, mut has_asked) = (Instant::now() + LOOKUP_INTERVAL, false);
         while Instant::now() < end {
             let members = self.member_addresses().await?;
-            let is_reached = |address: &SocketAddr| members.contains(address) || self.joined.contains(address);
-            let unreached: Vec<_> = seeds.iter().filter(|seed| !seed.is_empty() && !seed.iter().any(is_reached)).collect();
+            let is_reached = |address| members.contains(&address) || self.joined.contains(&address) || self.own.contains(address);
+            let unreached: Vec<SocketAddr> = seeds.iter().flat_map(|seed| unreached(seed, is_reached)).collect();
             let state = self.report(is_unresolved || !unreached.is_empty()).await?;
             if state == Some(SyncState::Synced) {
                 return Ok(false);
             }
             // A seed may be a member that advertises another address. Only a join through it can tell.
             if state == Some(SyncState::Discovering) && !members.is_empty() && !std::mem::replace(&mut has_asked, true) {
-                for seed in unreached {
-                    join(&self.orders, seed.clone()).await?;
+                for address in unreached {
+                    join(&self.orders, vec![address]).await?;
                 }
             }
             self.note_joins(Instant::now() + CHECK_INTERVAL).await?;
@@ -94,5 +93,27 @@ impl SeedCheck {
             }
         }
         Ok(())
+    }
+}
+
+/// The addresses of a seed that must still be reached. Each may be another node, except that a name's IPv4 and IPv6 addresses
+/// lead to the same nodes, so either family suffices.
+fn unreached(addresses: &[SocketAddr], is_reached: impl Fn(SocketAddr) -> bool) -> Vec<SocketAddr> {
+    let missing: Vec<SocketAddr> = addresses.iter().copied().filter(|address| !is_reached(*address)).collect();
+    let has = |list: &[SocketAddr], is_ipv4| list.iter().any(|address| address.is_ipv4() == is_ipv4);
+    let is_complete = [true, false].into_iter().any(|is_ipv4| has(addresses, is_ipv4) && !has(&missing, is_ipv4));
+    if is_complete { Vec::new() } else { missing }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_reached_when_all_addresses_of_one_family_are() {
+        let [a, b, c]: [SocketAddr; 3] = ["10.0.0.1:1", "10.0.0.2:1", "[::1]:1"].map(|text| text.parse().unwrap());
+        assert_eq!(unreached(&[a, b], |address| address == a), [b]);
+        assert_eq!(unreached(&[a, b, c], |address| address == a), [b, c]);
+        assert_eq!(unreached(&[a, c], |address| address == a), []);
     }
 }

@@ -1,8 +1,8 @@
 //! Handing data over before a leave.
 
 use crate::common::{Cluster, millis, put};
-use bruit_kv::{HandoverState, Kv, Refused};
-use bruit_proto::{Duration, PeerId, Restored};
+use bruit_kv::{Config, HandoverState, Kv, Outlook, Refused};
+use bruit_proto::{Change, Duration, PeerId, Protocol, Restored};
 
 const TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -55,6 +55,23 @@ fn the_last_node_has_nothing_to_hand_over() {
     let mut cluster = Cluster::new(1, 52, 0);
     cluster.put(1, "a", "1");
     assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
+}
+
+#[test]
+fn a_node_without_a_disk_does_not_drop_what_it_took_over_while_a_member_is_down() {
+    let mut cluster = Cluster::starting(2, 55, 0, Config { disk: false, ..Config::default() });
+    assert!(cluster.until_whole(millis(20_000)).is_some());
+    cluster.put(1, "a", "1");
+    assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
+    let mut outlook = Outlook::default();
+    outlook.failed_members = true;
+    cluster.h.kill(1);
+    cluster.h.turn(2, |kv, cx| {
+        kv.set_outlook(outlook);
+        kv.on_peer(cx, PeerId(1), Change::Left);
+    });
+    cluster.h.declare_down(1);
+    assert_eq!(hand_over(&mut cluster, 2), Some(HandoverState::Failed));
 }
 
 #[test]
