@@ -19,8 +19,6 @@ use std::sync::Arc;
 
 /// The lane of the database, whose rows may be millions: they have a log of their own.
 const DATABASE: u8 = 8;
-/// The row that tells the database that its log has lost acknowledged records.
-const DAMAGE_MARKER: [u8; 2] = [DATABASE, b'd'];
 
 /// A node that is not started yet.
 #[derive(Clone, Debug)]
@@ -47,7 +45,7 @@ impl Builder {
     pub(crate) fn at(address: impl Into<String>) -> Builder {
         Builder {
             driver: Driver::bind(address)
-                .apart_with(DATABASE, Options { damage_marker: Some(DAMAGE_MARKER.into()), reserve: true }),
+                .apart_with(DATABASE, Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true }),
             config: CoreConfig::default(),
             #[cfg(feature = "state")]
             state: None,

@@ -60,6 +60,7 @@ pub use origin::Origin;
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};
 pub use replicas::Outlook;
 pub use row::{MAX_KEY, MAX_VALUE, Row};
+pub use saver::DAMAGE_KEY;
 pub use shared::{Done, SHARED};
 pub use stamp::{BadStamp, Stamp};
 pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};

@@ -33,7 +33,8 @@ const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
 const TIME: u8 = b't';
 const STATUS: u8 = b's';
-const DAMAGE: u8 = b'd';
+/// The key of the row that the storage layer adds when it drops damaged records.
+pub const DAMAGE_KEY: u8 = b'd';
 
 /// Turns unsaved changes into batches. Positions count changes, as in [`Unsaved`](crate::unsaved::Unsaved).
 #[derive(Debug, Default)]
@@ -95,7 +96,7 @@ impl Saver {
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
                 Some(&ORIGIN) => origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0),
-                Some(&DAMAGE) => saver.damage = Damage::RepairedAt(0),
+                Some(&DAMAGE_KEY) => saver.damage = Damage::RepairedAt(0),
                 _ => {}
             }
         }
@@ -182,7 +183,7 @@ impl Saver {
         let clears_damage = is_complete && matches!(self.damage, Damage::RepairedAt(at) if at <= reached);
         if clears_damage {
             self.damage = Damage::None;
-            batch.push((vec![DAMAGE], None));
+            batch.push((vec![DAMAGE_KEY], None));
         }
         if std::mem::take(&mut self.metadata_changed) || self.marked_complete != is_complete {
             self.marked_complete = is_complete;

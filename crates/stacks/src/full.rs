@@ -14,7 +14,7 @@ use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, What};
 use bruit_hyparview as hyparview;
 use bruit_kv as kv;
-use bruit_proto::{Context, PeerId, Protocol, Record, Restored, Tags};
+use bruit_proto::{Context, Part, PeerId, Protocol, Record, Restored, Tags};
 #[cfg(feature = "state")]
 use bruit_state::{self as state, State};
 use bruit_swim as swim;
@@ -36,6 +36,9 @@ pub type Full = Beside<History, Third>;
 pub type FullEvent = Event<history::Event, <Third as Protocol>::Event>;
 
 impl Full {
+    /// The key of the row that marks the log of the key-value store as damaged. A replica that finds it is degraded.
+    pub const KV_DAMAGE_MARKER: [u8; 2] = [<at::Kv<Full> as Part>::LANE, kv::DAMAGE_KEY];
+
     /// One node, which persists what must survive its process, and begins with what earlier ones of its name `restored`.
     /// `record` is its own; `seed` gives the dice of all parts.
     ///

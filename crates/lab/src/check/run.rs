@@ -326,6 +326,9 @@ impl<'a> Run<'a> {
         }
         self.names.borrow_mut()[node as usize] = named;
         self.told_up[node as usize].clear();
+        if self.case.kv {
+            self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
+        }
         self.world.start(node);
         self.begins(node);
         self.check_seeds_of(node);
