@@ -104,10 +104,10 @@ where
         self.fetching = None;
     }
 
-    /// Goes on: with the same donor if it was under way, else with any.
+    /// Resumes with the same donor if it was making progress, and otherwise with another.
     pub(crate) fn fetch_on(&mut self, cx: &mut Context<'_, Self>) {
         let Some(Fetching { donor, moves, stream: None, .. }) = self.fetching else { return };
-        let any = if moves { None } else { cx.one(&|_| false) };
+        let any = if moves { None } else { cx.one(&|peer| peer == donor) };
         self.fetch(cx, any.unwrap_or(donor));
     }
 }

@@ -31,7 +31,7 @@ impl Health {
         });
         let (isolated, score, (company, dead)) = look.await?;
         let kv = KvHealth::of(&agent.node).await?;
-        let running = *agent.phase.borrow() == Phase::Running;
+        let running = *agent.phase.borrow() == Phase::Running && !kv.is_leaving;
         let seeds = &agent.loaded().settings.join;
         // Who is alone has joined if there is nobody to join.
         let joined = company || agent.seed_lookup.others(&agent.node, seeds).await == Some(false);

@@ -19,6 +19,8 @@ const QUIET_START: u32 = 5;
 pub(crate) struct KvHealth {
     /// The replica has a complete copy and has caught up after its start.
     pub(crate) is_ready: bool,
+    /// The node is handing its data over, or has done so.
+    pub(crate) is_leaving: bool,
     pub(crate) has_room: bool,
     /// No member has an independently created database.
     pub(crate) is_united: bool,
@@ -33,7 +35,7 @@ impl KvHealth {
 
     fn read(full: &Full, now: Time) -> KvHealth {
         let Some(kv) = full.kv() else {
-            return KvHealth { is_ready: true, has_room: true, is_united: true, problems: Vec::new() };
+            return KvHealth { is_ready: true, is_leaving: false, has_room: true, is_united: true, problems: Vec::new() };
         };
         let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
         let (status, apart) = (kv.sync_status(now), kv.apart().map(name).collect::<Vec<_>>().join(", "));
@@ -50,7 +52,8 @@ impl KvHealth {
                 format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))
             }),
         ];
-        KvHealth { is_ready: status.ready, has_room, is_united, problems: problems.into_iter().flatten().collect() }
+        let is_leaving = kv.is_leaving();
+        KvHealth { is_ready: status.ready, is_leaving, has_room, is_united, problems: problems.into_iter().flatten().collect() }
     }
 }
 

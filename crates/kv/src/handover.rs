@@ -84,7 +84,8 @@ impl Kv {
         self.handover.as_ref().map(|handover| handover.state)
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
+    /// Whether a handover is running or complete, so that writes are refused.
+    pub fn is_leaving(&self) -> bool {
         matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
     }
 
