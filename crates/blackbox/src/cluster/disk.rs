@@ -6,11 +6,11 @@ use crate::process::{command, run};
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 /// Many times what a round writes, and still quick to fill.
-const SIZE: &str = "size=64m";
+const SIZE: &str = "size=32m";
 /// The log's first line names its format. An agent refuses to start on a format that it does not know, so that line is spared.
 const HEADER_BYTES: usize = 64;
 
@@ -62,9 +62,12 @@ impl Disk {
 
     /// Takes all free space with a file beside the data directory.
     pub(crate) fn fill(&self) -> Result<()> {
-        match io::copy(&mut io::repeat(1), &mut File::create(self.ballast())?) {
-            Err(error) if error.kind() != ErrorKind::StorageFull => Err(error).context("cannot fill the disk"),
-            _ => Ok(()),
+        let (mut ballast, chunk) = (File::create(self.ballast())?, vec![0; 1 << 20]);
+        loop {
+            match ballast.write_all(&chunk) {
+                Err(error) if error.kind() == ErrorKind::StorageFull => return Ok(()),
+                result => result.context("cannot fill the disk")?,
+            }
         }
     }
 
