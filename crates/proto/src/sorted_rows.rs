@@ -35,12 +35,23 @@ impl SortedRows {
     /// Adds a row. Its key must be greater than all keys so far, or lookups give wrong results.
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         let size = varint_size(key.len() as u64) + key.len() + varint_size(value.len() as u64) + value.len();
+        let block = self.block_with_space(size);
+        put_bytes(block, key);
+        put_bytes(block, value);
+    }
+
+    fn block_with_space(&mut self, size: usize) -> &mut Vec<u8> {
         if self.blocks.last().is_none_or(|block| block.capacity() - block.len() < size) {
             self.push_block(Vec::with_capacity(size.max(BLOCK)));
         }
-        let block = self.blocks.last_mut().expect("a block with enough space was added");
-        put_bytes(block, key);
-        put_bytes(block, value);
+        self.blocks.last_mut().expect("a block with enough space was added")
+    }
+
+    /// Adds rows that are already encoded.
+    fn push_encoded(&mut self, rows: &[u8]) {
+        if !rows.is_empty() {
+            self.block_with_space(rows.len()).extend_from_slice(rows);
+        }
     }
 
     fn push_block(&mut self, block: Vec<u8>) {
@@ -60,18 +71,19 @@ impl SortedRows {
                 self.push_block(block);
                 continue;
             }
-            for (key, value) in rows(&block) {
-                let mut replaced = false;
+            // The unchanged rows from `copied` to `at` are copied in one piece.
+            let (mut copied, mut at, mut end) = (0, 0, 0);
+            while let Some((key, _)) = next_row(&block, &mut end) {
                 while let Some(change) = changes.next_if(|change| change.0 <= key) {
-                    replaced = change.0 == key;
+                    self.push_encoded(&block[copied..at]);
+                    copied = if change.0 == key { end } else { at };
                     if let Some(value) = change.1 {
                         self.push(change.0, value);
                     }
                 }
-                if !replaced {
-                    self.push(key, value);
-                }
+                at = end;
             }
+            self.push_encoded(&block[copied..]);
         }
         changes.filter_map(|(key, value)| Some((key, value?))).for_each(|(key, value)| self.push(key, value));
     }
