@@ -270,7 +270,10 @@ pub enum CallError {
     InvalidWrite(#[from] crate::kv::InvalidWrite),
     /// It is written, and not yet safe where it was to be: the time was up, or the disk failed.
     #[cfg(feature = "kv")]
-    #[error("written, and safe at {} of {wanted} nodes so far", written.safe.nodes())]
+    #[error(
+        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full or a node is unreachable; it is not rolled back",
+        written.safe.nodes()
+    )]
     NotSafe {
         /// What was written, and where it is safe.
         written: crate::kv::Written,

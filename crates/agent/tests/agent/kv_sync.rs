@@ -84,6 +84,7 @@ fn a_node_that_is_too_small_for_the_data_reports_it() {
     assert!(status["reason"].as_str().is_some_and(|reason| reason.contains("raise kv.max")), "{status}");
     assert_eq!(["/v1/kv", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 2]);
     ends(&machine.bruit(&["health", "--agent", "b"]), 1);
+    ends(&machine.bruit(&["kv", "merge", "--yes", "--agent", "b"]), 7);
 }
 
 #[test]

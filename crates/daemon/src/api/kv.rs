@@ -64,9 +64,13 @@ pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -
 
 /// Says that this database and those of the members that are apart belong together.
 pub(super) async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> Answer {
-    let Status { apart, stage, .. } = agent.node.kv().status().await?;
+    let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
         let why = "no member has a database that was written apart from this one: join the other cluster first";
+        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+    }
+    if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {
+        let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
         return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
     }
     agent.node.kv().merge().await?;
