@@ -1,0 +1,105 @@
+//! Three nodes with all built-in parts of the stack. The input is a program of commands, restarts, deliveries, and changes to the
+//! messages in transit. Mutating real traffic between members reaches handlers that ignore unknown peers. No node may panic.
+#![no_main]
+
+use bruit_fuzz::Choices;
+use bruit_fuzz::cluster::{Cluster, NAMES, id};
+use bruit_stacks::aggregate::Question;
+use bruit_stacks::events::Filter;
+use bruit_stacks::history::What;
+use bruit_stacks::kv::{Ack, Order};
+use bruit_stacks::sharing::{self, Standing};
+use bruit_stacks::unicast::Letter;
+use libfuzzer_sys::fuzz_target;
+use std::time::Duration;
+
+/// Bounds the time of one run.
+const MAX_STEPS: usize = 128;
+
+fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
+    let (first, shape) = (input.byte(), input.byte());
+    // A delete, and values for a datagram, for one frame and for several.
+    let size = [None, Some(1), Some(2000), Some(70_000)][usize::from(shape % 4)];
+    let count = if shape & 4 != 0 && size <= Some(1) { 60 } else { 1 };
+    let ttl = (shape & 8 != 0 && size.is_some()).then_some(Duration::from_secs(2));
+    let prefix = if shape & 16 == 0 { "k" } else { "state/shared/" };
+    let order = |i| Order {
+        key: format!("{prefix}{}", first.wrapping_add(i)),
+        value: size.map(|size| vec![b'v'; size]),
+        ttl,
+        only_if: None,
+    };
+    let orders: Vec<Order> = (0..count).map(order).collect();
+    let ack = (shape & 32 != 0).then_some(Ack { nodes: 2, within: Duration::from_secs(1) });
+    cluster.command(node, |full, cx| full.write(cx, &orders, ack));
+}
+
+fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
+    let (kind, other) = (input.byte(), (node + 1) % NAMES.len());
+    let (text, ring) = (kind.to_string(), sharing::Config::default());
+    cluster.command(node, |full, cx| match kind % 12 {
+        0 => _ = full.event(cx, "event", text.as_bytes(), Filter::default()),
+        1 => _ = full.in_also(cx, |state, cx| state.set(cx, "own", &text)),
+        2 => _ = full.in_also(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
+        3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
+        4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, load().with_quantiles(), Duration::from_secs(1))),
+        5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load())),
+        6 => _ = full.append(cx, What::Join, NAMES[other], "fuzz"),
+        7 => _ = full.send(cx, id(other), Letter { port: 0, payload: text.into() }),
+        8 => {
+            _ = full.stand(cx, Standing::Ready, &ring);
+            let shares = sharing::Shares::of_nobody(id(node)).next(full.sharers(&ring), &ring);
+            full.compare_ring(&shares, &ring);
+            full.ask_for_ring(cx, id(other));
+        }
+        9 => _ = full.in_kv(cx, |kv, cx| kv.merge(cx)),
+        10 => _ = full.force_leave(cx, NAMES[other], kind > 127),
+        _ => full.leave(cx),
+    });
+}
+
+fn load() -> Question {
+    Question::of("load").expect("a valid name")
+}
+
+fuzz_target!(|input: &[u8]| {
+    let mut input = Choices(input);
+    let variant = input.byte();
+    let mut cluster = Cluster::new(variant);
+    cluster.join(1);
+    cluster.join(2);
+    // Most runs begin with a cluster that has formed.
+    for _ in 0..if variant & 24 == 24 { 0 } else { 4 } {
+        cluster.deliver(200);
+        cluster.advance(500);
+    }
+    for _ in 0..MAX_STEPS {
+        if input.is_empty() {
+            break;
+        }
+        let step = input.byte();
+        let node = usize::from(step >> 4) % NAMES.len();
+        match step % 16 {
+            0..=3 => {
+                let mut bodies = cluster.bodies();
+                let index = input.index(bodies.len());
+                if let Some(body) = bodies.get_mut(index) {
+                    input.mutate(body);
+                }
+            }
+            4..=6 => cluster.deliver(usize::from(step >> 4) + 1),
+            7 => cluster.deliver(200),
+            8 | 9 => cluster.advance(1 << (step >> 4)),
+            10 | 11 => write(&mut cluster, node, &mut input),
+            12 => command(&mut cluster, node, &mut input),
+            13 => cluster.inject((node + 1) % NAMES.len(), node, input.bytes()),
+            14 => cluster.lose_packets(),
+            _ => cluster.restart(node, step > 127),
+        }
+    }
+    // Lets corrupted state reach the timers and the other nodes.
+    for _ in 0..3 {
+        cluster.deliver(200);
+        cluster.advance(1000);
+    }
+});
