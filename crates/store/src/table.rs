@@ -102,8 +102,8 @@ impl<M: Medium> Table<M> {
             options,
             start,
             length: intact,
-            // Compaction adds the position tags that recovery depends on.
-            long: if untagged { 0 } else { SHORT.max(2 * live) },
+            // Compaction adds the position tags that recovery depends on, and removes a hole that earlier versions refuse.
+            long: if untagged || start > MAGIC.len() { 0 } else { SHORT.max(2 * live) },
             largest,
             repair: (!is_durable || damage.is_some()).then_some(Repair { source, corrupt }),
             compaction: None,

@@ -242,3 +242,12 @@ fn a_missing_log_sets_the_marker() {
         disk = table.medium().clone();
     }
 }
+
+#[test]
+fn a_start_with_enough_space_removes_the_hole() {
+    let (mut table, mut rows) = full(Disk::new(), 5_000);
+    assert!(write(&mut table, &mut rows, delete(100..130)) && table.medium().hole > Some(0));
+    let mut table = open(Disk { capacity: 3 * CAPACITY, ..table.medium().clone() }).0;
+    while table.step() {}
+    assert!(table.medium().hole == Some(0) && open(table.medium().clone()).1 == rows);
+}
