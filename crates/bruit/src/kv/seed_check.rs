@@ -76,6 +76,7 @@ impl SeedCheck {
         self.orders
             .order(move |node, now| {
                 node.command(now, |full, cx| {
+                    let is_awaiting = is_awaiting && !full.has_partial_neighbours();
                     full.in_kv(cx, |kv, cx| {
                         kv.set_awaiting_seeds(is_awaiting);
                         kv.poll(cx);

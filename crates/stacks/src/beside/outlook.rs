@@ -21,9 +21,16 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         });
     }
 
+    /// Whether the node has joined a cluster whose members know only their neighbours. Those run no store, and never become live
+    /// members here, so neither the seeds nor the members of an earlier process are worth waiting for.
+    pub fn has_partial_neighbours(&self) -> bool {
+        self.core.view().is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
+    }
+
     fn outlook(&self, now: Time) -> Outlook {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
-        outlook.joining = swim.is_joining();
+        let is_among_partial = self.has_partial_neighbours();
+        outlook.joining = swim.is_joining() && !is_among_partial;
         for member in swim.members().skip(1).filter(|member| !self.keepers.contains(member.id())) {
             let (peer, state) = (member.id(), self.also.as_ref().zip(self.board.as_ref()));
             let is_known = state.is_some_and(|(also, board)| (board.knows)(also, peer));
@@ -32,6 +39,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             }
             match member.status {
                 Status::Left => {}
+                Status::Dead if is_among_partial && member.is_recalled() => {}
                 Status::Dead => outlook.failed_members = true,
                 Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => {}
                 _ => outlook.unknown_members = true,
