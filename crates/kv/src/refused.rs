@@ -48,7 +48,7 @@ impl fmt::Display for Refused {
             Refused::Twice(key) => write!(f, "{key:?} is changed twice in one write"),
             Refused::Life => f.write_str("a value lasts a millisecond to a hundred years, or for good"),
             Refused::Full(bytes) => {
-                let remedy = "raise its size limit on all nodes, or delete values (each leaves a 64-byte tombstone)";
+                let remedy = "raise its size or memory limit on all nodes, or delete values (each leaves a 64-byte tombstone)";
                 write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
             Refused::Busy => f.write_str("the disk has not taken yet what was written before: try again"),
