@@ -51,7 +51,8 @@ fn an_event_travels_as_it_is_set_up() {
         let carried = |n: u32| page.contains(&format!("\nbruit_event_copies_sent_total{{how=\"carried\"}} {n}\n"));
         assert!(!carried(0), "{way}: {page}");
         if way == "mail" {
-            assert!(here[0]["via"] == "a" && here[0]["hop"] == 1 && carried(2), "{here}");
+            // One copy for each peer, and more if an acknowledgement is late.
+            assert!(here[0]["via"] == "a" && here[0]["hop"] == 1 && !carried(1), "{here}");
         }
     }
 }

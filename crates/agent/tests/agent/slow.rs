@@ -98,7 +98,9 @@ fn an_agent_that_hangs_is_named_within_three_seconds() {
         ends(&out, 8);
         let told = text(&out.stderr);
         // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an unknown outcome.
-        assert!(told.contains("does not answer; nothing was asked of it"), "{args:?}: {told}");
+        // For `health` both timeouts are 2.5 s.
+        let expected = if args[0] == "health" { "does not answer" } else { "does not answer; nothing was asked of it" };
+        assert!(told.contains(expected), "{args:?}: {told}");
     }
     // Nothing of it is done later.
     assert_eq!(machine.json(&["info"])["phase"], "running");

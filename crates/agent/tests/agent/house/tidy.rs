@@ -137,6 +137,15 @@ fn integration_tests_are_one_binary_per_crate() {
     none_of("a test outside its crate's test binary", &offences);
 }
 
+fn has_unit_tests(source: &str) -> bool {
+    source.contains("#[test]") || source.contains("#[tokio::test")
+}
+
+fn has_doctests(source: &str) -> bool {
+    let fences = source.lines().filter(|line| line.contains("/// ```") || line.contains("//! ```"));
+    fences.step_by(2).any(|opening| !opening.ends_with("```text"))
+}
+
 /// A crate without unit tests or doctests switches their harness off, and would silently skip any that are added later.
 #[test]
 fn no_test_is_switched_off() {
@@ -144,9 +153,8 @@ fn no_test_is_switched_off() {
     let mut offences = Vec::new();
     for manifest in all.iter().filter(|t| t.path.ends_with("/Cargo.toml")) {
         let lib = manifest.text.split("[lib]\n").nth(1).and_then(|rest| rest.split("\n\n").next()).unwrap_or_default();
-        for (setting, signs) in [("test = false", ["#[test]", "#[tokio::test"]), ("doctest = false", ["/// ```", "//! ```"])] {
-            let has_tests =
-                |t: &&Text| t.is_source() && t.krate() == manifest.krate() && signs.iter().any(|s| t.text.contains(s));
+        for (setting, is_present) in [("test = false", has_unit_tests as fn(&str) -> bool), ("doctest = false", has_doctests)] {
+            let has_tests = |t: &&Text| t.is_source() && t.krate() == manifest.krate() && is_present(&t.text);
             if lib.lines().any(|line| line == setting) {
                 offences.extend(
                     all.iter().filter(has_tests).map(|t| format!("{}: remove `{setting}` from {}", t.path, manifest.path)),
