@@ -14,6 +14,9 @@ use std::time::Duration;
 
 /// The interval of readiness probes. It is short, to catch a node that reports readiness too early.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a starting node has to cope with slow links. After that they are repaired, because the deadline for readiness
+/// applies only once the faults have ended.
+const SLOW_LINK_LIMIT: Duration = Duration::from_secs(10);
 /// The fewest client operations in a [`Step::Wait`], so that a slow machine still tests something.
 const MIN_OPERATIONS: u64 = 10;
 
@@ -142,7 +145,19 @@ impl<'a> Nemesis<'a> {
         self.settle(true)
     }
 
-    pub(crate) fn execute(&mut self, step: Step) -> Outcome {
+    /// Executes an episode. Once `is_time_up`, it ends at the next point at which all agents run.
+    pub(crate) fn run_episode(&mut self, steps: &[Step], is_time_up: impl Fn() -> bool) -> Outcome {
+        for step in steps {
+            self.execute(*step)?;
+            if matches!(step, Step::AwaitReady(_)) && is_time_up() {
+                self.inject(Fault::Heal)?;
+                return self.execute(Step::Settle);
+            }
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, step: Step) -> Outcome {
         self.check_processes()?;
         match step {
             Step::Inject(fault) => self.inject(fault)?,
@@ -153,7 +168,12 @@ impl<'a> Nemesis<'a> {
                 thread::sleep(duration);
                 poll(DEADLINE, PROBE_INTERVAL, || (self.cx.operations() >= target).then_some(()));
             }
-            Step::AwaitReady(node) => self.await_ready(node)?,
+            Step::AwaitReady(node) => {
+                if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || self.cx.client.is_ready(node).then_some(())).is_none() {
+                    self.inject(Fault::Heal)?;
+                }
+                self.await_ready(node)?;
+            }
             Step::Settle => {
                 self.cx.layout.nodes.iter().try_for_each(|node| self.await_ready(node))?;
                 self.settle(false)?;

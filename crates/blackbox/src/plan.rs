@@ -29,7 +29,7 @@ pub(crate) enum Step {
     WipeIfHandedOver(Node),
     /// Lets the clients run.
     Wait(Duration),
-    /// Waits for `/readyz`.
+    /// Waits for `/readyz`, while all agents run and can reach each other.
     AwaitReady(Node),
     /// Waits until all nodes are ready and have converged, and checks the history.
     Settle,
@@ -160,7 +160,7 @@ mod tests {
                     Step::Inject(Fault::StepClock { node, .. }) => require(layout.skewed == NodeSet::of(node)),
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) => {
-                        require(!is_cut && stopped.union(paused).is_empty());
+                        require(!is_cut && stopped.union(paused).union(full).is_empty());
                         empty = empty.without(node);
                     }
                     Step::Settle => {

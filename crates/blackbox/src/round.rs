@@ -52,12 +52,13 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
             }
         }
         nemesis.prepare()?;
+        let is_time_up = || options.duration.is_some_and(|limit| cx.history.now() >= limit);
         for (index, episode) in plan.episodes.iter().enumerate() {
-            if index > 0 && options.duration.is_some_and(|limit| cx.history.now() >= limit) {
+            if index > 0 && is_time_up() {
                 break;
             }
             eprintln!("seed {}: episode {} of {}: {}", options.seed, index + 1, plan.episodes.len(), episode.name);
-            episode.steps.iter().try_for_each(|step| nemesis.execute(*step))?;
+            nemesis.run_episode(&episode.steps, is_time_up)?;
         }
         nemesis.finish()
     });

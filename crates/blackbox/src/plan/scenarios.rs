@@ -149,8 +149,6 @@ fn rolling_restart(script: &mut Script<'_>) {
     let (graceful, keep_disks) = (script.rng.bool(), script.rng.u8(..3) == 0);
     for node in script.nodes.iter() {
         script.slow_down(node);
-    }
-    for node in script.nodes.iter() {
         match (graceful, keep_disks) {
             (true, true) => script.inject(Terminate(node)),
             (true, false) => script.decommission(node),
