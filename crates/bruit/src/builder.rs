@@ -115,7 +115,8 @@ impl Builder {
     }
 
     /// Enables aggregates, [`Node::aggregate`], with these settings. With full membership this also enables
-    /// [`state`](Builder::state), in which nodes announce the feature so that a query waits for no other member.
+    /// [`state`](Builder::state), in which the node announces the feature. A query goes to all members and names
+    /// those without the feature as missing; if `state` was called explicitly, it goes only to those that have announced it.
     #[cfg(feature = "aggregate")]
     pub fn aggregate(mut self, config: impl Into<Arc<bruit_stacks::aggregate::Config>>) -> Builder {
         self.aggregate = Some(config.into());
@@ -262,6 +263,10 @@ impl Builder {
     }
 
     async fn assemble(self) -> Result<Starting, StartError> {
+        #[cfg(all(feature = "aggregate", feature = "ring"))]
+        let filters_by_state = self.state.is_some() || self.ring.is_some();
+        #[cfg(all(feature = "aggregate", not(feature = "ring")))]
+        let filters_by_state = self.state.is_some();
         #[cfg(feature = "state")]
         let state = self.state.clone().or_else(|| self.announces_features().then(Arc::default));
         let Builder { driver, config, membership, seeds, own, .. } = self;
@@ -323,7 +328,8 @@ impl Builder {
                 };
                 #[cfg(feature = "aggregate")]
                 let full = match self.aggregate.zip(adding.clone()) {
-                    Some((config, adding)) => crate::aggregate::add(full, config, adding),
+                    Some((config, adding)) if filters_by_state => crate::aggregate::add(full, config, adding),
+                    Some((config, adding)) => crate::aggregate::add(full, config, adding).aggregating_over_all_members(),
                     None => full,
                 };
                 #[cfg(feature = "kv")]

@@ -238,6 +238,14 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self
     }
 
+    /// After [`with_aggregate`](Beside::with_aggregate): queries go to all members, as without endpoint state. The node still
+    /// announces that it takes part.
+    #[must_use]
+    pub fn aggregating_over_all_members(mut self) -> Self {
+        self.adders.includes_all = true;
+        self
+    }
+
     /// With its copy of the database, before the start; `watcher` hears what it tells, within the turn. Its peers are those that
     /// say in endpoint state that they have one; where there is none, all members.
     #[must_use]
@@ -508,7 +516,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         };
         let Some(spoken) = participants.spoken() else { return false };
         let (Some(also), Some(board)) = (&self.also, &self.board) else { return true };
-        (board.says)(also, peer, spoken)
+        participants.includes_all || (board.says)(also, peer, spoken)
     }
 }
 

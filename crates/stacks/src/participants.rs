@@ -14,6 +14,8 @@ pub(crate) struct Participants {
     /// Nothing, if this node does not.
     spoken: Option<Spoken>,
     introduced: bool,
+    /// Every member counts as a participant, whether or not it has announced the protocol.
+    pub(crate) includes_all: bool,
 }
 
 impl Participants {
