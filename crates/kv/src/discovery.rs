@@ -136,6 +136,9 @@ impl Kv {
             return self.greet(cx, peer);
         }
         self.classify(cx, peer, theirs);
+        if !theirs.whole && theirs.id == self.origin.id && mutant("whole by one that is not") {
+            self.apply(cx, Input::TransferVerified);
+        }
         if is_request {
             let mut origin = self.own_origin(cx.now);
             let is_newer = (cx.now.since(self.sync.readable_since()).as_millis() as u64) < theirs.age;
@@ -312,5 +315,5 @@ impl Kv {
 }
 
 fn replica(theirs: &Origin) -> Role {
-    Role::Replica { readable: theirs.whole || mutant("whole by one that is not"), has_data: theirs.filled }
+    Role::Replica { readable: theirs.whole, has_data: theirs.filled }
 }

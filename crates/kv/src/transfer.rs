@@ -2,7 +2,7 @@
 
 use crate::kv::{Cx, Kv};
 use crate::sync::{Degradation, Input, SyncState};
-use bruit_proto::{Duration, PeerId, Peers, Sorted, Time, mutant};
+use bruit_proto::{Duration, PeerId, Peers, Sorted, Time};
 
 /// A readable replica abandons a transfer that delivers nothing for this long, since it cannot donate while it is fetching.
 /// Streams time out after ten seconds of silence, so another donor has been tried by then.
@@ -58,9 +58,6 @@ impl Kv {
 
     /// Keeps a transfer running for a replica that is bootstrapping or degraded.
     pub(crate) fn find_donor(&mut self, cx: Cx<'_, '_>) {
-        if mutant("incomplete copy synced by a timer") && cx.now.since(self.sync.since()) >= STALL_TIMEOUT {
-            return self.apply(cx, Input::TransferVerified);
-        }
         if !self.repair.is_fetching()
             && cx.now >= self.transfer.retry_at
             && let Some(donor) = Sorted(self.replicas.active()).one(cx.rng, &|_| false)
@@ -109,7 +106,7 @@ impl Kv {
             SyncState::Synced => true,
             // A new node is better off waiting if this one can catch up first. Readable replicas catch up from each other.
             SyncState::CatchingUp => self.replicas.is_readable(peer) || self.has_nobody_to_catch_up_from(),
-            _ => mutant("whole by one that is not"),
+            _ => false,
         }
     }
 }

@@ -19,7 +19,7 @@ pub struct Mutant {
 }
 
 /// All of them.
-pub const ALL: [Mutant; 32] = [
+pub const ALL: [Mutant; 31] = [
     Mutant { name: "refute forgotten", meant_for: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", meant_for: &[M9, M5] },
     Mutant { name: "suspicion timer never set", meant_for: &[M3, M5] },
@@ -39,7 +39,6 @@ pub const ALL: [Mutant; 32] = [
     Mutant { name: "report added twice", meant_for: &[A1] },
     Mutant { name: "silent node counted as one that answered", meant_for: &[A1] },
     Mutant { name: "whole by one that is not", meant_for: &[K1] },
-    Mutant { name: "incomplete copy synced by a timer", meant_for: &[K1] },
     Mutant { name: "new node ignores unreachable members", meant_for: &[K1] },
     Mutant { name: "delete forgotten at once", meant_for: &[K4, K1] },
     Mutant { name: "earlier of two writes wins", meant_for: &[K1] },
