@@ -3,11 +3,11 @@
 //! A checker that cannot fail is worth nothing. The faults are in the protocols' own code, behind
 //! [`bruit_proto::mutant`], and exist only with the feature `mutants`.
 
-use crate::case::Case;
+use crate::case::{Act, Carry, Case, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{A1, D2, D3, D4, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3};
-use bruit_sim::runner;
+use bruit_sim::{Links, runner};
 
 /// A fault that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,8 +74,41 @@ pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome
     ALL.into_iter().map(fate).collect()
 }
 
+/// A wiped node loses its donor at a moment that the seed chooses, and a new node then joins it. Random cases almost never have two
+/// incomplete replicas at once.
+fn interrupted_bootstrap(seed: u64) -> Case {
+    let start = |node, wipe| Act::Start { node, wipe, moved: false };
+    let script = [
+        (0, start(0, false)),
+        (0, start(1, false)),
+        (8_000, Act::Kill { node: 1, unplug: false }),
+        (10_000, Act::Write { node: 0, key: 0, keys: 4, bytes: Some(3_000), ttl_ms: 0, if_last: false, disks: 0 }),
+        (12_000, start(1, true)),
+        (12_200 + 20 * (seed % 20), Act::Cut { side: vec![0] }),
+        (14_000, start(2, false)),
+    ];
+    Case {
+        seed,
+        nodes: 3,
+        seeds: vec![0, 1],
+        links: Links { floor_us: 30_000, ..Links::default() },
+        tombstone_s: 60,
+        sealed: false,
+        carry: Carry::Backlog,
+        segments: 0,
+        partial: false,
+        kv: true,
+        ring: None,
+        calm_ms: 20_000,
+        end_ms: 170_000,
+        mutant: String::new(),
+        script: script.map(|(at_ms, act)| Entry { at_ms, act }).into(),
+    }
+}
+
 fn hunt(mutant: Mutant, options: &Options) -> Outcome {
     let drawn = match mutant.meant_for[0] {
+        _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
         O1 => swarm::draw_partial,
         R2 => swarm::draw_ring,
         _ => swarm::draw,
