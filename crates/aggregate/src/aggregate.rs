@@ -3,21 +3,20 @@ use crate::counters::Counters;
 use crate::message::{Ask, Message};
 use crate::number::{Numbers, Read, Refused};
 use crate::question::Question;
+use crate::replies::Reply;
 use crate::standing_query::StandingQuery;
 use crate::task::{Requester, Task, TaskContext, digest};
 use crate::totals::Totals;
 use crate::waves::Waves;
 use bruit_kit::{Invalid, Ring, Schema, Segment};
-use bruit_proto::{Change, Class, Context, Duration, Origin, PeerId, Protocol, Record, StreamId, StreamNews, Time, Wire};
-use std::collections::BTreeMap;
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamId, StreamNews, Time};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The most questions of this node's own at once: 32.
 pub const MAX_ASKED: usize = 32;
-/// The most questions of others that it is busy with; who asks one more is not heard, and asks again.
-pub(crate) const MAX_TASKS: usize = 64;
-/// The longest report in a packet; a longer one takes a stream. Packets have 1,200 bytes unless set, and an envelope.
-const DATAGRAM: usize = 1000;
+/// The most unfinished queries of peers. A request beyond that is dropped, and its sender retries.
+const MAX_PEER_TASKS: usize = 96;
 /// The longest that somebody may wait for an answer.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 
@@ -62,6 +61,8 @@ pub struct Aggregate {
     record: Arc<Record>,
     numbers: Numbers,
     pub(crate) tasks: Vec<Task>,
+    /// Oldest first.
+    pub(crate) replies: VecDeque<Reply>,
     pub(crate) kept: Vec<StandingQuery>,
     /// Where its peers are its neighbours alone.
     pub(crate) near: Option<Waves>,
@@ -90,7 +91,7 @@ impl Aggregate {
         let numbers = Numbers::new(config.schemas.clone());
         let task_cx = TaskContext::new(me, config);
         let (tasks, kept, counters) = (Vec::new(), Vec::new(), Counters::default());
-        Ok(Aggregate { task_cx, record, numbers, tasks, kept, near: None, counters, armed: None })
+        Ok(Aggregate { task_cx, record, numbers, tasks, replies: VecDeque::new(), kept, near: None, counters, armed: None })
     }
 
     /// Who it is.
@@ -152,7 +153,8 @@ impl Aggregate {
 
     /// What it is busy with: questions, and nodes that were asked.
     pub fn holds(&self) -> usize {
-        self.tasks.len() + self.task_cx.open + self.kept.len() + self.near.as_ref().map_or(0, Waves::len)
+        let waves = self.near.as_ref().map_or(0, |waves| waves.seen.len());
+        self.tasks.len() + self.replies.len() + self.task_cx.open + self.kept.len() + waves
     }
 
     /// Asks all peers once. [`Event::Answered`] comes with this number when all have answered, or after `wait`, of which
@@ -173,20 +175,42 @@ impl Aggregate {
         Ok(id)
     }
 
-    fn on_ask(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
-        let whose = Requester::Peer(peer, ask.id);
-        if let Some(i) = self.tasks.iter().position(|task| task.whose == whose) {
-            return self.answer(cx, i, true);
+    /// Cancels a query that [`ask`](Aggregate::ask) started, and frees its slot. No [`Event::Answered`] follows. Does nothing if
+    /// the query has ended.
+    pub fn cancel(&mut self, cx: &mut Context<'_, Self>, id: u32) {
+        if let Some(task) = self.tasks.iter_mut().find(|task| task.whose == Requester::User(id)) {
+            task.abandon(&mut self.task_cx);
+            self.go_on(cx);
         }
-        if self.tasks.len() >= MAX_ASKED + MAX_TASKS {
+    }
+
+    /// Whether there is a slot for another query of a peer. A full table drops a query that its sender no longer retries, because
+    /// it was cancelled or the sender has failed.
+    pub(crate) fn make_room(&mut self, now: Time) -> bool {
+        let of_peer = |task: &Task| matches!(task.whose, Requester::Peer(..)) && !task.over;
+        if self.tasks.iter().filter(|task| of_peer(task)).count() < MAX_PEER_TASKS {
+            return true;
+        }
+        let idlest = self.tasks.iter_mut().filter(|task| of_peer(task)).min_by_key(|task| task.requested);
+        let Some(task) = idlest.filter(|task| now.since(task.requested) >= self.task_cx.idle_timeout()) else {
             self.counters.refused += 1;
+            return false;
+        };
+        task.abandon(&mut self.task_cx);
+        let wave = task.wave.map(|(wave, _)| wave);
+        self.forget_wave(wave);
+        true
+    }
+
+    fn on_ask(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
+        if self.answer_retry(cx, peer, &ask, None) || !self.make_room(cx.now) {
             return;
         }
         let wait = ask.kept.as_ref().map_or(0, |round| round.due);
         let due = cx.now + Duration::from_millis(wait.into()).min(MAX_WAIT);
         let until = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
         let root = ask.below.map_or(self.task_cx.me, |below| below.root);
-        let mut task = Task::new(whose, ask.question, root, cx.now, (due, until));
+        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, until));
         if let Some(round) = ask.kept {
             self.on_round(cx, &task.question, &round);
             task.round = Some(round);
@@ -224,24 +248,6 @@ impl Aggregate {
         task.sampled = true;
     }
 
-    /// Reports to whoever asked, if all is in; if `again`, it asked once more.
-    pub(crate) fn answer(&mut self, cx: Cx<'_, '_>, i: usize, again: bool) {
-        let task = &mut self.tasks[i];
-        let Requester::Peer(peer, id) = task.whose else { return };
-        let Some(totals) = task.said.clone().filter(|_| task.carrying.is_none()) else {
-            if again {
-                self.task_cx.say(cx, peer, Message::Heard(id));
-            }
-            return;
-        };
-        let report = Message::Report(id, totals);
-        if report.size() <= DATAGRAM {
-            self.task_cx.say(cx, peer, report);
-        } else {
-            task.carrying = Some(cx.open(peer, Class::Ask, task.until.since(cx.now).max(Duration::from_secs(1))));
-        }
-    }
-
     fn on_report(&mut self, cx: Cx<'_, '_>, from: Origin, (peer, id): (PeerId, u32), totals: &Totals) {
         for task in &mut self.tasks {
             match task.on_report(cx, &mut self.task_cx, (peer, id), totals) {
@@ -266,7 +272,7 @@ impl Aggregate {
     pub(crate) fn go_on(&mut self, cx: Cx<'_, '_>) {
         for i in 0..self.tasks.len() {
             let task = &mut self.tasks[i];
-            if task.over || task.said.is_some() {
+            if task.over {
                 continue;
             }
             if cx.now >= task.due && !task.sampled {
@@ -279,10 +285,11 @@ impl Aggregate {
                 self.finish(cx, i);
             }
         }
-        let over = |task: &mut Task| task.is_over(cx.now);
-        self.tasks.extract_if(.., over).for_each(drop);
+        self.tasks.retain(|task| !task.over);
+        self.replies.retain(|reply| reply.expiry() > cx.now);
         self.tend(cx);
-        let next = self.tasks.iter().map(Task::next).chain(self.kept.iter().filter_map(|kept| kept.next())).min();
+        let next = self.tasks.iter().map(Task::next).chain(self.replies.iter().map(Reply::expiry));
+        let next = next.chain(self.kept.iter().filter_map(|kept| kept.next())).min();
         if next != self.armed {
             self.armed = next;
             match next {
@@ -296,9 +303,10 @@ impl Aggregate {
         let task = &mut self.tasks[i];
         let totals = std::mem::take(&mut task.totals);
         match task.whose {
-            Requester::Peer(..) => {
-                task.said = Some(Arc::new(totals.renamed(self.task_cx.me, PeerId::NONE)));
-                self.answer(cx, i, false);
+            Requester::Peer(peer, id) => {
+                task.over = true;
+                let reply = Reply::new(peer, id, task, totals.renamed(self.task_cx.me, PeerId::NONE));
+                self.reply(cx, reply);
             }
             Requester::User(id) => {
                 let mut asked = std::mem::take(&mut task.members);
@@ -370,14 +378,6 @@ impl Protocol for Aggregate {
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        let Some(task) = self.tasks.iter_mut().find(|task| task.carrying == Some(stream)) else { return };
-        match (what, task.whose, &task.said) {
-            (StreamNews::Opened, Requester::Peer(_, id), Some(totals)) => {
-                // If there is no room for it, the stream ends without, and it is asked for again.
-                let _ = cx.write(stream, Message::Report(id, totals.clone()));
-                cx.close(stream);
-            }
-            _ => task.carrying = None,
-        }
+        self.on_reply_stream(cx, stream, what);
     }
 }

@@ -22,6 +22,8 @@ mod counters;
 mod message;
 mod number;
 mod question;
+mod replies;
+mod seen;
 mod sketch;
 mod standing_query;
 mod task;

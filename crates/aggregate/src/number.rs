@@ -43,7 +43,7 @@ impl fmt::Display for Refused {
             Refused::Value(value) => write!(f, "{value} is no number that can be added up"),
             Refused::Breach(breach) => write!(f, "the value {breach}"),
             Refused::Unknown(name) => write!(f, "this node has no number {name:?}"),
-            Refused::Busy => write!(f, "{} questions are under way: wait for an answer", crate::MAX_ASKED),
+            Refused::Busy => write!(f, "the limit of {} concurrent queries is reached: wait for one to end", crate::MAX_ASKED),
             Refused::Top(n) => write!(f, "a list of {n}; ask for at most {}", crate::MAX_TOP),
             Refused::Long => f.write_str("quantiles and lists are asked for once, not kept"),
         }

@@ -66,6 +66,11 @@ impl Aggregate {
         }
     }
 
+    /// The number of calls to [`keep`](Aggregate::keep) that have not been released.
+    pub fn watchers(&self) -> u32 {
+        self.kept.iter().map(|kept| kept.wanted).sum()
+    }
+
     /// What is kept, what it found last, and when that was told here.
     pub fn found(&self) -> impl Iterator<Item = (&Arc<Question>, &Arc<Totals>, Time)> {
         self.kept.iter().filter_map(|kept| kept.found.as_ref().map(|(totals, at)| (&kept.question, totals, *at)))
@@ -182,13 +187,11 @@ impl Aggregate {
         kept.call = None;
         let found = kept.found.as_ref().map(|found| found.0.clone());
         let lease = kept.lease.since(cx.now).as_secs() as u8;
-        let mut task = Task::new(
-            Requester::All(kept.home),
-            kept.question.clone(),
-            self.task_cx.me,
-            cx.now,
-            (due, due + self.task_cx.patience()),
-        );
+        let timeout = match self.near {
+            Some(_) => self.task_cx.wave_round_timeout(cx.peers.cluster_size()),
+            None => self.task_cx.tree_round_timeout(),
+        };
+        let mut task = Task::new(Requester::All(kept.home), kept.question.clone(), self.task_cx.me, cx.now, (due, due + timeout));
         task.round = Some(Round { number: kept.round, due: 0, lease, found });
         self.set_out(cx, task);
     }

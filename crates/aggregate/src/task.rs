@@ -4,7 +4,7 @@ use crate::message::{Ask, Below, Message, Round, Wave};
 use crate::question::Question;
 use crate::totals::Totals;
 use bruit_kit::{Ring, Segment};
-use bruit_proto::{Duration, PeerId, Sorted, StreamId, Time, mix, mutant};
+use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -13,12 +13,13 @@ pub(crate) const MAX_OPEN: usize = 2048;
 /// Questions without any answer after which a node's children are asked by whoever asked it. At 20 % loss each way a node that
 /// lives is silent so often once in 3,000 times, and then nothing but packets is lost.
 const SILENT: u32 = 8;
-/// Who is silent for so long is missing in this second. At 20 % loss each way a node three levels below has been asked eleven
+/// The shortest timeout of a round of a standing query. At 20 % loss each way a node three levels down has been asked eleven
 /// times by then, and one in 80,000 has not answered.
-const PATIENCE: Duration = Duration::from_millis(700);
-const MAX_PATIENCE: Duration = Duration::from_secs(3);
-/// A report that was lost is asked for again: it is kept so long after it was due at the latest.
-const LINGER: Duration = Duration::from_millis(500);
+pub(crate) const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(700);
+/// The longest, with full membership.
+const MAX_TREE_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
+/// The longest with partial membership, where paths have many more hops.
+const MAX_WAVE_ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// For whom something is found out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +51,8 @@ pub(crate) struct Task {
     pub(crate) totals: Totals,
     /// This node's own number is in there.
     pub(crate) sampled: bool,
-    /// What was answered.
-    pub(crate) said: Option<Arc<Totals>>,
-    /// The report is too long for a packet and goes by this stream.
-    pub(crate) carrying: Option<StreamId>,
+    /// When the requester last asked for it.
+    pub(crate) requested: Time,
     /// Nobody waits for it any more.
     pub(crate) over: bool,
     root: PeerId,
@@ -73,6 +72,8 @@ struct Outstanding {
     tries: u32,
     /// It said that it asks others.
     heard: bool,
+    /// It sent the same wave to this node, so it reports to another neighbour.
+    has_other_parent: bool,
     next: Time,
 }
 
@@ -103,9 +104,25 @@ impl TaskContext {
         self.config.again.max(self.round_trip * 2)
     }
 
-    /// How long a round of a question that is kept may take: on slow links longer than a second, for a few tries at each level.
-    pub(crate) fn patience(&self) -> Duration {
-        PATIENCE.max(self.round_trip * 24).min(MAX_PATIENCE)
+    /// The time that each hop sets aside for the request to travel down and the report to return.
+    fn hop_allowance(&self) -> Duration {
+        (self.config.again * 2).max(self.round_trip * 3 / 2)
+    }
+
+    /// The timeout of a round of a standing query that travels down a tree: a few attempts at each level.
+    pub(crate) fn tree_round_timeout(&self) -> Duration {
+        (self.round_trip * 24).clamp(MIN_ROUND_TIMEOUT, MAX_TREE_ROUND_TIMEOUT)
+    }
+
+    /// The same for a wave. Its paths are shorter than log2 of the cluster's size; twice that allows for detours around losses.
+    pub(crate) fn wave_round_timeout(&self, cluster_size: u32) -> Duration {
+        let hops = 2 * cluster_size.max(1).ilog2() + 6;
+        (self.hop_allowance() * hops).clamp(MIN_ROUND_TIMEOUT, MAX_WAVE_ROUND_TIMEOUT)
+    }
+
+    /// A requester that is still waiting retries every third interval. After four missed retries it is presumed gone.
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        self.again() * 12
     }
 
     /// An answer came so long after the first question. It may have been lost and asked for again, which can only make it later:
@@ -163,8 +180,7 @@ impl Task {
             members: Vec::new(),
             totals: Totals::default(),
             sampled: false,
-            said: None,
-            carrying: None,
+            requested: times.0,
             over: false,
             root,
             open: Vec::new(),
@@ -214,8 +230,17 @@ impl Task {
         // Who asks others needs the time of a hop more.
         let patience = task_cx.again() * if held.is_some() { 2 } else { 1 };
         let asked = cx.now.max(self.due);
-        let open =
-            Outstanding { id: task_cx.last, peer, held, asked, again: None, tries: 0, heard: false, next: asked + patience };
+        let open = Outstanding {
+            id: task_cx.last,
+            peer,
+            held,
+            asked,
+            again: None,
+            tries: 0,
+            heard: false,
+            has_other_parent: false,
+            next: asked + patience,
+        };
         self.send(cx, task_cx, &open);
         self.open.push(open);
     }
@@ -232,7 +257,7 @@ impl Task {
         let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
         // An eighth of the time at least is for the way back, and for what this node does with it.
         let left = self.until.since(cx.now.max(self.due));
-        let within = left.saturating_sub((left / 8).max(task_cx.config.again * 2).max(task_cx.round_trip * 3 / 2));
+        let within = left.saturating_sub((left / 8).max(task_cx.hop_allowance()));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
         let ask = Ask { id: open.id, within: within.as_millis() as u32, question: self.question.clone(), below, kept: round };
         let message = match self.wave {
@@ -249,13 +274,16 @@ impl Task {
     }
 
     fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, held: Option<Segment>) {
-        if task_cx.silent.len() < MAX_OPEN {
-            task_cx.silent.insert(peer);
+        if task_cx.silent.len() >= MAX_OPEN {
+            task_cx.silent.pop_first();
         }
+        task_cx.silent.insert(peer);
         if mutant("silent node counted as one that answered") {
             return self.totals.answered += self.size(task_cx, peer, held) as u32;
         }
-        self.totals.miss(peer);
+        if self.wave.is_none() || !self.totals.missing.contains(&peer) {
+            self.totals.miss(peer);
+        }
         if let Some(held) = held {
             let members = std::mem::take(&mut self.members);
             self.ring(task_cx, &Sorted(&members)).among(held, peer).for_each(|peer| self.totals.miss(peer));
@@ -308,6 +336,20 @@ impl Task {
         }
     }
 
+    /// Whether this task handles the given request of a peer.
+    pub(crate) fn serves(&self, peer: PeerId, id: u32) -> bool {
+        self.whose == Requester::Peer(peer, id) && !self.over
+    }
+
+    /// A neighbour sent a wave that this node already has. That neighbour is counted elsewhere, and cannot be missing here.
+    pub(crate) fn on_duplicate(&mut self, peer: PeerId, wave: &Wave) {
+        if self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
+            && let Some(open) = self.open.iter_mut().find(|open| open.peer == peer)
+        {
+            open.has_other_parent = true;
+        }
+    }
+
     fn close(&mut self, task_cx: &mut TaskContext, i: usize) -> Outstanding {
         task_cx.open -= 1;
         self.open.swap_remove(i)
@@ -326,6 +368,8 @@ impl Task {
 
     /// Asks again who is silent, and gives up at the end.
     pub(crate) fn press(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
+        let is_settled = |open: &mut Outstanding| open.has_other_parent && cx.now >= open.next.min(self.until);
+        task_cx.open -= self.open.extract_if(.., is_settled).count();
         if cx.now >= self.until {
             for Outstanding { peer, held, .. } in std::mem::take(&mut self.open) {
                 task_cx.open -= 1;
@@ -341,13 +385,15 @@ impl Task {
             open.tries += 1;
             open.again = open.again.or(Some(cx.now).filter(|_| !open.heard));
             open.next = cx.now + task_cx.again() * task_cx.pace(open);
+            // A one-off query waits for a neighbour until its deadline, as for a member. A standing query keeps its pace instead.
+            let may_skip = self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(open.peer));
             match open.held.filter(|_| open.tries >= SILENT) {
                 Some(held) => {
                     let peer = self.close(task_cx, i).peer;
                     self.ask(cx, task_cx, peer, None);
                     self.hand_out(cx, task_cx, held, peer);
                 }
-                None if self.wave.is_some() && !open.heard && open.tries >= task_cx.tries(open.peer) => {
+                None if may_skip && !open.heard && open.tries >= task_cx.tries(open.peer) => {
                     let peer = self.close(task_cx, i).peer;
                     self.give_up(task_cx, peer, None);
                 }
@@ -369,15 +415,7 @@ impl Task {
 
     /// When it wants to be looked at again.
     pub(crate) fn next(&self) -> Time {
-        if self.said.is_some() {
-            return self.until + LINGER;
-        }
         let due = if self.sampled { self.until } else { self.due };
         self.open.iter().map(|open| open.next).fold(due, Time::min)
-    }
-
-    /// Whether nobody can ask for its report any more.
-    pub(crate) fn is_over(&self, now: Time) -> bool {
-        self.over || (self.said.is_some() && now >= self.until + LINGER)
     }
 }

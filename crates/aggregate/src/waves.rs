@@ -1,61 +1,44 @@
-//! Where nobody knows all members: a question goes from neighbour to neighbour, and the answers come back the way it came.
+//! Queries under partial membership: a query floods the overlay, and the reports return along the paths that it took.
 //!
-//! Whoever is asked for the first time asks all its other neighbours, and answers when they have. Who is asked again has nothing to
-//! add: so nobody is counted twice, however many ways there are to it.
+//! A node that receives a wave for the first time forwards it to its other neighbours, and reports once they have. It answers
+//! later copies with an empty report, so each node is counted once however many paths lead to it.
 
-use crate::aggregate::{Aggregate, Cx, MAX_ASKED, MAX_TASKS, MAX_WAIT, everybody};
+use crate::aggregate::{Aggregate, Cx, MAX_WAIT, everybody};
 use crate::message::{Ask, Message, Round, Wave};
 use crate::question::Question;
+use crate::seen::{Seen, SeenWaves};
 use crate::standing_query::QUIET;
-use crate::task::{Requester, Task};
+use crate::task::{MIN_ROUND_TIMEOUT, Requester, Task};
 use bruit_kit::Segment;
 use bruit_proto::{Duration, PeerId, Time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The most questions of all nodes at once: 256. A node answers no more than that.
-const MAX_WAVES: usize = 256;
-/// The longest that nodes take to agree on who keeps a question when its keeper is gone.
-const LONGEST: u32 = 10_000;
+/// The longest random delay before a node takes over a standing query, in milliseconds.
+const MAX_TAKEOVER_JITTER_MS: u32 = 10_000;
 
-/// Questions that came by here, until nobody asks them any more.
+/// The state of a node that knows only its neighbours.
 #[derive(Debug, Default)]
-pub(crate) struct Waves(BTreeMap<(PeerId, u32), Time>);
-
-impl Waves {
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    fn pass(&mut self, now: Time) {
-        self.0.retain(|_, end| *end > now);
-    }
-
-    fn note(&mut self, wave: &Wave, end: Time) {
-        self.0.insert((wave.origin, wave.number), end);
-    }
-
-    fn has(&self, wave: &Wave) -> bool {
-        self.0.contains_key(&(wave.origin, wave.number))
-    }
+pub(crate) struct Waves {
+    pub(crate) seen: SeenWaves,
+    /// The number of this node's last wave. The first is random, to differ from those of an earlier process.
+    last: Option<u32>,
 }
 
 impl Aggregate {
-    /// Its peers are its neighbours, and not all members. Questions go round in waves from then on.
+    /// Declares that the peers are only this node's neighbours, so that queries travel as waves.
     #[must_use]
     pub fn among_neighbours(mut self) -> Aggregate {
         self.near = Some(Waves::default());
         self
     }
 
-    /// Sends a question of this node's own on its way.
+    /// Starts a query that originates at this node.
     pub(crate) fn set_out(&mut self, cx: Cx<'_, '_>, mut task: Task) {
         task.members = everybody(cx);
         if let Some(waves) = &mut self.near {
-            let wave = Wave { origin: self.task_cx.me, number: cx.rng.bits() as u32, left: 0 };
-            waves.pass(cx.now);
-            waves.note(&wave, task.until);
-            task.wave = Some((wave, task.until));
+            let number = waves.last.map_or_else(|| cx.rng.bits() as u32, |last| last.wrapping_add(1));
+            waves.last = Some(number);
+            task.wave = Some((Wave { origin: self.task_cx.me, number, left: 0 }, task.until));
         } else {
             task.begin(cx, &mut self.task_cx, Segment::ALL);
         }
@@ -63,51 +46,68 @@ impl Aggregate {
     }
 
     pub(crate) fn on_wave(&mut self, cx: Cx<'_, '_>, peer: PeerId, wave: Wave, ask: Ask) {
-        let whose = Requester::Peer(peer, ask.id);
-        if let Some(i) = self.tasks.iter().position(|task| task.whose == whose) {
-            return self.answer(cx, i, true);
+        if self.answer_retry(cx, peer, &ask, Some(&wave)) {
+            return;
         }
-        let nothing = Message::Report(ask.id, Arc::default());
-        // Who knows all members is asked by them.
-        let Some(waves) = &mut self.near else { return self.task_cx.say(cx, peer, nothing) };
-        waves.pass(cx.now);
-        if waves.has(&wave) {
-            return self.task_cx.say(cx, peer, nothing);
+        let empty = Message::Report(ask.id, Arc::default());
+        // A node with full membership is queried by its own members.
+        let Some(Waves { seen, .. }) = &mut self.near else { return self.task_cx.say(cx, peer, empty) };
+        seen.expire(cx.now);
+        match if wave.origin == self.task_cx.me { Seen::Yes } else { seen.get(&wave) } {
+            Seen::Yes => {
+                self.tasks.iter_mut().for_each(|task| task.on_duplicate(peer, &wave));
+                return self.task_cx.say(cx, peer, empty);
+            }
+            // The peer may be waiting for the dropped report. An empty one would hide the loss; silence reports it.
+            Seen::Forgotten => return self.counters.refused += 1,
+            Seen::No if seen.is_full() => return self.counters.refused += 1,
+            Seen::No => {}
         }
-        if waves.len() >= MAX_WAVES || self.tasks.len() >= MAX_ASKED + MAX_TASKS {
-            return self.counters.refused += 1;
-        }
-        if ask.kept.as_ref().is_some_and(|round| !self.follows(cx, wave.origin, &ask.question, round)) {
-            return self.task_cx.say(cx, peer, nothing);
+        if !self.make_room(cx.now) {
+            return;
         }
         let after = |millis: u32| cx.now + Duration::from_millis(millis.into()).min(MAX_WAIT);
         let (until, end) = (after(ask.within), after(wave.left));
-        self.near.iter_mut().for_each(|waves| waves.note(&wave, end));
-        let mut task = Task::new(whose, ask.question, self.task_cx.me, cx.now, (cx.now, until));
+        if ask.kept.as_ref().is_some_and(|round| !self.follows(cx, (wave.origin, end), &ask.question, round)) {
+            return self.task_cx.say(cx, peer, empty);
+        }
+        if let Some(waves) = &mut self.near {
+            waves.seen.insert(&wave, end);
+        }
+        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, self.task_cx.me, cx.now, (cx.now, until));
         (task.wave, task.round) = (Some((wave, end)), ask.kept);
         self.tasks.push(task);
     }
 
-    /// Somebody keeps a question. Of several the one with the lowest id goes on: whether this is that one, as far as is known here.
-    fn follows(&mut self, cx: Cx<'_, '_>, origin: PeerId, question: &Arc<Question>, round: &Round) -> bool {
+    /// Records that this node can no longer report on a wave.
+    pub(crate) fn forget_wave(&mut self, wave: Option<Wave>) {
+        if let (Some(waves), Some(wave)) = (&mut self.near, wave) {
+            waves.seen.forget(&wave);
+        }
+    }
+
+    /// Whether to take part in a round of a standing query. Of several coordinators, the one with the lowest id continues.
+    fn follows(&mut self, cx: Cx<'_, '_>, (origin, end): (PeerId, Time), question: &Arc<Question>, round: &Round) -> bool {
         let Some(i) = question.is_short().then(|| self.entry(cx.now, question)).flatten() else { return true };
         let own = self.keeps(self.kept[i].home).then_some(self.task_cx.me);
         let other = self.kept[i].keeper.filter(|keeper| cx.now < keeper.1).map(|keeper| keeper.0);
         if own.into_iter().chain(other).any(|keeper| keeper < origin) {
             return false;
         }
+        // On slow links the next round starts only when this one has ended.
+        let quiet = QUIET + end.since(cx.now).saturating_sub(MIN_ROUND_TIMEOUT);
         self.abandon(self.kept[i].home);
-        self.kept[i].keeper = Some((origin, cx.now + QUIET));
+        self.kept[i].keeper = Some((origin, cx.now + quiet));
         self.hear(cx, i, round);
-        self.wait_for_others(cx, i, QUIET);
+        self.wait_for_others(cx, i, quiet);
         true
     }
 
-    /// If nobody keeps it until then, this node does. Not all begin at once: what one asks is heard by the others first.
+    /// Schedules this node to take a standing query over unless a round arrives first. Jitter keeps nodes from starting together.
     pub(crate) fn wait_for_others(&mut self, cx: Cx<'_, '_>, i: usize, quiet: Duration) {
-        let most = cx.peers.cluster_size().min(LONGEST);
-        let patience = quiet + Duration::from_millis(cx.rng.below(most + 1).into());
+        let max_jitter = cx.peers.cluster_size().min(MAX_TAKEOVER_JITTER_MS);
+        let delay = quiet + Duration::from_millis(cx.rng.below(max_jitter + 1).into());
         let kept = &mut self.kept[i];
-        kept.call = (kept.wanted > 0).then(|| cx.now + patience);
+        kept.call = (kept.wanted > 0).then(|| cx.now + delay);
     }
 }

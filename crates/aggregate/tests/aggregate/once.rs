@@ -1,7 +1,7 @@
 //! Questions that are asked once.
 
-use crate::common::{Cluster, load, millis};
-use bruit_aggregate::{Held, MAX_ASKED, Question, Refused};
+use crate::common::{Cluster, load, millis, node};
+use bruit_aggregate::{Held, MAX_ASKED, MAX_WAIT, Question, Refused};
 use bruit_kit::Filter;
 use bruit_proto::PeerId;
 
@@ -99,4 +99,56 @@ fn a_node_asks_only_so_much_at_once() {
     cluster.h.run(millis(3000));
     assert_eq!(cluster.h.site(1).holds(), 0);
     assert!(cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(100))).is_ok());
+}
+
+#[test]
+fn finished_queries_do_not_block_new_ones() {
+    for mut cluster in [Cluster::new(12, 1, 0), Cluster::of_neighbours(4, 1)] {
+        let nodes = cluster.ask(load()).asked.len() as u32;
+        for i in 0..1500 {
+            let answer = cluster.ask_for(load(), MAX_WAIT);
+            assert!(answer.totals.answered == nodes && answer.took < millis(20), "query {i}: {answer:?}");
+        }
+        assert!((1..=nodes).all(|site| cluster.h.site(site).counters().refused == 0));
+    }
+}
+
+#[test]
+fn cancelled_queries_free_their_slots_on_every_node() {
+    for (mut cluster, nodes) in [(Cluster::new(30, 1, 0), 30), (Cluster::of_neighbours(4, 1), 4)] {
+        // Every query now waits until its deadline.
+        cluster.h.kill(nodes);
+        for _ in 0..300 {
+            let id = cluster.h.turn(1, |node, cx| node.ask(cx, load(), MAX_WAIT)).unwrap();
+            cluster.h.run(millis(10));
+            cluster.h.turn(1, |node, cx| node.cancel(cx, id));
+        }
+        assert_eq!(cluster.h.events(1), []);
+        let totals = cluster.ask(load()).totals;
+        assert_eq!((totals.answered, totals.missing), (nodes - 1, vec![PeerId(nodes.into())]));
+    }
+}
+
+#[test]
+fn a_restarted_node_gets_no_cached_report_of_another_query() {
+    let mut cluster = Cluster::new(2, 1, 0);
+    cluster.ask_for(Question::of("other").unwrap(), MAX_WAIT);
+    cluster.h.kill(1);
+    cluster.h.restart(1, node(1, &Default::default()));
+    assert_eq!(cluster.ask(load()).totals.sum, 3.0);
+}
+
+#[test]
+fn a_slow_node_is_awaited_until_the_deadline_with_either_membership() {
+    for mut cluster in [Cluster::new(4, 1, 0), Cluster::of_neighbours(4, 1)] {
+        (1..=3).for_each(|site| cluster.h.cut(site, 4));
+        cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(10_000))).unwrap();
+        cluster.h.run(millis(2000));
+        assert_eq!(cluster.h.events(1), []);
+        cluster.h.heal();
+        cluster.h.run(millis(3000));
+        let events = cluster.h.events(1);
+        let [bruit_aggregate::Event::Answered(answer)] = &events[..] else { panic!("{events:?}") };
+        assert_eq!((answer.totals.answered, answer.totals.silent()), (4, 0));
+    }
 }

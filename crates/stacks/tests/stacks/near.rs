@@ -2,8 +2,9 @@
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Record, Restored, Tags, Time};
-use bruit_stacks::aggregate::{Aggregate, Answer, Event, Question, Totals};
+use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Question, Totals};
 use bruit_stacks::events::Filter;
+use bruit_stacks::swim::Profile;
 use bruit_stacks::{CoreConfig, Full, Membership, history};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,21 +23,25 @@ fn record(site: u32) -> Arc<Record> {
 }
 
 /// Its number is that of its site.
-fn node(site: u32, tell: Sender<(u32, Event)>) -> Full {
+fn node(site: u32, tell: Sender<(u32, Event)>, config: &Arc<Config>, profile: Profile) -> Full {
     let record = record(site);
-    let mut numbers = Aggregate::new(record.clone(), Arc::default()).unwrap();
+    let mut numbers = Aggregate::new(record.clone(), config.clone()).unwrap();
     numbers.set(Time::ZERO, "load", site.into()).unwrap();
     let listener = Box::new(move |event| tell.send((site, event)).unwrap());
-    let full = Full::full(site.into(), CoreConfig::default(), history::Config::default(), record, &Restored::default());
+    let full = Full::full(site.into(), CoreConfig::of(profile), history::Config::default(), record, &Restored::default());
     full.with_membership(Membership::Partial, Arc::default()).with_aggregate(numbers, listener)
 }
 
 impl Cluster {
     fn new(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
-        let ((tell, telling), mut site, links) = (channel(), 0, Links { loss_ppm, ..Links::default() });
+        Cluster::with(n, seed, Links { loss_ppm, ..Links::default() }, Config::default(), Profile::Lan)
+    }
+
+    fn with(n: u32, seed: u64, links: Links, config: Config, profile: Profile) -> Cluster {
+        let ((tell, telling), mut site, config) = (channel(), 0, Arc::new(config));
         let mut net = Harness::with_ids((1..=n).map(|i| record(i).id()).collect(), seed, links, |_| {
             site += 1;
-            node(site, tell.clone())
+            node(site, tell.clone(), &config, profile)
         });
         for i in 2..=n {
             net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1), PeerId::contact(2)]));
@@ -117,14 +122,17 @@ fn a_group_is_asked_too_and_names_are_found() {
     assert_eq!(cluster.ask(9, Question::names()).totals.names["load"], 30);
 }
 
-/// Nobody has found out yet that they are gone.
+/// As with full membership, a silent node is awaited until the deadline, but not once its failure is known.
 #[test]
-fn who_has_just_failed_keeps_nobody_waiting_for_long() {
+fn failed_nodes_delay_a_query_only_until_they_are_detected() {
     let mut cluster = Cluster::new(60, 6, 0);
     (31..=35).for_each(|site| cluster.net.kill(site));
     let answer = cluster.ask(1, load());
     assert_eq!((answer.totals.answered, answer.totals.sum), (55, 1830.0 - 165.0));
-    assert!(answer.totals.silent() > 0 && answer.took < Duration::from_secs(1), "{:?}", answer.took);
+    assert!(answer.totals.silent() == 5 && answer.took <= Duration::from_secs(2), "{answer:?}");
+    cluster.net.run(Duration::from_secs(20));
+    let answer = cluster.ask(1, load());
+    assert!(answer.totals.nodes() == 55 && answer.took < Duration::from_millis(50), "{answer:?}");
 }
 
 /// One of those who want to know asks for all, and another when that one fails.
@@ -149,5 +157,23 @@ fn a_question_that_is_kept_is_asked_by_one() {
         }
         cluster.net.kill(keepers[0]);
         sum -= f64::from(keepers[0]);
+    }
+}
+
+#[test]
+fn a_standing_query_covers_all_nodes_over_slow_links() {
+    for seed in 1..=3 {
+        let (n, delay) = (40, Duration::from_millis(200));
+        let links = Links { delay: (delay, delay + Duration::from_millis(10)), ..Links::default() };
+        let mut cluster = Cluster::with(n, seed, links, Config { again: delay, ..Config::default() }, Profile::Wan);
+        for i in 1..=n {
+            cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.keep(cx, load()))).unwrap().unwrap();
+        }
+        cluster.net.run(Duration::from_secs(15));
+        cluster.told(1);
+        cluster.net.run(Duration::from_secs(30));
+        let found = cluster.found(1);
+        assert!(found.len() >= 10 && found.iter().all(|sum| *sum == 820.0), "seed {seed}: {found:?}");
+        assert_eq!(cluster.keepers(n).len(), 1);
     }
 }

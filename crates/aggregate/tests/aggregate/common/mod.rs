@@ -29,6 +29,12 @@ impl Cluster {
         Cluster { h: Harness::new(n, seed, links, |id| node(id.0, &config)) }
     }
 
+    /// Nodes that query in waves, and are all neighbours of each other.
+    pub(crate) fn of_neighbours(n: u32, seed: u64) -> Cluster {
+        let config = Arc::new(Config::default());
+        Cluster { h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours()) }
+    }
+
     /// What site 1 is told within two seconds.
     pub(crate) fn ask(&mut self, question: Question) -> Answer {
         self.ask_for(question, millis(2000))
