@@ -3,6 +3,7 @@
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
 use crate::handle::{Handle, Orders};
+use crate::release::ReleaseOnDrop;
 use crate::request::Request;
 use crate::subscribers::{Events, News, Subscribers};
 use bruit_proto::{Context, PeerId};
@@ -10,8 +11,10 @@ use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Held, Question, Refused, Schema, Totals};
 use bruit_stacks::swim::Swim;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Who listens to a node's part in adding up numbers.
 pub(crate) type Listeners = Arc<Subscribers<News<aggregate::Event>>>;
@@ -90,7 +93,8 @@ impl Summary {
             (None, None) => format!("{peer:?}").into(),
         };
         let owned = |held: &Held| Owned { value: held.value, node: name(held.peer) };
-        let silent = |peer: PeerId| totals.missing.contains(&peer) || !covers(peer);
+        // A wave also reaches nodes that became neighbours after it started.
+        let silent = |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
         let meant = swim.members().filter(|member| question.group().matches(member.record.name(), member.record.tags()));
         // Who died since it was asked is missing all the same.
         let missing = meant.filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && silent(m.id())));
@@ -152,13 +156,15 @@ impl<'a> Aggregates<'a> {
         self.command(move |numbers, cx| numbers.set(cx.now, &name, value)).await
     }
 
-    /// As [`set`](Aggregates::set), read when somebody asks. `read` must return at once: the node does nothing else meanwhile.
+    /// Like [`set`](Aggregates::set), but `read` computes the value for each query. It runs in the node's task and must not block.
+    /// If it panics or returns a value that is not finite, this node has no value in that query; the next query calls it again.
     ///
     /// # Errors
     /// As [`set`](Aggregates::set).
     ///
     /// Cancellation: it is offered, or not.
-    pub async fn offer(&self, name: &str, read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
+    pub async fn offer(&self, name: &str, mut read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
+        let read = move || catch_unwind(AssertUnwindSafe(&mut read)).unwrap_or(f64::NAN);
         let name = name.to_owned();
         self.command(move |numbers, _| numbers.offer(&name, Box::new(read))).await
     }
@@ -196,26 +202,35 @@ impl<'a> Aggregates<'a> {
     /// [`CallError::NoNumber`] if all answer and nobody has a number of this name, with those that there are; [`CallError`] if 32 questions are
     /// under way, or the node has no such part or has stopped.
     ///
-    /// Cancellation: the members are asked all the same.
+    /// Cancellation: the query is cancelled and its slot is freed.
     pub async fn ask(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
-        let summary = self.ask_once(question.clone(), wait).await?;
+        let deadline = Instant::now() + wait.min(aggregate::MAX_WAIT);
+        let summary = self.ask_once(question.clone(), deadline).await?;
         match question.number() {
-            Some(name) if summary.count == 0 && summary.answered > 0 && summary.missing.is_empty() => {
-                let known = self.ask_once(Question::names().within(question.group().clone()), wait).await?.names;
+            Some(name) if summary.count == 0 && summary.answered > 0 && summary.answered == summary.of() => {
+                let known = self.ask_once(Question::names().within(question.group().clone()), deadline).await?.names;
                 Err(CallError::NoNumber { name: name.to_string(), known: known.into_keys().collect::<Vec<_>>().join(", ") })
             }
             _ => Ok(summary),
         }
     }
 
-    async fn ask_once(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
+    async fn ask_once(&self, question: Question, deadline: Instant) -> Result<Summary, CallError> {
         let mut events = self.events()?;
         loop {
-            let question = question.clone();
-            let asked = self.command(move |numbers, cx| numbers.ask(cx, question, wait)).await?;
+            let (question, orders) = (question.clone(), self.handle.orders().clone());
+            let ask = move |numbers: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
+                let id = numbers.ask(cx, question, deadline.saturating_duration_since(Instant::now()))?;
+                Ok((
+                    id,
+                    ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_aggregate(cx, |numbers, cx| numbers.cancel(cx, id))),
+                ))
+            };
+            let (id, slot) = self.command(ask).await?;
             loop {
                 match events.next().await.ok_or(Stopped)? {
-                    News::Event(aggregate::Event::Answered(answer)) if answer.id == asked => {
+                    News::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
+                        slot.disarm();
                         let Answer { question, mut asked, totals, .. } = *answer;
                         asked.sort_unstable();
                         let covers = move |peer| asked.binary_search(&peer).is_ok();
@@ -239,11 +254,16 @@ impl<'a> Aggregates<'a> {
     /// [`CallError`] if quantiles, lists or names are wanted, which are too long to be told to all; if 32 questions are kept, or the
     /// node has no such part or has stopped.
     ///
-    /// Cancellation: it is kept, or not; if so, until the node stops.
+    /// Cancellation: as if the watch was dropped.
     pub async fn watch(&self, question: Question) -> Result<Watch, CallError> {
         let (events, wanted) = (self.events()?, question.clone());
-        self.command(move |numbers, cx| numbers.keep(cx, wanted)).await?;
-        Ok(Watch { orders: self.handle.orders().clone(), question, events, request: Request::default() })
+        let orders = self.handle.orders().clone();
+        let keep = move |numbers: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
+            numbers.keep(cx, wanted.clone())?;
+            Ok(ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_aggregate(cx, |numbers, _| numbers.release(&wanted))))
+        };
+        let slot = self.command(keep).await?;
+        Ok(Watch { orders: self.handle.orders().clone(), question, events, request: Request::default(), slot })
     }
 
     /// What is kept by anybody, as this node heard it last.
@@ -275,6 +295,7 @@ pub struct Watch {
     question: Question,
     events: Events<News<aggregate::Event>>,
     request: Request<Summary>,
+    slot: ReleaseOnDrop,
 }
 
 impl Watch {
@@ -300,16 +321,8 @@ impl std::fmt::Debug for Watch {
 }
 
 impl Drop for Watch {
-    /// Outside a runtime nobody can be told, and it is asked until the node stops.
+    /// Withdraws this watch's interest. The query ends once no node is interested.
     fn drop(&mut self) {
-        let (orders, question) = (self.orders.clone(), self.question.clone());
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(async move {
-                let release = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-                    full.in_aggregate(cx, |numbers, _| numbers.release(&question))
-                };
-                let _ = orders.order(|node, now| node.command(now, release)).await;
-            });
-        }
+        self.slot.release();
     }
 }

@@ -1,13 +1,16 @@
-//! Messages to one member.
+//! Direct messages to one member.
+
+mod slots;
 
 use crate::error::{CallError, Stopped};
 use crate::node::Node;
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::beside::Mailbox;
-use bruit_stacks::unicast::{Letter, MAX_PENDING, Undelivered};
+use bruit_stacks::unicast::{Letter, Undelivered};
+use slots::{Slot, Slots};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 /// The port of a node's user.
 const PROGRAM: u8 = 0;
@@ -46,20 +49,19 @@ impl Inbox {
 pub(crate) struct Inboxes {
     /// Nothing once the node has stopped.
     queues: Mutex<Option<Queues>>,
-    pending: Arc<Semaphore>,
+    slots: Slots,
 }
 
 #[derive(Debug, Default)]
 struct Queues {
     inboxes: BTreeMap<u8, mpsc::Sender<Received>>,
-    senders: BTreeMap<StreamId, (oneshot::Sender<Result<(), Undelivered>>, OwnedSemaphorePermit)>,
+    senders: BTreeMap<StreamId, (oneshot::Sender<Result<(), Undelivered>>, Slot)>,
 }
 
 impl Inboxes {
     /// With the stack's end of it.
     pub(crate) fn new() -> (Arc<Inboxes>, Box<dyn Mailbox>) {
-        let post =
-            Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), pending: Arc::new(Semaphore::new(MAX_PENDING)) });
+        let post = Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
         (post.clone(), Box::new(Delivery(post)))
     }
 
@@ -107,13 +109,14 @@ impl Node {
     /// Sends up to 32 KiB to one live member, maybe this node, and waits until they are in its [inbox](Node::inbox). The member is
     /// named by [`Record::id`](crate::Record::id), [`Received::from`] or [`PeerId::named`].
     ///
-    /// It comes at most once. 64 messages are under way at a time, each for five seconds at most; further calls wait. Each takes a TCP
-    /// connection, so this is for orders and answers, not for a program's bulk traffic.
+    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half of
+    /// these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others. Each message
+    /// takes a TCP connection: use this for commands and replies, not for bulk traffic.
     ///
     /// # Errors
     /// [`CallError::Undelivered`] says why it was not acknowledged; or the node has stopped.
     ///
-    /// Cancellation: it is sent, or not.
+    /// Cancellation: a message that is already in flight keeps its slot until it is acknowledged or times out.
     pub async fn tell(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
         self.send(member, PROGRAM, payload.as_ref()).await
     }
@@ -130,12 +133,15 @@ impl Node {
         if to == self.handle().record().id() {
             return post.take(to, letter);
         }
-        let permit = Arc::clone(&post.pending).acquire_owned().await.map_err(|_| Stopped)?;
+        let slot = post.slots.acquire(to).await;
         let (sender, outcome) = oneshot::channel();
         let sent = self.handle().command(move |full, cx| {
+            if sender.is_closed() {
+                return Ok(());
+            }
             let id = full.send(cx, to, letter).expect("each node has a mailbox")?;
             if let Some(queues) = &mut *post.queues() {
-                queues.senders.insert(id, (sender, permit));
+                queues.senders.insert(id, (sender, slot));
             }
             Ok::<_, Undelivered>(())
         });

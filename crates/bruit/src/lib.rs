@@ -96,6 +96,7 @@ mod mismatch;
 mod node;
 mod operator_log;
 mod own;
+mod release;
 mod request;
 #[cfg(feature = "ring")]
 pub mod ring;

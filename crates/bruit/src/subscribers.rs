@@ -101,6 +101,12 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
         let (queue, taken) = channel(kept);
         let lost = Arc::default();
         if let Some(all) = self.all().as_mut() {
+            // A quiet node sends no event that would remove dropped subscribers. Doing it before the list grows takes amortised
+            // constant time.
+            if all.len() == all.capacity() {
+                all.retain(|one| !one.queue.is_closed());
+                all.reserve(all.len());
+            }
             all.push(Subscriber { queue, lost: Arc::clone(&lost) });
         }
         Events { queue: taken, lost }
@@ -164,6 +170,13 @@ mod tests {
         assert_eq!(rest, [News::Event(1), News::Lagged(2)]);
         let mut late = all.add();
         assert!(matches!(late.poll(&mut Context::from_waker(std::task::Waker::noop())), Poll::Ready(None)), "it is over");
+    }
+
+    #[test]
+    fn dropped_subscribers_do_not_accumulate_without_events() {
+        let all = Subscribers::<News<u8>>::default();
+        (0..1000).for_each(|_| drop(all.add()));
+        assert!(all.all().as_ref().is_some_and(|all| all.len() <= 8));
     }
 
     #[test]

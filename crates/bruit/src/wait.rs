@@ -3,6 +3,7 @@
 use crate::error::{CallError, Stopped};
 use crate::event::{Event, say};
 use crate::node::Node;
+use crate::release::ReleaseOnDrop;
 use bruit_proto::{PeerId, Peers};
 use bruit_stacks::Full;
 use bruit_stacks::events::{Covered, EventId, Events, Filter};
@@ -109,7 +110,7 @@ impl Node {
     /// # Errors
     /// [`CallError`] as for [`event`](Node::event); a deadline that passes is no error: see [`Waited::met`].
     ///
-    /// Cancellation: it was said, or not; who has it is reported in vain for a minute at most.
+    /// Cancellation: the event may have been sent; the node stops collecting reports for it.
     pub async fn event_wait(
         &self,
         group: Filter,
@@ -123,11 +124,14 @@ impl Node {
         }
         let mut news = self.events();
         let (name, payload) = (name.to_owned(), payload.as_ref().to_vec());
+        let orders = self.handle().orders().clone();
         let said = say(self.handle(), move |full, cx| {
             let (addressed, group) = (addressed(full, &group, share), group.clone());
-            full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group)).map(|id| (id, addressed))
+            let id = full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
+            let slot = ReleaseOnDrop::new(orders.clone(), move |full, cx| full.in_events(cx, |events, _| events.forget(id)));
+            Ok((id, addressed, slot))
         });
-        let (id, addressed) = said.await?;
+        let (id, addressed, _slot) = said.await?;
         let start = Instant::now();
         let end = start + deadline.min(Node::EVENT_WAIT_MAX);
         let mut seen = None;
@@ -135,7 +139,6 @@ impl Node {
             seen = self.handle().look(move |full| full.events().covered(id)).await?.or(seen);
             let waited = waited(id, &addressed, seen.as_ref(), share, start.elapsed());
             if waited.met || Instant::now() >= end {
-                self.handle().command(move |full, cx| full.in_events(cx, |events, _| events.forget(id))).await?;
                 return Ok(waited);
             }
             let more = async {

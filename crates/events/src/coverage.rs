@@ -45,6 +45,8 @@ impl<S: Spread> Events<S> {
     /// This node waits for it no more; whoever reports is told so, and falls silent.
     pub fn forget(&mut self, id: EventId) {
         self.covers.iter_mut().filter(|cover| cover.id == id).for_each(Cover::end);
+        // An event that is still held back has no cover yet, and must not get one.
+        self.held.iter_mut().filter(|event| event.stamp.id == id).for_each(|event| event.wait = Wait::No);
     }
 
     /// How far news is covered: named in small clusters.

@@ -9,7 +9,7 @@ use crate::message::Message;
 use crate::name::Name;
 use crate::replicas::choose;
 use bruit_kit::{Set, Version};
-use bruit_proto::{Duration, PeerId, Time, mutant};
+use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most writes that wait for acknowledgements.
@@ -174,6 +174,15 @@ impl Request {
 }
 
 impl Kv {
+    /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the local disk. The write keeps
+    /// replicating. Does nothing if the write is complete.
+    pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
+        if let Some(write) = self.writes.iter_mut().find(|write| write.id == id) {
+            write.wanted = 1;
+            self.flush(cx);
+        }
+    }
+
     pub(crate) fn on_have(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<Version<Name>>) {
         if !self.may_acknowledge(peer, versions.is_empty()) {
             return;

@@ -2,6 +2,7 @@
 
 use super::{Ack, Database, Expected, Refused, Safe, Stamp, Written};
 use crate::error::{CallError, Stopped};
+use crate::release::ReleaseOnDrop;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Accepted, MAX_CHANGES, Order, Row};
@@ -265,24 +266,29 @@ impl Database<'_> {
     /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes confirmed it in time.
     /// - The node has no database, or has stopped.
     ///
-    /// Cancellation: the write may or may not be applied.
+    /// Cancellation: the write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
     pub async fn write(&self, write: Write) -> Result<Written, CallError> {
         let waiters = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
         let ack = write.ack;
         let changes = write.validate()?;
         let (report, outcome) = oneshot::channel();
+        let orders = self.handle.orders().clone();
         let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            let accepted = apply(full, cx, changes, ack)?;
+            let Some(accepted) = apply(full, cx, changes, ack)? else { return Ok(None) };
             // The outcome is reported in a later turn.
-            if let Some(accepted) = &accepted {
-                waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
-            }
-            Ok::<_, CallError>(accepted)
+            let id = accepted.id;
+            waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(id, report);
+            let slot =
+                ack.map(|_| ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))));
+            Ok::<_, CallError>(Some((accepted, slot)))
         };
-        let Some(accepted) = self.handle.command(submit).await?? else {
+        let Some((accepted, slot)) = self.handle.command(submit).await?? else {
             return Ok(Written { version: Stamp::default(), safe: Safe::default() });
         };
         let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        if let Some(slot) = slot {
+            slot.disarm();
+        }
         let written = Written { version: accepted.stamp, safe };
         if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: ack.map_or(1, |ack| ack.nodes) }) }
     }

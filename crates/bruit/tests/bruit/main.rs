@@ -17,6 +17,7 @@ mod pressure;
 mod programs;
 mod ring;
 mod sealed;
+mod slots;
 mod small_packets;
 mod state;
 mod view;
