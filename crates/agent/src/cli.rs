@@ -34,9 +34,9 @@ pub(crate) struct Cli {
     /// How to print results.
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Text)]
     pub(crate) output: Output,
-    /// Which agent to talk to: its name, its socket's path, or host:port of its --http. The only one that runs unless
-    /// given; also BRUIT_AGENT.
-    #[arg(long, global = true, value_name = "NAME|PATH|HOST:PORT")]
+    /// Which agent to talk to: its name, its socket's path, or its --http address as host:port or a URL. The default is
+    /// BRUIT_AGENT, or else the only agent on this machine.
+    #[arg(long, global = true, value_name = "NAME|PATH|URL")]
     pub(crate) agent: Option<String>,
 }
 
@@ -48,7 +48,7 @@ const EXITS: &str = "Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 no agent reach
 pub(crate) enum Output {
     /// For people.
     Text,
-    /// For programs: one value.
+    /// For programs: one value, or one a line if the command has several results.
     Json,
     /// For programs: one object a line, also of a list.
     Jsonl,
@@ -72,7 +72,14 @@ pub(crate) enum Format {
 
 /// What was typed. A negative number is a value wherever there is one: no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches = with_numbers(Cli::command()).get_matches();
+    let matches = with_numbers(Cli::command()).try_get_matches().unwrap_or_else(|error| {
+        if error.use_stderr() {
+            error.exit();
+        }
+        // The help or the version. `exit` would ignore a failure to print them.
+        crate::output::checked(error.print());
+        std::process::exit(0)
+    });
     Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
 }
 
@@ -119,7 +126,7 @@ pub(crate) enum Command {
     /// Print the manual page, or write one for each command into a folder.
     Man {
         /// The folder.
-        #[arg(long)]
+        #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
 }

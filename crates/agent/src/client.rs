@@ -245,9 +245,7 @@ fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Fa
         Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) if value["of"] == 0 => {
             ExitCode::from(Failure::NOT_FOUND)
         }
-        Client::Aggregate(_) if value["missing"].as_array().is_some_and(|all| !all.is_empty()) => {
-            ExitCode::from(Failure::PARTIAL)
-        }
+        Client::Aggregate(_) if value["answered"].as_u64() < value["of"].as_u64() => ExitCode::from(Failure::PARTIAL),
         _ => ExitCode::SUCCESS,
     })
 }
@@ -292,9 +290,28 @@ async fn follow(
         let mut out = std::io::stdout().lock();
         match writeln!(out, "{line}").and_then(|()| out.flush()) {
             Err(e) if e.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-            Err(e) => return Err(Failure::new(Failure::FAILED, e.to_string())),
+            Err(e) => return Err(Failure::new(Failure::FAILED, format!("cannot write to standard output: {e}"))),
             Ok(()) => {}
         }
     }
     Err(Failure::new(Failure::UNREACHABLE, NODE_GONE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::{Cli, Command};
+    use clap::Parser;
+
+    /// With partial membership, nodes that are not neighbours are counted but not named.
+    #[test]
+    fn an_incomplete_aggregate_exits_5_even_if_no_node_is_named() {
+        for line in ["bruit agg get jobs", "bruit agg ls"] {
+            let Command::Client(command) = Cli::parse_from(line.split(' ')).command else { panic!("{line}") };
+            for (answered, code) in [(11, Failure::PARTIAL), (12, 0)] {
+                let value = json!({ "answered": answered, "of": 12, "missing": [], "unnamed": 12 - answered });
+                assert_eq!(answer(&command, Reply { status: 200, value }, Output::Json).unwrap(), ExitCode::from(code));
+            }
+        }
+    }
 }

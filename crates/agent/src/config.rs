@@ -16,6 +16,9 @@ pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Form
     match settings::load(options, None) {
         Ok(loaded) => {
             doubt(&loaded);
+            for obstacle in loaded.local_obstacles() {
+                eprintln!("warning: an agent would not start on this machine as this user: {obstacle}");
+            }
             match format {
                 Format::Text => println!("the settings are good"),
                 Format::Json => output::json(&json!({ "valid": true, "faults": [] })),

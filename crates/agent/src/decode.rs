@@ -5,9 +5,11 @@ mod pcap;
 mod reader;
 
 use crate::cli::{DecodeOptions, Format};
+use crate::files::UnusableFile;
 use crate::output;
 use anyhow::{Context, Result};
 use bruit_daemon::BAD_CONFIG;
+use pcap::{Skipped, Skips};
 use reader::{Decoded, Reader};
 use serde_json::json;
 use std::fmt;
@@ -53,30 +55,38 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     let source: Box<dyn Read> = if options.file.as_os_str() == "-" {
         Box::new(std::io::stdin())
     } else {
-        Box::new(File::open(&options.file).with_context(|| format!("cannot open {name}"))?)
+        Box::new(File::open(&options.file).context(UnusableFile::new("open", &options.file))?)
     };
-    source.take(LONGEST + 1).read_to_end(&mut input).with_context(|| format!("cannot read {name}"))?;
-    anyhow::ensure!(input.len() as u64 <= LONGEST, "{name} is longer than {} MiB: cut it", LONGEST >> 20);
+    source.take(LONGEST + 1).read_to_end(&mut input).context(UnusableFile::new("read", &options.file))?;
+    if input.len() as u64 > LONGEST {
+        let error = anyhow::anyhow!("it is longer than {} MiB: split it, for example with editcap", LONGEST >> 20);
+        return Err(error.context(UnusableFile::new("read", &options.file)));
+    }
     let keys = options.key_file.as_deref().map(bruit::read_keys).transpose()?;
-    let (found, mut bad) = if pcap::is_pcap(&input) { pcap::read(&input) } else { hex::read(&input) };
+    let mut skips = Skips::new();
+    let (found, mut bad) = if pcap::is_pcap(&input) { pcap::read(&input, &mut skips) } else { hex::read(&input) };
     let mut reader = Reader::new(keys, options, &found);
-    let mut foreign = 0;
+    let mut decoded = 0;
     for one in &found {
         match (reader.read(&one.bytes), one.at) {
-            (Ok(told), _) => print(one, &told, format),
-            // A capture holds what else was said, too.
-            (Err(_), Place::Packet(_)) => foreign += 1,
+            (Ok(told), _) => {
+                print(one, &told, format);
+                decoded += 1;
+            }
+            // A capture may contain other traffic.
+            (Err(_), Place::Packet(_)) => *skips.entry(Skipped::Foreign).or_default() += 1,
             (Err(wrong), at) => bad.push((at, wrong.to_string())),
         }
     }
-    if foreign > 0 {
-        eprintln!("bruit: {foreign} UDP packets are none of bruit's, or damaged");
+    for (reason, count) in &skips {
+        eprintln!("bruit: skipped {count} packet{}: {reason}", if *count == 1 { "" } else { "s" });
     }
+    let is_unreadable = decoded == 0 && skips.keys().any(|reason| reason.is_unreadable());
     bad.sort_by_key(|(at, _)| match at {
         Place::Line(n) | Place::Packet(n) => *n,
     });
     bad.iter().for_each(|(at, wrong)| eprintln!("bruit: {name}, {at}: {wrong}"));
-    Ok(if bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(BAD_CONFIG) })
+    Ok(if bad.is_empty() && !is_unreadable { ExitCode::SUCCESS } else { ExitCode::from(BAD_CONFIG) })
 }
 
 fn print(found: &Datagram, told: &Decoded, format: Format) {

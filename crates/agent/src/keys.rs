@@ -1,33 +1,34 @@
 //! `bruit keys`: makes the cluster's keys, and names those that there are.
 
 use crate::cli::Format;
+use crate::files::{self, UnusableFile};
 use crate::output;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bruit::KeyRing;
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// What a new key file may be: read by its owner alone.
-const MODE: u32 = 0o600;
-
-/// Makes a key; its bytes go to standard output, or into a new file, of which the id is shown.
+/// Generates a key. Prints the text of its file, or creates the file `out` and prints the key's id.
 pub(crate) fn generate(out: Option<&Path>, format: Format) -> Result<ExitCode> {
     let mut entropy = [0; 32];
-    getrandom::fill(&mut entropy).context("the operating system gives no entropy")?;
+    getrandom::fill(&mut entropy).context("cannot get entropy from the operating system")?;
     let keys = KeyRing::generate(entropy);
-    let Some(path) = out else {
-        std::io::stdout().write_all(keys.print().as_bytes())?;
-        return Ok(ExitCode::SUCCESS);
-    };
-    let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(path);
-    let mut file = file.with_context(|| format!("cannot make {}", path.display()))?;
-    let written = file.write_all(keys.print().as_bytes()).and_then(|()| file.sync_all());
-    written.with_context(|| format!("cannot write {}", path.display()))?;
-    show(&keys, format);
+    let text = keys.print();
+    match (out, format) {
+        (None, Format::Text) => print!("{}", *text),
+        (None, Format::Json) => output::json(&serde_json::json!({ "keys": ids(&keys), "contents": *text })),
+        (Some(path), _) => {
+            let exists = path.symlink_metadata().is_ok();
+            ensure!(!exists, "{} exists, and a key file is never overwritten: remove it, or choose another name", path.display());
+            files::create_secret(path, text.as_bytes()).context(UnusableFile::new("write", path))?;
+            show(&keys, format);
+        }
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+fn ids(keys: &KeyRing) -> Vec<String> {
+    keys.ids().map(|id| id.to_string()).collect()
 }
 
 /// The ids of a file's keys.
@@ -37,7 +38,7 @@ pub(crate) fn list(file: &Path, format: Format) -> Result<ExitCode> {
 }
 
 fn show(keys: &KeyRing, format: Format) {
-    let ids: Vec<String> = keys.ids().map(|id| id.to_string()).collect();
+    let ids = ids(keys);
     match format {
         Format::Json => output::json(&serde_json::json!({ "keys": ids })),
         Format::Text => print(ids.iter().map(String::as_str)),

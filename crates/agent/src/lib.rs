@@ -1,23 +1,26 @@
 //! The command line: `bruit agent` and the commands that talk to it, `bruit demo`, `bruit bench`, `bruit lab`.
 
+// First, because its printing macros replace the standard ones in all modules below.
+#[macro_use]
+mod output;
+
 mod bench;
 mod cli;
 mod client;
 mod config;
 mod decode;
 mod demo;
+mod files;
 mod keys;
 mod lab;
-mod output;
 
 use bruit_daemon::settings::AgentOptions;
-use clap::CommandFactory;
-use cli::{Cli, Client, Command, Config, Keys};
+use cli::{Client, Command, Config, Keys};
+use std::io::Write;
 use std::process::ExitCode;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
-    output::end_with_reader();
     let cli = cli::parse();
     let lines = cli.output.lines();
     let done = match cli.command {
@@ -42,13 +45,14 @@ pub fn run() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Command::Completion { shell } => {
-            clap_complete::generate(shell, &mut Cli::command(), "bruit", &mut std::io::stdout());
+            output::completion(shell, lines);
             Ok(ExitCode::SUCCESS)
         }
-        Command::Man { dir } => output::manual(dir.as_deref()),
+        Command::Man { dir } => output::manual(dir.as_deref(), lines),
     };
+    output::checked(std::io::stdout().flush());
     done.unwrap_or_else(|error| {
         eprintln!("bruit: {error:#}");
-        ExitCode::FAILURE
+        files::exit_code(&error)
     })
 }

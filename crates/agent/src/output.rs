@@ -1,36 +1,57 @@
 //! What is printed, and how.
 
 use crate::cli::{Cli, Format};
+use crate::files::UnusableFile;
 use anyhow::{Context, Result};
 use clap::CommandFactory;
 use clap::error::ErrorKind;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// A result as one line of JSON.
-pub(crate) fn json(value: &impl Serialize) {
-    println!("{}", serde_json::to_string(value).expect("plain data is JSON"));
+/// Replaces the standard macro in this crate, which would panic if standard output cannot be written.
+macro_rules! print {
+    ($($args:tt)*) => { $crate::output::write(format_args!($($args)*)) };
 }
 
-/// As a shell tells it of a process that SIGPIPE ended: 128 and the signal's number.
-const READER_GONE: i32 = 141;
+/// Replaces the standard macro, like `print!`.
+macro_rules! println {
+    () => { print!("\n") };
+    ($($args:tt)*) => { print!("{}\n", format_args!($($args)*)) };
+}
 
-/// Whoever reads the output may have had enough, as `head` has: that ends the command, without a word.
-pub(crate) fn end_with_reader() {
-    let told = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        let gone = panic
-            .payload()
-            .downcast_ref::<String>()
-            .is_some_and(|said| said.starts_with("failed printing to stdout: Broken pipe"));
-        if gone {
-            std::process::exit(READER_GONE);
+/// Replaces the standard macro. A message that cannot be written is dropped, so that the exit code still reports the outcome.
+macro_rules! eprintln {
+    ($($args:tt)*) => {{
+        use std::io::Write as _;
+        _ = writeln!(std::io::stderr(), $($args)*);
+    }};
+}
+
+/// The status that a shell reports for a process that SIGPIPE ended.
+const BROKEN_PIPE: i32 = 141;
+
+/// Writes to standard output, or ends the process.
+pub(crate) fn write(text: std::fmt::Arguments<'_>) {
+    checked(io::stdout().write_fmt(text));
+}
+
+/// Unwraps the result of a write to standard output. On failure it ends the process, silently if the reader has closed the pipe.
+pub(crate) fn checked<T>(written: io::Result<T>) -> T {
+    written.unwrap_or_else(|error| {
+        if error.kind() == io::ErrorKind::BrokenPipe {
+            std::process::exit(BROKEN_PIPE);
         }
-        told(panic);
-    }));
+        eprintln!("bruit: cannot write to standard output: {error}");
+        std::process::exit(1)
+    })
+}
+
+/// Prints a result as one line of JSON.
+pub(crate) fn json(value: &impl Serialize) {
+    println!("{}", serde_json::to_string(value).expect("plain data is JSON"));
 }
 
 /// Says what is wrong with how the command was given, and ends it.
@@ -73,14 +94,34 @@ pub(crate) fn version(format: Format) {
     }
 }
 
-/// The manual page of `bruit`, or one file for each command.
-pub(crate) fn manual(folder: Option<&Path>) -> Result<ExitCode> {
-    match folder {
-        Some(folder) => {
-            std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
-            clap_mangen::generate_to(Cli::command(), folder).with_context(|| format!("cannot write to {}", folder.display()))?;
+/// Prints a generated text. As JSON it is the only field of an object.
+fn document(field: &str, text: &[u8], format: Format) {
+    let text = String::from_utf8_lossy(text);
+    match format {
+        Format::Text => print!("{text}"),
+        Format::Json => json(&serde_json::json!({ field: text })),
+    }
+}
+
+/// Prints the completion script for a shell.
+pub(crate) fn completion(shell: clap_complete::Shell, format: Format) {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "bruit", &mut script);
+    document("script", &script, format);
+}
+
+/// Prints the manual page of `bruit`, or writes a page for each command into `folder`.
+pub(crate) fn manual(folder: Option<&Path>, format: Format) -> Result<ExitCode> {
+    if let Some(folder) = folder {
+        let written = std::fs::create_dir_all(folder).and_then(|()| clap_mangen::generate_to(Cli::command(), folder));
+        written.context(UnusableFile::new("write to", folder))?;
+        if format == Format::Json {
+            json(&serde_json::json!({ "dir": folder.to_string_lossy() }));
         }
-        None => clap_mangen::Man::new(Cli::command()).render(&mut std::io::stdout())?,
+    } else {
+        let mut page = Vec::new();
+        clap_mangen::Man::new(Cli::command()).render(&mut page)?;
+        document("page", &page, format);
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -3,6 +3,7 @@
 mod aggregate;
 mod events;
 mod kv;
+mod parameters;
 mod peers;
 mod phi;
 mod ping;
@@ -20,6 +21,8 @@ use axum::response::IntoResponse;
 use axum::routing::{delete, get, patch, post, put};
 use bruit_http::{Routes, guarded};
 use std::sync::Arc;
+
+pub use parameters::refuse_undeclared_parameters;
 
 /// All of this for programs: OpenAPI 3.1.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
@@ -81,7 +84,7 @@ pub fn routes() -> Routes<Arc<Agent>> {
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let all = from_fn_with_state(Arc::clone(&agent), peers::needs_all);
     let observed = agent.observer.router();
-    guarded(bruit_http::router(routes(), agent).merge(observed)).layer(all)
+    guarded(refuse_undeclared_parameters(bruit_http::router(routes(), agent).merge(observed))).layer(all)
 }
 
 async fn openapi() -> impl IntoResponse {

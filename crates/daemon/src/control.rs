@@ -13,7 +13,10 @@ pub(super) async fn bind(socket: &Path) -> Result<UnixListener> {
     let size = socket.as_os_str().len();
     let most = crate::socket_path::MAX_PATH;
     if size > most {
-        bail!("the control socket {} has {size} bytes, more than {most}: give a shorter --node", socket.display());
+        bail!(
+            "the control socket {} has {size} bytes, more than {most}: set XDG_RUNTIME_DIR to a shorter path",
+            socket.display()
+        );
     }
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o750).create(folder);
     made.with_context(|| format!("cannot make {}: set XDG_RUNTIME_DIR to a folder of yours", folder.display()))?;

@@ -2,6 +2,7 @@
 
 mod agent;
 mod api;
+mod cgroup;
 mod control;
 pub mod figure;
 mod forward;
@@ -23,7 +24,7 @@ mod standing_queries;
 mod startup;
 mod supervisor;
 
-pub use api::{OPENAPI, routes};
+pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
 pub use ring::become_ready;
 
 use agent::{Agent, Phase};
@@ -34,6 +35,7 @@ use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Loaded, PORT, Settings};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -49,6 +51,15 @@ use tracing::{info, warn};
 const LOG: &str = "bruit::agent";
 /// Settings that cannot be used (EX_CONFIG of sysexits.h).
 pub const BAD_CONFIG: u8 = 78;
+/// The errors of a data directory that starting again does not cure.
+const UNUSABLE_PATH: [ErrorKind; 6] = [
+    ErrorKind::PermissionDenied,
+    ErrorKind::ReadOnlyFilesystem,
+    ErrorKind::NotFound,
+    ErrorKind::NotADirectory,
+    ErrorKind::AlreadyExists,
+    ErrorKind::InvalidFilename,
+];
 /// What waits for the disk when the node stops is waited for so long.
 const DISK: Duration = Duration::from_secs(2);
 /// So many agents run on one machine without being told their ports, from [`PORT`] on.
@@ -76,9 +87,13 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     runtime.shutdown_background();
     supervisor::finish();
     Ok(done.unwrap_or_else(|error| {
-        // Started again it would find the same.
-        let later = matches!(error.downcast_ref(), Some(StartError::DataLater { .. }));
-        last.say(&error, if later { BAD_CONFIG.into() } else { ExitCode::FAILURE })
+        let is_permanent = match error.downcast_ref() {
+            Some(StartError::DataLater { .. }) => true,
+            // A full or failing disk may recover, so a service manager should retry.
+            Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
+            _ => false,
+        };
+        last.say(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
     }))
 }
 
@@ -291,12 +306,14 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
     node.open().await
 }
 
-/// Says of this machine what the system tells; elsewhere than on Linux, nothing.
+/// Offers the built-in gauges that the system can provide, which is none outside Linux.
 async fn offer(node: &Node) -> Result<()> {
-    for (name, read) in [("load1", process::load as fn() -> Result<f64>), ("memory_used", process::used)] {
-        if read().is_ok() {
-            node.aggregate().offer(name, move || read().unwrap_or(f64::NAN)).await?;
-        }
+    if process::load().is_ok() {
+        node.aggregate().offer("load1", || process::load().unwrap_or(f64::NAN)).await?;
+    }
+    let memory = cgroup::MemoryScope::detect();
+    if memory.used().is_ok() {
+        node.aggregate().offer("memory_used", move || memory.used().unwrap_or(f64::NAN)).await?;
     }
     Ok(())
 }

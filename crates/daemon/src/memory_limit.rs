@@ -19,7 +19,7 @@ impl MemoryLimit {
     }
 
     /// Reads `proc` and the cgroup file systems below `root`.
-    fn below(root: &Path) -> Option<MemoryLimit> {
+    pub(crate) fn below(root: &Path) -> Option<MemoryLimit> {
         let read = |file: &str| read_to_string(root.join(file)).unwrap_or_default();
         let machine = crate::process::field(&read("proc/meminfo"), "MemTotal:").ok();
         let machine = machine.map(|kib| MemoryLimit { bytes: kib << 10, file: None });
@@ -34,7 +34,7 @@ impl MemoryLimit {
 }
 
 /// For a line of `mountinfo` that mounts the memory controller: the limit files of this process's group and of its ancestors.
-fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
+pub(crate) fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let (mount, file_system) = mount.split_once(" - ")?;
     let (mut mount, mut file_system) = (mount.split(' ').skip(3).map(unescape), file_system.split(' '));
     let (mount_root, mount_point) = (mount.next()?, PathBuf::from(mount.next()?));

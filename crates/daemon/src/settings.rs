@@ -17,6 +17,7 @@ mod read;
 mod ring;
 mod schema;
 mod setting;
+mod startable;
 mod table;
 mod text;
 mod value;
@@ -47,6 +48,7 @@ use tracing_subscriber::filter::Targets;
 
 /// The prefix of every variable of the environment.
 const PREFIX: &str = "BRUIT_";
+const KEY_FILE: &str = "BRUIT_KEY_FILE";
 /// Variables with that prefix that are no settings of the agent.
 const OTHERS: [&str; 2] = ["BRUIT_AGENT", "BRUIT_CONFIG"];
 
@@ -175,6 +177,12 @@ impl Loaded {
         self.doubts.iter().map(|Fault { message, at, help }| format!("{message} ({at}); {}", help.as_deref().unwrap_or_default()))
     }
 
+    /// Why an agent with these settings would not start on this machine as this user, a line each. These are not faults, because
+    /// settings are often checked for another machine. May block on DNS.
+    pub fn local_obstacles(&self) -> Vec<String> {
+        startable::local_obstacles(&self.settings)
+    }
+
     /// The value of this key, if it is set.
     pub(crate) fn value(&self, key: &Setting) -> Option<&Value> {
         self.values.iter().find(|x| x.0.name == key.name).map(|x| &x.1)
@@ -203,12 +211,17 @@ impl Loaded {
 
 /// Reads all layers; every fault of all of them at once. `running` is the agent that reads them again.
 pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded, Faults> {
+    let variables = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    load_with(options, running, variables.collect())
+}
+
+fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(String, OsString)>) -> Result<Loaded, Faults> {
     let (mut faults, mut doubts) = (Faults::default(), Vec::new());
     let mut layers = vec![defaults()];
     let spoke = running.is_some_and(|running| running.by_file);
     layers.push(file_of(options).map(|path| file::read(&path, spoke, &mut faults)).unwrap_or_default());
-    let variables = std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v)));
-    layers.push(environment(variables, &mut faults, &mut doubts));
+    let has_empty_key_file = variables.iter().any(|(name, value)| name == KEY_FILE && value.is_empty());
+    layers.push(environment(variables.into_iter(), &mut faults, &mut doubts));
     layers.push(options.layer());
     let mut settings = Settings { memory_limit: MemoryLimit::detect(), ..Settings::default() };
     let mut said: BTreeMap<&str, (&'static Setting, Value)> = BTreeMap::new();
@@ -232,15 +245,17 @@ pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded,
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| said.remove(key.name)).collect();
     doubts.extend(kv::exceeds_memory(&settings, &values));
     ring::lacking(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
+    startable::conflicts(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
     if !values.iter().any(|x| x.0.name == "key_file") {
-        guard::unsealed(&settings, &values, running).into_iter().for_each(|fault| faults.add(fault));
+        let empty = (has_empty_key_file && settings.encrypt != Some(Encrypt::Off)).then(guard::empty_key_file);
+        empty.or_else(|| guard::unsealed(&settings, &values, running)).into_iter().for_each(|fault| faults.add(fault));
     }
     if faults.is_empty() { Ok(Loaded { settings, values, tags, schemas, doubts }) } else { Err(faults) }
 }
 
 /// The file of settings.
 pub(crate) fn file_of(options: &AgentOptions) -> Option<PathBuf> {
-    options.config.clone().or_else(|| std::env::var_os("BRUIT_CONFIG").map(PathBuf::from))
+    options.config.clone().or_else(|| std::env::var_os("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
 type Layer = Vec<(&'static Setting, Value)>;
@@ -261,7 +276,7 @@ fn is_slip(word: &str, variable: &str) -> bool {
 
 fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Faults, doubts: &mut Vec<Fault>) -> Layer {
     let mut found = Vec::new();
-    let ours = all.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()));
+    let ours = all.filter(|(name, text)| !text.is_empty() && name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()));
     for (name, text) in ours {
         let word = name[PREFIX.len()..].to_lowercase();
         let at = Location::Word(format!("{name}={}", text.to_string_lossy()));

@@ -25,7 +25,8 @@ fn system() -> PathBuf {
     PathBuf::from("/run/bruit")
 }
 
-/// The socket of the agent of this name. What a file's name should not hold is written as `%XX`.
+/// The socket of the agent of this name. What a file's name should not hold is written as `%XX`. A name that is too long
+/// for a socket is cut short and given a hash of the full name.
 pub fn socket(folder: &Path, name: &str) -> PathBuf {
     let mut file = String::new();
     for (i, byte) in name.bytes().enumerate() {
@@ -34,6 +35,12 @@ pub fn socket(folder: &Path, name: &str) -> PathBuf {
         } else {
             file.push_str(&format!("%{byte:02X}"));
         }
+    }
+    let room = MAX_PATH.saturating_sub(folder.join(SUFFIX).as_os_str().len());
+    if file.len() > room {
+        let hash = format!("{:016x}", bruit::PeerId::named(name).0);
+        file.truncate(file.find('%').unwrap_or(file.len()).min(room.saturating_sub(hash.len())));
+        file.push_str(&hash);
     }
     folder.join(file + SUFFIX)
 }
@@ -82,5 +89,16 @@ mod tests {
             assert_eq!(name(file).as_deref(), Some(node));
         }
         assert_eq!(name("x.txt"), None);
+    }
+
+    #[test]
+    fn long_names_get_distinct_sockets_that_fit() {
+        let folder = Path::new("/run/bruit");
+        let paths = ["n".repeat(127), "n".repeat(128), "é".repeat(64)].map(|node| socket(folder, &node));
+        assert!(paths[0] != paths[1] && paths.iter().all(|path| path.as_os_str().len() <= MAX_PATH));
+        for path in paths {
+            let listed = name(path.file_name().unwrap().to_str().unwrap()).unwrap();
+            assert_eq!(socket(folder, &listed), path);
+        }
     }
 }

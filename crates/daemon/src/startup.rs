@@ -19,6 +19,8 @@ const REQUEST_WAIT: Duration = Duration::from_secs(30);
 /// How long a health check waits: enough for a small data directory, and less than the 1 s timeout of a Kubernetes probe.
 const PROBE_WAIT: Duration = Duration::from_millis(250);
 
+const LOADING: &str = "the agent is starting and has not loaded its data directory yet; try again";
+
 /// The agent's routes, once it has started.
 type Started = watch::Receiver<Option<Router>>;
 
@@ -26,11 +28,12 @@ type Started = watch::Receiver<Option<Router>>;
 /// requests wait for them, so a client that connects early gets the same answer as one that connects later.
 pub(super) fn router() -> (Router, watch::Sender<Option<Router>>) {
     let (routes, started) = watch::channel(None);
+    let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, STARTING, LOADING);
     let loading = Router::new()
         .route("/livez", get(async || "ok\n"))
-        .route("/readyz", get(async || unavailable("not-ready")))
-        .route("/{*path}", any(async || unavailable(STARTING)))
-        .route("/", any(async || unavailable(STARTING)));
+        .route("/readyz", get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", LOADING)))
+        .route("/{*path}", any(starting))
+        .route("/", any(starting));
     (Router::new().fallback(dispatch).with_state((started, guarded(loading))), routes)
 }
 
@@ -43,14 +46,6 @@ async fn dispatch(State((mut started, loading)): State<(Started, Router)>, reque
     let _ = timeout(wait, started.wait_for(Option::is_some)).await;
     let mut router = started.borrow().clone().unwrap_or(loading);
     router.call(request).await.into_response()
-}
-
-fn unavailable(code: &'static str) -> Problem {
-    Problem::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        code,
-        "the agent is starting and has not loaded its data directory yet; try again",
-    )
 }
 
 /// Loads the data directory on this thread, which will run the node, while a temporary thread drives the runtime's tasks.

@@ -42,21 +42,21 @@ impl Caller {
 
     /// Whether this request is for this caller; a problem if not.
     pub(super) fn may(&self, request: &Parts) -> Result<(), Problem> {
-        let denied = |code, why: String| Err(Problem::new(StatusCode::FORBIDDEN, code, why));
         match self {
             Caller::Process { trusted: true, .. } => Ok(()),
-            Caller::Process { user, .. } => denied("denied", format!("user {user} may not use this agent's control socket")),
+            Caller::Process { user, .. } => {
+                Err(Problem::new(StatusCode::FORBIDDEN, "denied", format!("user {user} may not use this agent's control socket")))
+            }
             Caller::Network { loopback, .. } => {
                 let looks = [Method::GET, Method::HEAD].contains(&request.method);
                 if !looks && !loopback {
-                    return denied("read-only", "over the network this agent can be looked at, not changed".into());
+                    let detail = "over the network this agent can be looked at, not changed";
+                    return Err(Problem::new(StatusCode::FORBIDDEN, "read-only", detail));
                 }
                 // A page of somebody else must neither change this agent nor, by a name that leads here, read it.
                 if *loopback && (!is_address(request) || (!looks && is_foreign(request))) {
-                    return denied(
-                        "foreign-page",
-                        "ask by address, as 127.0.0.1 or localhost, and not from somebody else's page".into(),
-                    );
+                    let detail = "ask by address, as 127.0.0.1 or localhost, and not from somebody else's page";
+                    return Err(Problem::new(StatusCode::FORBIDDEN, "foreign-page", detail));
                 }
                 Ok(())
             }

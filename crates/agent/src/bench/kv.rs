@@ -71,8 +71,10 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     let runtime = runtime()?;
     let scratch =
         Scratch(options.dir.clone().unwrap_or_else(std::env::temp_dir).join(format!("bruit-bench-{}", std::process::id())));
-    std::fs::create_dir_all(&scratch.0).with_context(|| format!("no directory {}", scratch.0.display()))?;
+    std::fs::create_dir_all(&scratch.0).context(crate::files::UnusableFile::new("create", &scratch.0))?;
     let figures = runtime.block_on(measure(options.entries, &scratch.0))?;
+    // A failure to print ends the process without running destructors.
+    drop(scratch);
     let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory of an entry, bytes", Some(bytes), 300.0));
     match format {
         Format::Json => output::json(&figures),

@@ -13,6 +13,12 @@ const REMEDY: &str = "run this as the agent's user, as a member of the group tha
 /// The agent of this name or at this path; of none given, the only one that runs. One's own come before the machine's.
 pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
     match which {
+        Some(url) if url.contains("://") => {
+            match parse_url(url).map_err(|why| Failure::new(Failure::USAGE, format!("--agent {url}: {why}")))? {
+                Target::Tcp(address) => at(&address).await,
+                Target::Unix(path) => connect(path).await,
+            }
+        }
         Some(path) if path.contains('/') => connect(Path::new(path)).await,
         Some(name) => match named(name) {
             Ok(Some(path)) => connect(&path).await,
@@ -24,6 +30,28 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
             Err(denied) => Err(denied),
         },
         None => only().await,
+    }
+}
+
+/// Where a URL leads.
+#[derive(Debug, PartialEq, Eq)]
+enum Target<'a> {
+    /// `host:port`.
+    Tcp(String),
+    Unix(&'a Path),
+}
+
+fn parse_url(url: &str) -> Result<Target<'_>, &'static str> {
+    const EXPECTED: &str = "expected http://HOST:PORT without a user, path or query, or unix://PATH";
+    let (scheme, rest) = url.split_once("://").ok_or(EXPECTED)?;
+    let authority = rest.trim_end_matches('/');
+    match scheme.to_ascii_lowercase().as_str() {
+        "unix" if !rest.is_empty() => Ok(Target::Unix(Path::new(rest))),
+        "https" => Err("an agent does not serve TLS: use http://HOST:PORT"),
+        "http" if authority.is_empty() || authority.contains(['/', '?', '#', '@']) => Err(EXPECTED),
+        "http" if is_address(authority) => Ok(Target::Tcp(authority.into())),
+        "http" if !authority.contains(':') || authority.ends_with(']') => Ok(Target::Tcp(format!("{authority}:80"))),
+        _ => Err(EXPECTED),
     }
 }
 
@@ -114,5 +142,23 @@ fn failed(place: &str, error: &io::Error) -> Failure {
             Failure::new(Failure::TIMEOUT, format!("the agent at {place} does not answer; nothing was asked of it"))
         }
         _ => Failure::new(Failure::UNREACHABLE, format!("cannot reach the agent at {place}: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_name_an_address_or_a_socket() {
+        for (url, address) in
+            [("http://a:1", "a:1"), ("HTTP://[::1]:2/", "[::1]:2"), ("http://a", "a:80"), ("http://[::1]", "[::1]:80")]
+        {
+            assert_eq!(parse_url(url), Ok(Target::Tcp(address.into())));
+        }
+        assert_eq!(parse_url("unix:///run/a.sock"), Ok(Target::Unix(Path::new("/run/a.sock"))));
+        for url in ["https://a:1", "http://", "http://a:x", "http://a:1/v1", "http://u@a:1", "ftp://a:1", "unix://"] {
+            assert!(parse_url(url).is_err(), "{url}");
+        }
     }
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
     match command {
         KvCommand::Get { key, trace } => {
             let entry = ask(agent, &get(format!("/v1/kv/{}?trace", escape(key)))).await?;
-            if text { print::kv::value(&entry, *trace).map_err(|e| broken(&e))? } else { output::json(&entry) }
+            if text { output::checked(print::kv::value(&entry, *trace)) } else { output::json(&entry) }
         }
         KvCommand::Put { key, value, ttl, how } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
@@ -171,10 +171,6 @@ fn value_from(typed: &OsStr) -> Result<Vec<u8>, Failure> {
 
 fn unreadable(name: &str, error: &io::Error, help: &str) -> Failure {
     Failure::new(BAD_CONFIG, format!("bruit: cannot read {name}: {error}{help}"))
-}
-
-fn broken(error: &io::Error) -> Failure {
-    Failure::new(Failure::FAILED, format!("standard output: {error}"))
 }
 
 /// Keys in order, a page at a time.

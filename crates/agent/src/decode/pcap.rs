@@ -1,17 +1,55 @@
 //! Captures as tcpdump and Wireshark write them: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any` and raw IP.
 
 use super::{Bad, Datagram, Place};
-use etherparse::{NetSlice, SlicedPacket, TransportSlice};
+use etherparse::{EtherType, NetSlice, SlicedPacket, TransportSlice};
 use pcap_parser::traits::PcapNGPacketBlock;
 use pcap_parser::{Block, Linktype, PcapBlockOwned, PcapError, create_reader};
+use std::collections::BTreeMap;
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 /// What is read at once. A block may be longer: then there is more room.
 const BUFFER: usize = 1 << 20;
 /// The address family in front of a packet on loopback.
 const FAMILY: usize = 4;
-/// Linux's `any`, second version: 20 bytes, of which the first two are the protocol.
-const SLL2: (i32, usize) = (276, 20);
+/// The link type of Linux cooked captures, version 2.
+const LINUX_SLL2: Linktype = Linktype(276);
+
+/// Why a packet of a capture is not printed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Skipped {
+    NotUdp,
+    Foreign,
+    Fragment,
+    Truncated,
+    Malformed,
+    UnknownInterface,
+    LinkType(i32),
+}
+
+/// How many packets were skipped, by reason.
+pub(super) type Skips = BTreeMap<Skipped, usize>;
+
+impl Skipped {
+    /// Whether the packet may be one of bruit's that could not be read.
+    pub(super) fn is_unreadable(self) -> bool {
+        !matches!(self, Skipped::NotUdp | Skipped::Foreign)
+    }
+}
+
+impl fmt::Display for Skipped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Skipped::NotUdp => f.write_str("not UDP"),
+            Skipped::Foreign => f.write_str("UDP of another protocol, or damaged"),
+            Skipped::Fragment => f.write_str("IP fragments are not reassembled"),
+            Skipped::Truncated => f.write_str("truncated by the snapshot length; capture again with `tcpdump -s 0`"),
+            Skipped::Malformed => f.write_str("malformed link, IP or UDP header"),
+            Skipped::UnknownInterface => f.write_str("the capture does not describe the interface"),
+            Skipped::LinkType(link) => write!(f, "link type {link} is not supported; capture again with `tcpdump -i any`"),
+        }
+    }
+}
 
 /// Whether these are the first bytes of a capture.
 pub(super) fn is_pcap(input: &[u8]) -> bool {
@@ -47,7 +85,7 @@ fn per_second(resolution: u8) -> u128 {
     }
 }
 
-pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
+pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<Bad>) {
     let (mut capture, mut bad) = (Capture::default(), Vec::new());
     let mut reader = match create_reader(BUFFER, input) {
         Ok(reader) => reader,
@@ -57,7 +95,9 @@ pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
     let ended = loop {
         let more = match reader.next() {
             Ok((read, block)) => {
-                capture.take(&block);
+                if let Err(reason) = capture.take(&block) {
+                    *skips.entry(reason).or_default() += 1;
+                }
                 reader.consume(read);
                 false
             }
@@ -87,16 +127,16 @@ struct Capture {
 }
 
 impl Capture {
-    fn take(&mut self, block: &PcapBlockOwned<'_>) {
+    fn take(&mut self, block: &PcapBlockOwned<'_>) -> Result<(), Skipped> {
         match block {
             PcapBlockOwned::LegacyHeader(header) => {
                 let per_second = if header.is_nanosecond_precision() { 1_000_000_000 } else { 1_000_000 };
                 self.interfaces = vec![Interface { link: header.network, per_second, offset: 0 }];
             }
             PcapBlockOwned::Legacy(packet) => {
-                let Some(interface) = self.interfaces.first().copied() else { return };
+                let interface = self.next_packet(0)?;
                 let micros = interface.micros(u64::from(packet.ts_usec));
-                self.packet(interface.link, u64::from(packet.ts_sec) * 1_000_000 + micros, packet.data);
+                self.packet(interface.link, u64::from(packet.ts_sec) * 1_000_000 + micros, packet.data, packet.origlen)?;
             }
             PcapBlockOwned::NG(Block::SectionHeader(_)) => self.interfaces.clear(),
             PcapBlockOwned::NG(Block::InterfaceDescription(one)) => self.interfaces.push(Interface {
@@ -105,44 +145,63 @@ impl Capture {
                 offset: one.if_tsoffset,
             }),
             PcapBlockOwned::NG(Block::EnhancedPacket(packet)) => {
-                let Some(interface) = self.interfaces.get(packet.if_id as usize).copied() else { return };
+                let interface = self.next_packet(packet.if_id)?;
                 let micros = interface.micros(u64::from(packet.ts_high) << 32 | u64::from(packet.ts_low));
-                self.packet(interface.link, micros, packet.packet_data());
+                self.packet(interface.link, micros, packet.packet_data(), packet.origlen)?;
             }
             PcapBlockOwned::NG(Block::SimplePacket(packet)) => {
-                let Some(interface) = self.interfaces.first().copied() else { return };
-                self.packet(interface.link, 0, packet.packet_data());
+                let interface = self.next_packet(0)?;
+                self.packet(interface.link, 0, packet.packet_data(), packet.origlen)?;
             }
             PcapBlockOwned::NG(_) => {}
         }
+        Ok(())
     }
 
-    fn packet(&mut self, link: Linktype, micros: u64, data: &[u8]) {
+    /// Counts a packet, and returns the interface that captured it.
+    fn next_packet(&mut self, interface: u32) -> Result<Interface, Skipped> {
         self.packets += 1;
-        if let Some((from, to, bytes)) = datagram(link, data) {
-            self.found.push(Datagram { at: Place::Packet(self.packets), seen: Some((micros, from, to)), bytes });
-        }
+        self.interfaces.get(interface as usize).copied().ok_or(Skipped::UnknownInterface)
+    }
+
+    fn packet(&mut self, link: Linktype, micros: u64, data: &[u8], original_length: u32) -> Result<(), Skipped> {
+        let (from, to, bytes) = datagram(link, data).map_err(|reason| match reason {
+            Skipped::Malformed if data.len() < original_length as usize => Skipped::Truncated,
+            _ => reason,
+        })?;
+        self.found.push(Datagram { at: Place::Packet(self.packets), seen: Some((micros, from, to)), bytes });
+        Ok(())
     }
 }
 
-/// The UDP datagram in this frame, if it holds a whole one.
-fn datagram(link: Linktype, data: &[u8]) -> Option<(SocketAddr, SocketAddr, Vec<u8>)> {
+/// The UDP datagram in a frame: source, destination and payload.
+fn datagram(link: Linktype, data: &[u8]) -> Result<(SocketAddr, SocketAddr, Vec<u8>), Skipped> {
+    let split = |header: usize| data.split_at_checked(header).ok_or(Skipped::Malformed);
+    // A cooked header has the same layout for every hardware type, so only its protocol field matters.
+    let cooked = |length: usize, protocol: usize| {
+        let (header, packet) = split(length)?;
+        Ok(SlicedPacket::from_ether_type(EtherType(u16::from_be_bytes([header[protocol], header[protocol + 1]])), packet))
+    };
     let packet = match link {
-        Linktype::ETHERNET => SlicedPacket::from_ethernet(data).ok()?,
-        Linktype::NULL | Linktype::LOOP => SlicedPacket::from_ip(data.get(FAMILY..)?).ok()?,
-        Linktype::LINUX_SLL => SlicedPacket::from_linux_sll(data).ok()?,
-        Linktype(number) if number == SLL2.0 => SlicedPacket::from_ip(data.get(SLL2.1..)?).ok()?,
-        Linktype::RAW | Linktype::IPV4 | Linktype::IPV6 => SlicedPacket::from_ip(data).ok()?,
-        _ => return None,
+        Linktype::ETHERNET => SlicedPacket::from_ethernet(data),
+        Linktype::NULL | Linktype::LOOP => SlicedPacket::from_ip(split(FAMILY)?.1),
+        Linktype::LINUX_SLL => cooked(16, 14)?,
+        LINUX_SLL2 => cooked(20, 0)?,
+        Linktype::RAW | Linktype::IPV4 | Linktype::IPV6 => SlicedPacket::from_ip(data),
+        Linktype(other) => return Err(Skipped::LinkType(other)),
     };
-    let (from, to): (IpAddr, IpAddr) = match packet.net? {
-        NetSlice::Ipv4(ip) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
-        NetSlice::Ipv6(ip) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
-        NetSlice::Arp(_) => return None,
+    let packet = packet.map_err(|_| Skipped::Malformed)?;
+    if packet.is_ip_payload_fragmented() {
+        return Err(Skipped::Fragment);
+    }
+    let (from, to): (IpAddr, IpAddr) = match packet.net {
+        Some(NetSlice::Ipv4(ip)) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
+        Some(NetSlice::Ipv6(ip)) => (ip.header().source_addr().into(), ip.header().destination_addr().into()),
+        Some(NetSlice::Arp(_)) | None => return Err(Skipped::NotUdp),
     };
-    let Some(TransportSlice::Udp(udp)) = packet.transport else { return None };
+    let Some(TransportSlice::Udp(udp)) = packet.transport else { return Err(Skipped::NotUdp) };
     let ends = (SocketAddr::new(from, udp.source_port()), SocketAddr::new(to, udp.destination_port()));
-    Some((ends.0, ends.1, udp.payload().to_vec()))
+    Ok((ends.0, ends.1, udp.payload().to_vec()))
 }
 
 #[cfg(test)]
@@ -151,6 +210,10 @@ mod tests {
     use etherparse::PacketBuilder;
 
     const SAID: &[u8] = b"a datagram";
+
+    fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
+        super::read(input, &mut Skips::new())
+    }
 
     fn ethernet() -> Vec<u8> {
         let mut out = Vec::new();
@@ -187,6 +250,39 @@ mod tests {
             let (micros, from, to) = found[1].seen.expect("seen");
             assert_eq!((found[1].at, &found[1].bytes[..], micros), (Place::Packet(3), SAID, 5_000_007));
             assert_eq!((from.port(), to.port()), (7946, 7947));
+        }
+    }
+
+    #[test]
+    fn cooked_captures_are_read_for_every_hardware_type() {
+        for hardware in [1_u16, 772, 65_534] {
+            for (protocol, packet) in [(0x0800_u16, &ethernet()[14..]), (0x86DD, &ipv6())] {
+                let (hardware, protocol) = (hardware.to_be_bytes(), protocol.to_be_bytes());
+                let v1 = [&[0; 2][..], &hardware, &[0; 10], &protocol, packet].concat();
+                let v2 = [&protocol[..], &[0; 6], &hardware, &[0; 10], packet].concat();
+                for file in [pcap(113, &[v1]), pcap(276, &[v2])] {
+                    assert_eq!(read(&file).0[0].bytes, SAID);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn every_packet_is_returned_or_counted() {
+        let patched = |at: usize, byte: u8| [&ethernet()[..at], &[byte], &ethernet()[at + 1..]].concat();
+        let mut truncated = pcap(1, &[ethernet()[..40].to_vec()]);
+        truncated[36] = ethernet().len() as u8;
+        for (file, reason) in [
+            (pcap(1, &[patched(23, 47)]), Skipped::NotUdp),
+            (pcap(1, &[patched(12, 0x90)]), Skipped::NotUdp),
+            (pcap(1, &[patched(20, 0x20)]), Skipped::Fragment),
+            (pcap(1, &[vec![1, 2, 3]]), Skipped::Malformed),
+            (pcap(105, &[ethernet()]), Skipped::LinkType(105)),
+            (truncated, Skipped::Truncated),
+        ] {
+            let mut skips = Skips::new();
+            assert!(super::read(&file, &mut skips).0.is_empty());
+            assert_eq!(skips, Skips::from([(reason, 1)]));
         }
     }
 

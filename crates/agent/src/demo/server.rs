@@ -24,7 +24,9 @@ pub(crate) struct Served {
 /// Serves the page at `at`; where that is.
 pub(super) async fn serve(at: &str, served: Served) -> Result<(Server, SocketAddr)> {
     let router = served.observer.router().merge(router(routes(), served));
-    Server::at(at, router).await.with_context(|| format!("cannot serve the page at {at}"))
+    Server::at(at, bruit_daemon::refuse_undeclared_parameters(router))
+        .await
+        .with_context(|| format!("cannot serve the page at {at}"))
 }
 
 /// What only the demo serves.

@@ -81,7 +81,7 @@ fn tell(options: &CheckOptions, report: &Report, format: Format) -> Result<()> {
 
 /// Writes a case into the current folder; the file's name.
 fn write(case: &Case, file: &str) -> Result<String> {
-    std::fs::write(file, case.text()).with_context(|| format!("cannot write {file}"))?;
+    crate::files::overwrite(Path::new(file), &case.text())?;
     Ok(file.into())
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
     let told = replay::Options { packets: options.packets, ..replay::Options::default() };
     let violation = match replay::run(&case, told, &mut *story) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
-        result => result?,
+        result => output::checked(result),
     };
     if format == Format::Json {
         output::json(&json!({ "seed": case.seed, "violation": violation.as_ref().map(ToString::to_string) }));

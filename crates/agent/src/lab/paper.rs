@@ -2,7 +2,7 @@
 
 use crate::cli::{Format, PaperOptions, Papers};
 use crate::output::{self, progress, threads};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
 use bruit_lab::paper::{Bound, Paper, Seen, Verdict};
@@ -46,7 +46,7 @@ fn one(entry: &Entry, how: &Papers, options: &PaperOptions, format: Format) -> R
         }
     }
     if let Some(file) = &options.svg {
-        std::fs::write(file, picture.svg()).with_context(|| format!("cannot write {}", file.display()))?;
+        crate::files::overwrite(file, &picture.svg())?;
     }
     Ok(ok)
 }

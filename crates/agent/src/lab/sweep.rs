@@ -4,6 +4,7 @@ mod report;
 pub(crate) mod table;
 
 use crate::cli::{Format, ReplayOptions, SweepOptions};
+use crate::files::UnusableFile;
 use crate::lab::experiment::{print, show};
 use crate::lab::memory;
 use crate::output::{self, progress, threads};
@@ -36,12 +37,12 @@ pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
         return match out.write_all(&kind.head()?).map_err(Into::into).and_then(|()| write(&sweep, &runs, threads, kind, &mut out))
         {
             Err(error) if is_gone(&error) => Ok(ExitCode::SUCCESS),
-            done => done.map(|()| ExitCode::SUCCESS),
+            done => done.context("cannot write to standard output").map(|()| ExitCode::SUCCESS),
         };
     };
     match open(path, &sweep, &runs) {
         Ok((kind, mut file, done)) => write(&sweep, &runs[done..], threads, kind, &mut file)
-            .with_context(|| format!("cannot write {}", path.display()))
+            .context(UnusableFile::new("write", path))
             .map(|()| ExitCode::SUCCESS),
         Err(error) => Ok(bad_file(&error)),
     }
@@ -73,13 +74,16 @@ fn open(path: &Path, sweep: &Sweep, runs: &[u64]) -> Result<(Kind, File, usize)>
             None => bail!("{name} is of another shard: it has run {}, which is not of this one", row.run),
         }
     }
-    let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
-    file.set_len(whole)?;
-    file.seek(SeekFrom::End(0))?;
-    if whole == 0 {
-        file.write_all(&kind.head()?)?;
-    }
-    Ok((kind, file, rows.len()))
+    let prepare = || {
+        let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+        file.set_len(whole)?;
+        file.seek(SeekFrom::End(0))?;
+        if whole == 0 {
+            file.write_all(&kind.head()?)?;
+        }
+        anyhow::Ok(file)
+    };
+    Ok((kind, prepare().context(UnusableFile::new("write", path))?, rows.len()))
 }
 
 /// Whether what there is of a file without a whole line is how a sweep's begins.

@@ -168,5 +168,14 @@ fn bad_input_is_named_by_its_line_and_the_rest_is_printed() {
     let lines: Vec<&str> = wrong.lines().collect();
     assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is no hex"), "{wrong}");
     assert!(lines[1].contains("line 5: sealed packet too short"), "{wrong}");
-    assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(1));
+    assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(78));
+}
+
+#[test]
+fn a_capture_of_which_nothing_can_be_read_is_an_error() {
+    // A pcap header for Ethernet, and a packet of which 4 of 100 bytes were captured.
+    let capture = [0xA1B2_C3D4_u32, 0x0004_0002, 0, 0, 4, 1, 0, 0, 4, 100, 0].map(u32::to_le_bytes).concat();
+    let out = decode(&[], &capture);
+    assert_eq!(out.status.code(), Some(78));
+    assert!(text(&out.stderr).contains("skipped 1 packet: truncated"), "{}", text(&out.stderr));
 }

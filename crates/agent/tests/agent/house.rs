@@ -2,5 +2,6 @@
 
 mod documents;
 mod imports;
+mod problems;
 mod repository;
 mod tidy;

@@ -6,6 +6,7 @@
 mod aggregate;
 mod browser;
 mod commands;
+mod contracts;
 mod debian;
 mod decode;
 mod demo;

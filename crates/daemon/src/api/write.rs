@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use bruit::{CallError, Node, Status};
-use bruit_http::{Answer, Body, Caller, NOT_SAFE, Problem, body_json};
+use bruit_http::{Answer, Body, Caller, NOT_SAFE, Problem, Query, body_json};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -44,8 +44,22 @@ struct Leave {
     force: bool,
 }
 
+#[derive(Deserialize)]
+pub(super) struct LeaveQuery {
+    at: Option<String>,
+}
+
 /// Answers when the agent has left. An agent that cannot hand its data over keeps running, unless the leave is forced.
-pub(super) async fn leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+pub(super) async fn leave(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    Query(LeaveQuery { at }): Query<LeaveQuery>,
+    body: Body,
+) -> Answer {
+    if let Some(name) = at.filter(|name| name != agent.node.name()) {
+        let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
+        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-node", detail));
+    }
     // Earlier releases ignored the body.
     let Leave { force } = body_json(&body).unwrap_or_default();
     let leaving = Arc::clone(&agent);

@@ -27,6 +27,15 @@ impl Running {
 const HELP: &str = "`bruit keys generate --out cluster.key` makes a key, `bruit agent --key-file cluster.key` uses it (key_file, \
                     BRUIT_KEY_FILE); on a network whose every host you trust, say `--encrypt off`";
 
+/// An empty variable counts as unset, but this one usually comes from a failed template and must not turn encryption off.
+pub(super) fn empty_key_file() -> Fault {
+    Fault {
+        message: "the variable is empty and no other setting names a key file, so traffic would not be encrypted".into(),
+        at: Location::Word(format!("{}=", super::KEY_FILE)),
+        help: Some("set it to the key file's path, or pass `--encrypt off` to run without encryption".into()),
+    }
+}
+
 /// Without a key: an address that others reach, the wish to seal, or an agent that does.
 pub(super) fn unsealed(settings: &Settings, values: &[(&'static Setting, Value)], running: Option<&Running>) -> Option<Fault> {
     let at = |name: &str| values.iter().find(|x| x.0.name == name).map_or(Location::Word(name.into()), |x| x.1.at.clone());

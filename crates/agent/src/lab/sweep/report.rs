@@ -27,7 +27,7 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
             picture.text().iter().for_each(|line| println!("{line}"));
         }
         if let Some(file) = &options.svg {
-            std::fs::write(file, picture.svg()).with_context(|| format!("cannot write {}", file.display()))?;
+            crate::files::overwrite(file, &picture.svg())?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -1,0 +1,49 @@
+//! Files that commands read and write, and the exit code for one that cannot be used.
+
+use anyhow::{Context, Result};
+use bruit::KeyFileError;
+use bruit_daemon::BAD_CONFIG;
+use std::fmt;
+use std::io::{self, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+/// The context of an error that makes a command exit with 78.
+#[derive(Debug)]
+pub(crate) struct UnusableFile(String);
+
+impl UnusableFile {
+    /// Reads "cannot `action` `path`".
+    pub(crate) fn new(action: &str, path: &Path) -> UnusableFile {
+        UnusableFile(format!("cannot {action} {}", path.display()))
+    }
+}
+
+impl fmt::Display for UnusableFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The exit code of a command that failed with `error`.
+pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
+    if error.is::<UnusableFile>() || error.is::<KeyFileError>() { BAD_CONFIG.into() } else { ExitCode::FAILURE }
+}
+
+/// Writes a file that may already exist, so a retry overwrites what a failed attempt left. The path may name a device or a pipe.
+pub(crate) fn overwrite(path: &Path, contents: &str) -> Result<()> {
+    std::fs::write(path, contents).context(UnusableFile::new("write", path))
+}
+
+/// Creates a file that must not exist and that only its owner can read. It appears complete or not at all, even after a crash.
+pub(crate) fn create_secret(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // A temporary file has mode 0600, and is removed when it is dropped.
+    let mut file = tempfile::Builder::new().prefix(".bruit-").tempfile_in(directory).map_err(|error| error.kind())?;
+    file.as_file_mut().write_all(contents)?;
+    file.as_file().sync_all()?;
+    file.persist_noclobber(path)?;
+    // Best effort: a directory can be writable without being readable.
+    _ = std::fs::File::open(directory).and_then(|directory| directory.sync_all());
+    Ok(())
+}
