@@ -1,6 +1,6 @@
 //! A case: everything that decides one run, in a file. The seed draws it; the file is what is replayed and shrunk.
 
-use bruit_sim::{Delay, Links};
+use bruit_sim::{Bandwidth, Delay, Links};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -161,6 +161,12 @@ pub enum Act {
         node: u32,
         /// For how long, in milliseconds.
         ms: u64,
+    },
+    /// All traffic goes through one link from now on, or no longer.
+    Bottleneck {
+        /// Its rate and queue; absent to remove it.
+        #[serde(default, skip_serializing_if = "is_default")]
+        link: Option<Bandwidth>,
     },
     /// These are cut off from all others, both ways.
     Cut {
@@ -377,6 +383,7 @@ impl Act {
             // More than a slow processor keeps pace with.
             Act::Stream { .. } => true,
             Act::Slow { service_us, .. } => *service_us > KEEPS_PACE_US,
+            Act::Bottleneck { link } => link.is_some(),
             Act::Links { links } => !is_prompt(links),
             _ => false,
         }
@@ -404,7 +411,7 @@ impl Act {
             Act::Claim { node, of } => vec![*node, *of],
             Act::Cut { side } => side.clone(),
             Act::OneWay { from, to } => [from.as_slice(), to].concat(),
-            Act::Heal | Act::Links { .. } => vec![],
+            Act::Heal | Act::Links { .. } | Act::Bottleneck { .. } => vec![],
         }
     }
 }

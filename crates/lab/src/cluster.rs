@@ -87,6 +87,17 @@ pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Ar
     World::new(n, seed, links, make)
 }
 
+/// A world of `n` hosts whose nodes run the protocols of a default agent: endpoint state, aggregates and the key-value store.
+pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
+    let make = move |birth: Birth<'_>| {
+        full_and(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
+            let full = full.with_state(Arc::default(), &birth.disk.restored());
+            with_copy(with_number(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
+        })
+    };
+    World::new(n, seed, links, make)
+}
+
 /// The first `n` hosts run a process each, and all join the first at once; how long until all know all, or have a neighbour where
 /// that is all that they know, if they do in time.
 pub(crate) fn form(world: &mut World<Full>, n: u32, patience: Duration) -> Option<Duration> {

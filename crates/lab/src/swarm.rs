@@ -84,6 +84,10 @@ pub fn draw(seed: u64) -> Case {
     if swarm.dice.below(8) == 0 {
         swarm.streams();
     }
+    swarm.dice = Rng::named(seed, bruit_proto::PeerId::NONE, "bottleneck");
+    if swarm.dice.below(4) == 0 {
+        swarm.bottlenecks();
+    }
     swarm.dice = Rng::named(seed, bruit_proto::PeerId::NONE, "kv");
     let kv = swarm.coin();
     if kv {
@@ -254,6 +258,18 @@ impl Swarm {
                 self.push(at, Act::Clog { node, ms });
                 at += u64::from(self.storms.below(1_000));
             }
+        }
+    }
+
+    /// A link that all nodes share, for 5 to 120 seconds. Its rate is between the idle traffic and 32 times that, and its queue
+    /// holds up to two seconds.
+    fn bottlenecks(&mut self) {
+        for _ in 0..1 + self.dice.below(3) {
+            let (at, span) = (self.between(0, FAULTS - 1_000), self.skewed(5_000, 120_000));
+            let kbit = self.nodes << self.dice.below(6);
+            let queue = (kbit * self.between(100, 2_000) as u32 / 8).max(4_096);
+            self.push(at, Act::Bottleneck { link: Some(Bandwidth { kbit, queue }) });
+            self.push(at + span, Act::Bottleneck { link: None });
         }
     }
 

@@ -5,6 +5,7 @@
 //! bucket. Faults and commands fall between two buckets. So the order of nodes in a bucket cannot matter, and the same
 //! seed gives the same [`trace`](World::trace).
 
+mod bottleneck;
 mod disk;
 mod host;
 mod post;
@@ -14,9 +15,10 @@ mod streams;
 mod tests;
 mod traffic;
 
-use crate::links::{GROUP, HostStatus, Links, Medium, Network, PORT};
+use crate::links::{Bandwidth, GROUP, HostStatus, Links, Medium, Network, PORT};
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
+use bottleneck::Bottleneck;
 use bruit_node::{Node, Now};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Wire, mix};
 use host::Host;
@@ -75,6 +77,7 @@ pub struct Told<E> {
 pub(crate) struct Shared<E> {
     wheel: Wheel<Input>,
     network: Network,
+    bottleneck: Bottleneck,
     told: Vec<Told<E>>,
     story: Option<Vec<(u64, String)>>,
     /// Whether the story tells of packets.
@@ -127,7 +130,17 @@ where
         assert!(links.floor_us >= 100, "a latency of at least 100 µs keeps buckets worth their while");
         let wheel = Wheel::new(u64::from(links.floor_us.min(WIDEST)));
         let network = Network { links: Medium::new(links), ..Network::default() };
-        let shared = Shared { wheel, network, told: Vec::new(), story: None, packets: false, tap: None, flights: None, now: 0 };
+        let shared = Shared {
+            wheel,
+            network,
+            bottleneck: Bottleneck::default(),
+            told: Vec::new(),
+            story: None,
+            packets: false,
+            tap: None,
+            flights: None,
+            now: 0,
+        };
         let mut world = World { seed, hosts: Vec::new(), shared, make: Box::new(make), bucket: Vec::new(), reversed: false };
         (0..n).for_each(|_| {
             world.add();
@@ -358,6 +371,17 @@ where
         self.shared.network.links = Medium::new(links);
     }
 
+    /// Sends all unicast traffic, streams included, through one shared link from now on. `None` removes the limit.
+    pub fn set_bottleneck(&mut self, bandwidth: Option<Bandwidth>) {
+        self.shared.bottleneck.bandwidth = bandwidth;
+    }
+
+    /// The bytes of unicast traffic that all hosts have offered to the network, including headers, acknowledgements and packets
+    /// that the [bottleneck](World::set_bottleneck) dropped.
+    pub fn offered_bytes(&self) -> u64 {
+        self.shared.bottleneck.offered
+    }
+
     /// Runs one command at node `i`, as its user would.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.hosts[i as usize].command(self.shared.now, &mut self.shared, |node, now| node.command(now, f))
@@ -438,6 +462,7 @@ where
 
     /// Lives through the next bucket that starts before `end`; whether there was one.
     fn bucket(&mut self, end: u64) -> bool {
+        self.shared.bottleneck.commit(self.shared.now);
         let mut bucket = std::mem::take(&mut self.bucket);
         let start = self.shared.wheel.take(end, &mut bucket);
         self.shared.now = start.map_or(end, |start| start + self.shared.wheel.width());
@@ -451,6 +476,7 @@ where
                 let of_node = std::iter::from_fn(|| entries.next_if(|e| e.to == to));
                 self.hosts[to as usize].live(start, of_node, &mut self.shared);
             }
+            self.shared.bottleneck.commit(start);
         }
         self.bucket = bucket;
         start.is_some()

@@ -207,6 +207,7 @@ impl<'a> Run<'a> {
     fn end_faults(&mut self) {
         self.calm = true;
         self.heal();
+        self.world.set_bottleneck(None);
         self.world.set_links(Links { floor_us: self.case.links.floor_us, ..Links::default() });
         (0..self.world.len()).for_each(|i| {
             self.world.resume(i);
@@ -256,6 +257,7 @@ impl<'a> Run<'a> {
                 }
             }
             Act::Heal => self.heal(),
+            Act::Bottleneck { link } => self.world.set_bottleneck(*link),
             Act::Links { links } => self.world.set_links(links.clone()),
             Act::Clock { node, ppm, jump_ms } => {
                 self.world.drift(*node, *ppm);

@@ -15,6 +15,7 @@ mod group;
 mod miss;
 mod multicast;
 mod mutants;
+mod overload;
 mod paper;
 mod rounds;
 mod sealed;

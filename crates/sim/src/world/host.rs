@@ -440,6 +440,7 @@ where
             me: self.me,
             at,
             network: &shared.network,
+            bottleneck: &mut shared.bottleneck,
             wheel: &mut shared.wheel,
             dice: &mut self.dice,
             uplink: &mut self.uplink,

@@ -1,4 +1,5 @@
 use super::Flights;
+use super::bottleneck::{Bottleneck, TCP_OVERHEAD, UDP_OVERHEAD};
 use super::traffic::Traffic;
 use crate::links::{Network, Uplink};
 use crate::wheel::{Entry, Wheel};
@@ -50,6 +51,7 @@ pub(crate) struct Post<'a> {
     pub(crate) me: u32,
     pub(crate) at: u64,
     pub(crate) network: &'a Network,
+    pub(crate) bottleneck: &'a mut Bottleneck,
     pub(crate) wheel: &'a mut Wheel<Input>,
     pub(crate) dice: &'a mut Rng,
     pub(crate) uplink: &'a mut Uplink,
@@ -70,9 +72,19 @@ impl Post<'_> {
         self.at(self.at + after.max(self.wheel.width()), self.me, item);
     }
 
-    /// When a segment sent now arrives.
-    pub(crate) fn arrival(&mut self, to: u32) -> u64 {
-        (self.at + self.network.links.latency(self.me, to, self.dice)).max(self.clog(to))
+    /// Queues a segment with this much payload at the bottleneck. Returns its delay there, or `None` if it was dropped.
+    pub(crate) fn enqueue(&mut self, payload: usize) -> Option<u64> {
+        self.bottleneck.send(self.me, self.at, payload + TCP_OVERHEAD)
+    }
+
+    /// Queues a segment without payload that the bottleneck does not drop. Returns its delay there.
+    pub(crate) fn enqueue_reliably(&mut self) -> u64 {
+        self.bottleneck.force(self.me, self.at, TCP_OVERHEAD / 2)
+    }
+
+    /// When a segment arrives that is sent now and waits for `queued` microseconds at the bottleneck.
+    pub(crate) fn arrival(&mut self, to: u32, queued: u64) -> u64 {
+        (self.at + queued + self.network.links.latency(self.me, to, self.dice)).max(self.clog(to))
     }
 
     fn clog(&self, to: u32) -> u64 {
@@ -91,7 +103,10 @@ impl Post<'_> {
             self.flies(to, None);
             return self.traffic.cut += 1;
         }
-        let carried = links.carry((self.me, to), self.at, bytes.len(), self.uplink, self.dice);
+        let carried = links.leave(self.at, bytes.len(), self.uplink).and_then(|left| {
+            let queued = self.bottleneck.send(self.me, self.at, bytes.len() + UDP_OVERHEAD)?;
+            links.cross((self.me, to), left + queued, self.uplink, self.dice)
+        });
         self.arrive(to, carried, Input::Packet(bytes));
     }
 

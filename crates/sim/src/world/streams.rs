@@ -1,7 +1,8 @@
 //! Streams: TCP over the same links. Ordered; what is lost costs time.
 //!
 //! Each side keeps its own half and learns of the other by segments alone, so the two never touch one state and the
-//! order of nodes in a bucket cannot matter. Bandwidth is unlimited.
+//! order of nodes in a bucket cannot matter. Only the shared bottleneck limits their bandwidth; there is no congestion
+//! window.
 
 use super::post::{End, Input, Post, Segment};
 use bruit_proto::{StreamId, Why};
@@ -58,8 +59,8 @@ impl Half {
     }
 
     /// When a segment sent now arrives: after a latency, and after all before it.
-    fn arrival(&mut self, post: &mut Post<'_>, to: u32) -> u64 {
-        self.arrives = self.arrives.max(post.arrival(to));
+    fn arrival(&mut self, post: &mut Post<'_>, to: u32, queued: u64) -> u64 {
+        self.arrives = self.arrives.max(post.arrival(to, queued));
         self.arrives
     }
 }
@@ -199,8 +200,9 @@ impl Streams {
         if let Some(peer) = half.peer.filter(|p| post.network.connects(post.me, *p))
             && !links.loses_segment(post.dice)
             && !links.loses_segment(post.dice)
+            && let Some(queued) = post.enqueue(0)
         {
-            let at = half.arrival(post, peer);
+            let at = half.arrival(post, peer, queued);
             post.at(at, peer, Input::Segment(end.other(), Segment::Syn));
         }
         wait(post, end, half, SYN_TIMEOUT);
@@ -224,13 +226,13 @@ impl Streams {
         let mut sent = 0;
         while let Some(first) = half.out.pop_front() {
             let (segment, rest) = transmit(post, peer, first);
-            if let Some(segment) = segment {
+            if let Some((segment, queued)) = segment {
                 half.tries = 0;
                 match &segment {
                     Segment::Data(bytes) => sent += bytes.len(),
                     _ => half.sent_fin = true,
                 }
-                let at = half.arrival(post, peer);
+                let at = half.arrival(post, peer, queued);
                 post.at(at, peer, Input::Segment(end.other(), segment));
             }
             if let Some(rest) = rest {
@@ -265,21 +267,24 @@ impl Streams {
 /// The kernel of a host on which nothing knows this connection answers; it never answers a reset.
 pub(crate) fn refuse(post: &mut Post<'_>, from: u32, end: End, segment: &Segment) {
     if *segment != Segment::Rst && post.network.connects(post.me, from) {
-        let at = post.arrival(from);
+        let queued = post.enqueue_reliably();
+        let at = post.arrival(from, queued);
         post.at(at, from, Input::Segment(end.other(), Segment::Rst));
     }
 }
 
 /// The kernel answers a SYN, whether or not the process runs. Its loss was drawn with the SYN's.
 pub(crate) fn welcome(post: &mut Post<'_>, from: u32, end: End) {
-    let at = post.arrival(from);
+    let queued = post.enqueue_reliably();
+    let at = post.arrival(from, queued);
     post.at(at, from, Input::Segment(end.other(), Segment::SynAck));
 }
 
 /// Tells the other end that this one is gone, unless both had said goodbye or nothing gets through.
 fn reset(post: &mut Post<'_>, end: End, half: &mut Half) {
     if let Some(peer) = half.peer.filter(|p| half.open && post.network.connects(post.me, *p)) {
-        let at = half.arrival(post, peer);
+        let queued = post.enqueue_reliably();
+        let at = half.arrival(post, peer, queued);
         post.at(at, peer, Input::Segment(end.other(), Segment::Rst));
     }
 }
@@ -291,23 +296,25 @@ fn wait(post: &mut Post<'_>, end: End, half: &mut Half, first: u64) {
     post.later(after, Input::Retry(end));
 }
 
-/// What of this gets through now, and what has to be sent again.
-fn transmit(post: &mut Post<'_>, peer: u32, what: Out) -> (Option<Segment>, Option<Out>) {
-    let links = &post.network.links;
+/// Returns the part that gets through now, with its delay at the bottleneck, and the part that has to be sent again.
+fn transmit(post: &mut Post<'_>, peer: u32, what: Out) -> (Option<(Segment, u64)>, Option<Out>) {
     if !post.network.connects(post.me, peer) {
         return (None, Some(what));
     }
+    let mut send = |payload| if post.network.links.loses_segment(post.dice) { None } else { post.enqueue(payload) };
     match what {
-        Out::Fin if links.loses_segment(post.dice) => (None, Some(Out::Fin)),
-        Out::Fin => (Some(Segment::Fin), None),
+        Out::Fin => send(0).map_or((None, Some(Out::Fin)), |queued| (Some((Segment::Fin, queued)), None)),
         Out::Bytes(mut bytes) => {
-            let segments = bytes.len().div_ceil(SEGMENT);
-            let through = (0..segments).take_while(|_| !links.loses_segment(post.dice)).count();
-            if through == segments {
-                return (Some(Segment::Data(bytes)), None);
+            let (mut sent, mut queued) = (0, 0);
+            while sent < bytes.len() {
+                let payload = SEGMENT.min(bytes.len() - sent);
+                let Some(delay) = send(payload) else {
+                    let rest = bytes.split_off(sent);
+                    return ((sent > 0).then_some((Segment::Data(bytes), queued)), Some(Out::Bytes(rest)));
+                };
+                (sent, queued) = (sent + payload, delay);
             }
-            let rest = bytes.split_off(through * SEGMENT);
-            ((through > 0).then_some(Segment::Data(bytes)), Some(Out::Bytes(rest)))
+            (Some((Segment::Data(bytes), queued)), None)
         }
     }
 }

@@ -1,0 +1,106 @@
+//! Membership on a shared link that is too slow for what failures can cause. All times are virtual.
+
+use bruit_lab::cluster::{agents, join};
+use bruit_proto::Change;
+use bruit_sim::{Bandwidth, Links, World};
+use bruit_stacks::{Event, Full, FullEvent};
+use bruit_swim::Status;
+use std::time::Duration;
+
+const NODES: u32 = 40;
+/// The cluster is idle this long after an overload has ended.
+const RECOVERY: Duration = Duration::from_secs(30);
+/// Forty idle agents need 50 kbit/s, headers included.
+const IDLE_KBIT: u64 = 80;
+
+/// A link whose queue holds one second of traffic.
+fn link(kbit: u32) -> Option<Bandwidth> {
+    Some(Bandwidth { kbit, queue: kbit * 125 })
+}
+
+/// Starts all agents within two seconds.
+fn start(seed: u64, bottleneck: Option<Bandwidth>) -> World<Full> {
+    let mut world = agents(NODES, seed, Links::default());
+    world.set_bottleneck(bottleneck);
+    world.start(0);
+    for i in 1..NODES {
+        world.start(i);
+        join(&mut world, i, &[0]);
+        world.run(Duration::from_millis(50));
+    }
+    world
+}
+
+fn formed(seed: u64) -> World<Full> {
+    let mut world = start(seed, None);
+    world.run(Duration::from_secs(10));
+    world
+}
+
+/// Runs for `span`. Returns the offered load in kbit/s, and how often a node reported a member dead.
+fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
+    world.told();
+    let before = world.offered_bytes();
+    world.run(span);
+    let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
+    let deaths = world.told().iter().filter(|told| is_death(&told.event)).count();
+    ((world.offered_bytes() - before) * 8 / span.as_millis() as u64, deaths)
+}
+
+#[track_caller]
+fn assert_recovers(world: &mut World<Full>) {
+    let step = Duration::from_secs(3);
+    let course: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
+    println!("kbit/s and deaths, every {step:?}: {course:?}");
+    for i in 0..NODES {
+        let alive = world.protocol(i).swim().members().filter(|member| member.status == Status::Alive).count();
+        assert_eq!(alive, NODES as usize, "members alive at node {i}");
+    }
+    let (kbit, deaths) = observe(world, Duration::from_secs(10));
+    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths");
+}
+
+#[test]
+fn a_cold_start_on_a_slow_link_settles() {
+    assert_recovers(&mut start(1, link(1_000)));
+}
+
+#[test]
+fn a_short_partition_on_a_slow_link_settles() {
+    let mut world = formed(2);
+    world.set_bottleneck(link(1_000));
+    world.partition(&Vec::from_iter(0..NODES / 2));
+    world.run(Duration::from_secs(6));
+    world.heal();
+    assert_recovers(&mut world);
+}
+
+#[test]
+fn a_long_partition_on_a_slow_link_settles() {
+    let mut world = formed(3);
+    world.set_bottleneck(link(1_000));
+    world.partition(&Vec::from_iter(0..NODES / 2));
+    world.run(Duration::from_secs(40));
+    world.heal();
+    assert_recovers(&mut world);
+}
+
+/// For a minute the link carries less than the idle traffic.
+#[test]
+fn the_cluster_recovers_from_a_starved_link() {
+    let mut world = formed(4);
+    world.set_bottleneck(link(32));
+    println!("starved: {:?}", observe(&mut world, Duration::from_secs(60)));
+    world.set_bottleneck(link(1_000));
+    assert_recovers(&mut world);
+}
+
+/// A round trip of two seconds is twice the probe period.
+#[test]
+fn high_latency_kills_nobody_and_a_crash_is_still_detected() {
+    let mut world = formed(5);
+    world.set_links(Links { floor_us: 1_000_000, ..Links::default() });
+    assert_eq!(observe(&mut world, Duration::from_secs(60)).1, 0);
+    world.kill(7);
+    assert_eq!(observe(&mut world, Duration::from_secs(90)).1, NODES as usize - 1);
+}
