@@ -44,6 +44,7 @@ where
         }
         (fetching.moves, fetching.stream) = (false, None);
         if let Some(at) = self.open(cx, donor) {
+            cx.label(self.sessions[at].stream, "bootstrap");
             let session = &mut self.sessions[at];
             session.add(Rest { words: vec![fetching.asks()], items: Vec::new() });
             fetching.stream = Some(session.stream);

@@ -67,6 +67,7 @@ where
             return None;
         }
         let stream = cx.open(peer, Class::Bulk, SILENCE);
+        cx.label(stream, "anti-entropy");
         self.counters.opened += 1;
         self.sessions.push(Session::new(stream, Some(peer), true, cx.now));
         Some(self.sessions.len() - 1)

@@ -29,6 +29,7 @@ impl<S: Spread> Events<S> {
         if self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
             self.counters.asked += 1;
             let stream = cx.open(peer, Class::Ask, self.config.deadline);
+            cx.label(stream, "event sync");
             self.sessions.begin(cx.now, stream, peer).state = Difference::salted((cx.rng.bits() >> 32) as u32);
         }
     }

@@ -47,6 +47,7 @@ impl History {
         if self.sessions.may_begin(cx.now, urgent, |stream| cx.close(stream)) {
             self.counters.asked += 1;
             let stream = cx.open(peer, Class::Bulk, self.config.silence);
+            cx.label(stream, "history sync");
             self.sessions.begin(cx.now, stream, peer);
         }
     }

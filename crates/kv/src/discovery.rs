@@ -7,8 +7,11 @@ use crate::replicas::Role;
 use crate::sync::{Awaiting, Input, SyncState};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
-/// The most handshakes that are retried per tick.
-const MAX_RETRIES: usize = 64;
+/// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes retried all their peers at once, a
+/// cold start on a slow link would keep that link too busy for the replies to arrive.
+const PEERS_PER_RETRY: usize = 16;
+/// The fewest and the most handshakes that are retried per tick, if that many are open.
+const RETRIES: (usize, usize) = (4, 64);
 /// Unanswered handshakes are retried with exponential backoff up to this many ticks: the peer may not run the store.
 const MAX_BACKOFF: u32 = 16;
 /// The same limit for a node that is not synced and depends on the answers.
@@ -302,13 +305,14 @@ impl Kv {
         }
         let is_settled = |peer: &PeerId| self.replicas.is_active(*peer) && self.replicas.is_readable(*peer);
         let mut peers: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).filter(|peer| !is_settled(peer)).collect();
-        if peers.len() > MAX_RETRIES {
+        let budget = (cx.peers.len() as usize / PEERS_PER_RETRY).clamp(RETRIES.0, RETRIES.1);
+        if peers.len() > budget {
             let first = cx.rng.below(peers.len() as u32);
             peers.rotate_left(first as usize);
-            // Silent peers first: they are the ones that hold up a decision.
-            peers.sort_by_key(|peer| self.replicas.role(*peer).is_some());
+            // Silent peers hold up a decision, so they go first. One place is left to chance, so that they starve nobody.
+            peers[1..].sort_by_key(|peer| self.replicas.role(*peer).is_some());
         }
-        for peer in peers.into_iter().take(MAX_RETRIES) {
+        for peer in peers.into_iter().take(budget) {
             self.greet(cx, peer);
         }
     }

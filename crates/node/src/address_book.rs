@@ -69,6 +69,10 @@ impl AddressBook {
         };
     }
 
+    pub(crate) fn record(&self, peer: PeerId) -> Option<&Arc<Record>> {
+        self.members.get(&peer)
+    }
+
     /// All records.
     pub(crate) fn records(&self) -> impl Iterator<Item = (PeerId, &Arc<Record>)> {
         self.members.iter().map(|(peer, record)| (*peer, record))

@@ -1,5 +1,7 @@
 use crate::address_book::{AddressBook, Destination};
 use crate::counters::{Counters, Group};
+use crate::diagnostics::Diagnostics;
+use crate::failures::Failure;
 use crate::output::Output;
 use crate::scratch::Scratch;
 use crate::stream::Stream;
@@ -32,6 +34,7 @@ pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) counters: Counters,
     /// None unless somebody watches.
     pub(crate) tap: Option<Box<Tap>>,
+    pub(crate) diagnostics: Option<Box<Diagnostics>>,
     packet: usize,
     pub(crate) group: Option<Box<Group>>,
     receipts: u64,
@@ -50,6 +53,7 @@ impl<P: Protocol> EffectSink<P> {
             scratch: None,
             counters: Counters::default(),
             tap: None,
+            diagnostics: None,
             packet,
             group: group.map(|address| Box::new(Group::new(address))),
             receipts: 0,
@@ -103,6 +107,20 @@ impl<P: Protocol> EffectSink<P> {
     /// Something was done to this stream: it is looked after when the turns are over.
     pub(crate) fn touch(&mut self, stream: StreamId) {
         self.scratch.get_or_insert_default().touch(stream);
+    }
+
+    /// Counts and reports input that is not acceptable.
+    pub(crate) fn reject_from(&mut self, peer: Option<PeerId>, address: Option<SocketAddr>, why: &'static str) {
+        self.counters.reject(why);
+        self.fail((Failure::RECEIVE, why), peer, address);
+    }
+
+    /// Reports a failed exchange and its reason, if the driver logs them.
+    pub(crate) fn fail(&mut self, what: (&'static str, &'static str), peer: Option<PeerId>, address: Option<SocketAddr>) {
+        if let Some(failures) = self.diagnostics.as_mut().and_then(|diagnostics| diagnostics.failures.as_mut()) {
+            let address = address.or_else(|| self.book.find(peer?));
+            failures.add(self.now, what, peer.filter(|peer| *peer != PeerId::NONE), address);
+        }
     }
 
     fn count(&mut self) {
@@ -264,8 +282,18 @@ where
         self.envelope.know(peer, record.map(|r| r.session()), self.book.find(peer));
     }
 
-    fn reject(&mut self, _: Origin, why: &'static str) {
-        self.counters.reject(why);
+    fn reject(&mut self, from: Origin, why: &'static str) {
+        self.reject_from(from.peer, None, why);
+    }
+
+    fn label(&mut self, stream: StreamId, exchange: &'static str) {
+        if let Some((name, _)) = self.streams.get(stream).and_then(|s| s.purpose.as_mut()) {
+            *name = exchange;
+        }
+    }
+
+    fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
+        self.fail((exchange, reason), Some(peer), None);
     }
 
     fn notify(&mut self, event: P::Event) {

@@ -19,11 +19,15 @@
 //! * `settle`: what happens after the turns of an entry: streams filled and flushed, packets closed;
 //! * `counters`: what came, went and was dropped;
 //! * `mismatches`: with whom this node cannot talk, and why;
+//! * `failures`: failed exchanges, for the log; `blocked_dials`: whether TCP is blocked;
 //! * `tap`: what packets say, for whoever watches.
 
 mod address_book;
+mod blocked_dials;
 mod counters;
+mod diagnostics;
 mod effect_sink;
+mod failures;
 mod mismatches;
 mod node;
 mod output;
@@ -42,6 +46,7 @@ pub use bruit_wire::{BadKeys, Fresh, KeyId, KeyRing, Mode, Seal, Tally};
 /// What is read of packets that were captured elsewhere.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 pub use counters::{Counters, Dropped, Group, Lane, MAX_REASONS};
+pub use failures::Failure;
 pub use mismatches::MAX_MISMATCHES;
 pub use node::{Node, PAUSE};
 pub use output::{Output, Wake};

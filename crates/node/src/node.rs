@@ -1,7 +1,8 @@
 use crate::address_book::{Destination, Directory};
+use crate::blocked_dials::BlockedDials;
 use crate::counters::{Counters, Group};
 use crate::effect_sink::EffectSink;
-use crate::mismatches::Mismatches;
+use crate::failures::Failure;
 use crate::output::{Output, Wake};
 use crate::scratch::Scratch;
 use crate::settings::{Now, Settings};
@@ -32,8 +33,6 @@ pub struct Node<P: Protocol> {
     pub(crate) wall: Wall,
     /// When the protocol was last told of a pause: what was due before is overdue by that one only until then.
     told_pause: Time,
-    /// None unless there was one.
-    pub(crate) mismatches: Option<Box<Mismatches>>,
 }
 
 impl<P: Protocol> Node<P> {
@@ -103,14 +102,39 @@ impl<P: Protocol> Node<P> {
 
     /// Why the last stream to this contact led nowhere, if it is known that the two do not fit.
     pub fn mismatch(&self, contact: PeerId) -> Option<Mismatch> {
-        self.mismatches.as_ref()?.of(self.address(contact)?)
+        self.effects.diagnostics.as_ref()?.mismatches.of(self.address(contact)?)
     }
 
     /// The next address with whose node this one cannot talk, and why; of a node that dialled this one the port is the
     /// connection's. Of each once a minute at most, and of no more than [`MAX_MISMATCHES`](crate::MAX_MISMATCHES) each way.
     /// Call until `None` after each entry.
     pub fn next_mismatch(&mut self) -> Option<(SocketAddr, Mismatch)> {
-        self.mismatches.as_mut()?.next()
+        self.effects.diagnostics.as_mut()?.mismatches.next()
+    }
+
+    /// Collects failed exchanges for [`next_failure`](Node::next_failure) from now on.
+    pub fn report_failures(&mut self) {
+        self.effects.diagnostics.get_or_insert_default().failures.get_or_insert_default();
+    }
+
+    /// The next failed exchange to log. They are rate-limited. Call until `None` after each entry.
+    pub fn next_failure(&mut self) -> Option<Failure> {
+        self.effects.diagnostics.as_mut()?.failures.as_mut()?.next()
+    }
+
+    /// The latest rejection of a peer's input, if there was one in the last minute.
+    pub fn last_rejection(&self, now: Now) -> Option<&Failure> {
+        self.effects.diagnostics.as_ref()?.failures.as_ref()?.last_rejection(now.mono)
+    }
+
+    /// The peers that send datagrams but cannot be dialled, if every recent dial has failed.
+    pub fn undialable(&self, now: Now) -> &[PeerId] {
+        self.effects.diagnostics.as_ref().map_or(&[], |diagnostics| diagnostics.blocked_dials.peers(now.mono))
+    }
+
+    /// The name of a member.
+    pub fn name(&self, peer: PeerId) -> Option<&str> {
+        self.effects.book.record(peer).map(|record| record.name())
     }
 
     /// Which families of addresses the driver can send from; both, unless told. Of a member's several addresses the
@@ -204,7 +228,6 @@ where
             outer,
             wall: Wall(0),
             told_pause: Time::ZERO,
-            mismatches: None,
         }
     }
 
@@ -227,7 +250,9 @@ where
         self.effects.counters.datagrams.received += 1;
         self.effects.counters.datagrams.bytes_received += bytes.len() as u64;
         match self.effects.envelope.open(now.mono, from, bytes) {
-            Ok(Arrival::Packet(opened)) if opened.sender == self.effects.me => self.effects.counters.reject("packet from myself"),
+            Ok(Arrival::Packet(opened)) if opened.sender == self.effects.me => {
+                self.effects.reject_from(None, Some(from), "packet from myself")
+            }
             Ok(Arrival::Packet(opened)) => {
                 if self.effects.samples() {
                     let from = Destination { peer: opened.sender, address: from };
@@ -236,11 +261,11 @@ where
                 self.opened(from, &opened);
             }
             Ok(Arrival::Answer(bytes, why)) => {
-                why.into_iter().for_each(|why| self.effects.counters.reject(why.0));
+                why.into_iter().for_each(|why| self.effects.reject_from(None, Some(from), why.0));
                 self.effects.post(from, bytes);
             }
             Ok(Arrival::Nothing) => {}
-            Err(why) => self.effects.counters.reject(why.0),
+            Err(why) => self.effects.reject_from(None, Some(from), why.0),
         }
     }
 
@@ -284,6 +309,9 @@ where
     }
 
     fn opened(&mut self, from: SocketAddr, opened: &Opened<'_>) {
+        if let Some(diagnostics) = &mut self.effects.diagnostics {
+            diagnostics.blocked_dials.on_datagram(self.effects.now, opened.sender);
+        }
         while let Some((to, waited)) = self.effects.envelope.release(self.effects.now, opened.sender, from) {
             self.effects.post(to, waited);
         }
@@ -312,6 +340,9 @@ where
         let Some(s) = self.effects.streams.get(stream).filter(|s| !s.open) else { return };
         (s.open, s.hungry) = (true, true);
         s.touch(now.mono);
+        if let Some(diagnostics) = &mut self.effects.diagnostics {
+            diagnostics.blocked_dials = BlockedDials::default();
+        }
         self.effects.touch(stream);
         self.turn(|p, cx| p.on_stream(cx, stream, StreamNews::Opened));
         self.settle();
@@ -415,7 +446,7 @@ where
                     all = false;
                 }
                 Err(why) => {
-                    self.effects.counters.reject(why.0);
+                    self.effects.reject_from(origin.peer, None, why.0);
                     return false;
                 }
             }
@@ -439,7 +470,8 @@ where
                 }
                 Err(why) => {
                     s.mismatch = Mismatch::of(why);
-                    self.effects.counters.reject(why.0);
+                    let address = s.address;
+                    self.effects.reject_from(None, address, why.0);
                     self.broken(stream);
                 }
             }
@@ -454,7 +486,8 @@ where
         if hello.sender == self.effects.me {
             self.namesake(stream);
         } else if stranger {
-            self.effects.counters.reject("stream answered by another node");
+            let address = s.address;
+            self.effects.reject_from(None, address, "stream answered by another node");
             self.broken(stream);
         } else {
             // A sealed stream now has something to say: its side of the handshake, or what waited for it.
@@ -466,7 +499,7 @@ where
     fn namesake(&mut self, stream: StreamId) {
         self.effects.counters.reject("stream from myself");
         let calling = self.effects.streams.is_calling();
-        let echo = &mut self.mismatches.get_or_insert_default().echo;
+        let echo = &mut self.effects.diagnostics.get_or_insert_default().mismatches.echo;
         let Some(s) = self.effects.streams.get(stream) else { return };
         if s.inbound {
             *echo = Some(stream);

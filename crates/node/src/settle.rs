@@ -1,3 +1,4 @@
+use crate::blocked_dials::CONCLUSIVE_TIMEOUT;
 use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
@@ -32,11 +33,31 @@ where
                 self.effects.output(Output::Drop { stream: id });
             }
             self.note(&stream);
+            self.note_failure(&stream, why);
             if stream.known {
                 self.turn(|p, cx| p.on_stream(cx, id, StreamNews::Closed(why)));
             } else {
                 self.effects.counters.drop().unspoken += 1;
             }
+        }
+    }
+
+    /// Reports a stream that this node dialled, if it failed.
+    fn note_failure(&mut self, stream: &Stream, why: Why) {
+        let (Some((exchange, dialled)), now) = (stream.purpose, self.effects.now) else { return };
+        let reason = match (why, stream.open) {
+            (Why::Done, _) => return,
+            _ if !stream.connected => "the address is unknown, or too many streams are open",
+            (Why::Late, false) => "the TCP connection timed out",
+            (Why::Refused, false) => "the TCP connection was refused",
+            (_, false) => "there is no route for a TCP connection",
+            (Why::Late, true) => "the peer did not answer in time",
+            (_, true) => "the connection broke",
+        };
+        self.effects.fail((exchange, reason), Some(stream.peer), stream.address);
+        let is_conclusive = why != Why::Late || now.since(dialled) >= CONCLUSIVE_TIMEOUT;
+        if stream.connected && !stream.open && is_conclusive {
+            self.effects.diagnostics.get_or_insert_default().blocked_dials.on_dial_failed(now, stream.peer);
         }
     }
 
@@ -48,10 +69,10 @@ where
             what == Mismatch::HungUp && stream.channel.is_open() && self.effects.envelope.seals(now, stream.peer, stream.address)
         };
         let what = stream.mismatch.filter(|what| !settled(*what));
-        if what.is_none() && (stream.inbound || self.mismatches.is_none()) {
+        if what.is_none() && (stream.inbound || self.effects.diagnostics.is_none()) {
             return;
         }
-        let all = self.mismatches.get_or_insert_default();
+        let all = &mut self.effects.diagnostics.get_or_insert_default().mismatches;
         match what.filter(|_| stream.inbound) {
             Some(what) => all.caller(now, address, what),
             None => all.called(now, address, what),

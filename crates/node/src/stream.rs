@@ -56,6 +56,8 @@ pub(crate) struct Stream {
     pub(crate) channel: Channel,
     /// The other side's address; of one that dialled us, the connection's.
     pub(crate) address: Option<SocketAddr>,
+    /// What the stream is for, and when it was dialled. `None` if it is inbound.
+    pub(crate) purpose: Option<(&'static str, Time)>,
     /// Why the two cannot talk, if that is known.
     pub(crate) mismatch: Option<Mismatch>,
     /// Nothing is heard on it or said but who we are.
@@ -84,7 +86,7 @@ impl Stream {
     ) -> Stream {
         let silence = (class == Class::Bulk).then_some(deadline);
         let new = Stream::new(id, peer, silence, (now + deadline, Why::Late));
-        Stream { known: true, address: at, channel: Channel::dialled(at), ..new }
+        Stream { known: true, purpose: Some(("request", now)), address: at, channel: Channel::dialled(at), ..new }
     }
 
     /// One that somebody opened to us.
@@ -104,6 +106,7 @@ impl Stream {
             hungry: false,
             channel: Channel::accepted(),
             address: None,
+            purpose: None,
             mismatch: None,
             turned_away: false,
             over: None,

@@ -224,6 +224,12 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
     fn reject(&mut self, from: Origin, why: &'static str) {
         self.outer.reject(from, why);
     }
+    fn label(&mut self, stream: StreamId, exchange: &'static str) {
+        self.outer.label(stream, exchange);
+    }
+    fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
+        self.outer.report(peer, exchange, reason);
+    }
     fn notify(&mut self, event: <X::Of as Protocol>::Event) {
         self.wiring.said.push_back(X::said(event));
     }

@@ -47,6 +47,14 @@ pub trait Sink<P: Protocol> {
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>);
     /// See [`Context::reject`].
     fn reject(&mut self, from: Origin, why: &'static str);
+    /// See [`Context::label`]. Ignored by default.
+    fn label(&mut self, stream: StreamId, exchange: &'static str) {
+        let _ = (stream, exchange);
+    }
+    /// See [`Context::report`]. Ignored by default.
+    fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
+        let _ = (peer, exchange, reason);
+    }
     /// See [`Context::notify`].
     fn notify(&mut self, event: P::Event);
 }
@@ -130,6 +138,16 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// Reports a peer's mistake: it is counted and named, never an error of ours.
     pub fn reject(&mut self, from: Origin, why: &'static str) {
         self.sink.reject(from, why);
+    }
+
+    /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver logs it under this name.
+    pub fn label(&mut self, stream: StreamId, exchange: &'static str) {
+        self.sink.label(stream, exchange);
+    }
+
+    /// Reports a failed exchange with a peer to the driver's log, which is rate-limited. Failed streams are reported automatically.
+    pub fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
+        self.sink.report(peer, exchange, reason);
     }
 
     /// Tells whoever composed this protocol, after the turn.

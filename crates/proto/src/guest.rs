@@ -187,6 +187,12 @@ impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
     fn reject(&mut self, from: Origin, why: &'static str) {
         self.outer.reject(from, why);
     }
+    fn label(&mut self, stream: StreamId, exchange: &'static str) {
+        self.outer.label(stream, exchange);
+    }
+    fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
+        self.outer.report(peer, exchange, reason);
+    }
     fn notify(&mut self, event: P::Event) {
         (self.tell)(event);
     }

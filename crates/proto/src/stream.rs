@@ -22,7 +22,7 @@ pub enum Why {
     Late,
     /// Nobody there would take it.
     Refused,
-    /// It broke in the middle.
+    /// It broke in the middle, or there was no route to the peer.
     Reset,
 }
 

@@ -118,7 +118,8 @@ compose! {
     Carrier: Carrier = lend_carrier, [core.carrier], [core.dice.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
                        optional by on_carried;
     /// Neighbours, where not everybody is known.
-    View: HyParView  = lend_view,    [core.view],    [core.dice.3], [by core.swim.everybody()], [96..=103], 9, optional;
+    View: HyParView  = lend_view,    [core.view],    [core.dice.3], [by core.swim.everybody()], [96..=103], 9,
+                       optional by on_view_message;
     /// The first beside Core: history, or a user's own.
     Own: <Own = Q>   = lend_own,     [own],          [dice.own],    [by core.swim.everybody()], [48..=55 | 128..=255], 1;
     /// The second: endpoint state.

@@ -141,7 +141,8 @@ compose! {
     /// What carries events.
     Carrier: Carrier = lend_carrier, [carrier],  [dice.2],  [view or swim], [64 | 80 | 81 | 88], 2, optional by on_carried;
     /// Neighbours, where not everybody is known.
-    View: HyParView  = lend_view,    [view],     [dice.3],  [by swim.everybody()], [96..=103], 3, optional;
+    View: HyParView  = lend_view,    [view],     [dice.3],  [by swim.everybody()], [96..=103], 3,
+                       optional by on_view_message;
 }
 
 impl Core {
@@ -405,6 +406,16 @@ pub(crate) trait Whole: Protocol {
             hyparview::Event::Joined { .. } | hyparview::Event::JoinFailed { .. } => {}
         }
         None
+    }
+
+    /// Passes a message to the partial view. Membership checks its sender for a duplicate name.
+    fn on_view_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: hyparview::Message) {
+        if self.core().view.is_none() {
+            cx.reject(from, "for a protocol that is not here");
+            return from.path.stream().into_iter().for_each(|stream| cx.close(stream));
+        }
+        self.with_swim(cx, |swim, cx| swim.note_sender(cx, from));
+        self.with_view(cx, |view, cx| view.on_message(cx, from, message));
     }
 
     /// How large the cluster is, those who know their neighbours alone have from them.

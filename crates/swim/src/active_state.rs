@@ -4,8 +4,10 @@ use crate::broadcast_queue::BroadcastQueue;
 use crate::join::Join;
 use crate::leave::Leave;
 use crate::maintenance::Isolation;
+use crate::pacing::Pacing;
 use crate::persistence::Persistence;
 use crate::probe::PingRelays;
+use crate::reachability::Reachability;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use bruit_kit::Lamport;
@@ -21,6 +23,8 @@ pub(crate) struct ActiveState {
     pub(crate) leave: Option<Leave>,
     pub(crate) keep: Option<Persistence>,
     pub(crate) isolation: Isolation,
+    pub(crate) pacing: Pacing,
+    pub(crate) reachability: Reachability,
     pub(crate) counters: Counters,
     /// Of intents: leave, force-leave, prune.
     pub(crate) clock: Lamport,
@@ -36,6 +40,8 @@ bruit_kit::idle!(ActiveState {
     leave: None,
     keep: None,
     isolation: Isolation::FRESH,
+    pacing: Pacing::FRESH,
+    reachability: Reachability::FRESH,
     counters: Counters::FRESH,
     clock: Lamport::START,
 });

@@ -234,7 +234,7 @@ impl Swim {
                 let session = held.map_or(0, |m| m.record.session());
                 cx.send(claim.peer, Message::Check { seq: claim.seq, session });
                 claim.asked += 1;
-                claim.at = now + ASK_EVERY;
+                claim.at = now + self.paced(ASK_EVERY);
             }
             next = earlier(next, Some(claim.at));
         }

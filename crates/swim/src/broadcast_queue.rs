@@ -103,7 +103,7 @@ impl Swim {
 
     /// How far apart two tellings are.
     fn gap(&self) -> Duration {
-        self.config.gossip_every / if self.native() { GAP } else { 1 }
+        self.config.gossip_every / if self.native() { GAP } else { 1 } + self.excess(self.config.gossip_every)
     }
 
     fn targets(&mut self, cx: &mut Context<'_, Self>) -> Vec<PeerId> {

@@ -11,7 +11,8 @@
 //! | members are probed | by one order of all nodes | by each node's own |
 //! | then the direct ping | is sent again, twice, beside the helpers' | is not |
 //! | a probe fails | as soon as all helpers nacked and the stream is refused | at the end of its period |
-//! | last call | a ping with the accusation, twice | none |
+//! | slow round trips | lengthen all timeouts and intervals | change nothing |
+//! | last call | a ping with the accusation, twice; at most 8 a period | none |
 //! | an accused answers | its accuser directly, and everybody | everybody |
 //! | news | told at once to ring neighbours and random peers, then in spare room | every 200 ms to 3 random peers |
 //! | views compared | digest on each ping and ack | full exchange every 30 s x log2 n |
@@ -57,6 +58,11 @@ impl Swim {
             return me;
         }
         if by == me { from.unwrap_or(by) } else { by }
+    }
+
+    /// Whether timeouts follow measured round trips.
+    pub(crate) fn adapts_to_round_trips(&self) -> bool {
+        self.native()
     }
 
     /// Whether an accused gets a last call.

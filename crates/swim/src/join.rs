@@ -261,6 +261,7 @@ impl Swim {
         for _ in 0..count.min(MAX_DIALS.saturating_sub(round.dials.len())) {
             let Some((to, contact)) = round.next() else { break };
             let stream = cx.open(to, Class::Bulk, SILENCE);
+            cx.label(stream, "join");
             round.dials.push(Dial { stream, to, contact });
         }
         cx.set(Timer::Join, HEDGE);

@@ -105,7 +105,7 @@ impl Swim {
             return;
         }
         // Silence began before the verdict: a probe at the worst health, then the longest suspicion.
-        let verdict = suspicion_timeout(&self.config, self.members.count(), 0);
+        let verdict = self.paced(suspicion_timeout(&self.config, self.members.count(), 0));
         let since = dead - (self.config.probe_every * u32::from(self.config.health_limit) + verdict);
         let mut left: Vec<_> = self.members.gone_ones().filter(|m| m.status == Status::Left && m.since >= since).collect();
         left.sort_unstable_by_key(|m| (std::cmp::Reverse(m.since), m.id()));

@@ -15,6 +15,7 @@
 //!   left to me and speaks is told so.
 //! * **Partitions heal by themselves**, whatever their length: some dead member is contacted every two periods, seeds
 //!   every minute (`maintenance`).
+//! * **Timeouts follow round trips.** On a congested network the whole protocol slows down instead of adding traffic (`pacing`).
 //! * **Admission.** A seed serves a bounded number of full syncs and sends the rest on (`admission`).
 //!
 //! * **A restart needs no seeds**: with a disk, those whom it knew are asked (`persistence`).
@@ -22,7 +23,8 @@
 //! How the files divide it: `members` is the table, `member` the override order; `updates` merges what is said about
 //! members; `probe` and `suspicion` find failures, and `suspicion_log` keeps why; `broadcast_queue` disseminates; `sync`, `join`
 //! and `admission` hold sessions; `leave` says goodbye; `active_state` is what a quiet node has none of; `maintenance` looks after
-//! the dead, the seeds and the clock; `dialect` lists what memberlist does otherwise.
+//! the dead, the seeds and the clock; `reachability` detects blocked UDP and a wrong advertised address;
+//! `dialect` lists what memberlist does otherwise.
 
 mod active_state;
 mod admission;
@@ -30,6 +32,7 @@ mod broadcast_queue;
 mod config;
 mod counters;
 mod dialect;
+mod duplicate_name;
 mod health;
 mod join;
 mod leave;
@@ -38,9 +41,11 @@ mod member;
 mod members;
 mod message;
 mod notation;
+mod pacing;
 mod partial_view;
 mod persistence;
 mod probe;
+mod reachability;
 mod suspicion;
 mod suspicion_log;
 mod sync;
@@ -53,6 +58,7 @@ pub use counters::Counters;
 pub use member::{Member, Status, beats};
 pub use members::Base;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
+pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
 pub use suspicion_log::{Case, End, Ended, Step, Tried};
 pub use user_ping::MAX_PINGS;
@@ -349,6 +355,9 @@ impl Protocol for Swim {
         if let Some(peer) = from.peer {
             self.hear(cx, peer);
         }
+        if from.path.stream().is_none() {
+            self.observe(reachability::Reachability::on_datagram);
+        }
         if self.is_partial() {
             return self.overhear(cx, from, message);
         }
@@ -409,6 +418,7 @@ impl Protocol for Swim {
         self.wake(cx.now, lost);
         self.active.suspicions.shift(lost);
         self.wait_for_suspicions(cx);
+        self.forget_overdue_pings();
         self.restart_probing(cx);
         self.shift_pings(cx, lost);
         self.health.worse(1);

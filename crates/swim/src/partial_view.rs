@@ -2,6 +2,7 @@
 //! knows, they are shown here to those who ask a table of members; nothing is said of them, and nobody is probed. Beside all members
 //! they belong to the cluster, though they may be in nobody's table.
 
+use crate::duplicate_name::DuplicateName;
 use crate::member::{Member, Status};
 use crate::{Event, Message, Swim, Update};
 use bruit_proto::{Change, Context, Nobody, Origin, PeerId, Peers, Record};
@@ -26,6 +27,7 @@ pub(crate) struct PartialView {
     others: u32,
     /// One who takes this node for a member among others that all know each other.
     full: Option<Arc<str>>,
+    pub(crate) duplicate_name: DuplicateName,
 }
 
 impl Swim {
@@ -127,6 +129,7 @@ impl Swim {
         match message {
             Message::Ping { seq, .. } => cx.reply(from.path, Message::Ack { seq, digest: 0 }),
             Message::Ack { seq, .. } => _ = from.peer.is_some_and(|peer| self.answers_ping(cx, peer, seq)),
+            Message::Update(Update::Alive { record, .. }) if record.id() == self.id() => self.on_own_record(cx.now, &record),
             Message::Update(Update::Alive { record, .. }) => {
                 self.shown.iter_mut().for_each(|shown| shown.full = Some(record.name().into()));
             }

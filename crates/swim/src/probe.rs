@@ -1,11 +1,15 @@
+use crate::reachability::Reachability;
 use crate::suspicion_log::{Step, Tried, step};
 use crate::user_ping::UserPing;
 use crate::{Event, Message, Order, Swim, Timer, earlier, pick_live};
 use bruit_kit::Permutation;
-use bruit_proto::{Class, Context, Duration, Origin, Path, PeerId, StreamId, StreamNews, Time, Wall, mix, mutant};
+use bruit_proto::{Class, Context, Duration, Origin, Path, PeerId, StreamId, StreamNews, Time, Wall, Why, mix, mutant};
 
 /// Pings relayed for others at once: 256, which is what 80 neighbours with k = 3 could ask for in one timeout.
 const MAX_RELAYS: usize = 256;
+
+/// Missed periods that are made up for. Catching up doubles the probe rate, which should not last long after an overload.
+const MAX_CATCH_UP: u64 = 8;
 
 /// Whom this node probes, and for whom it does.
 #[derive(Default)]
@@ -22,7 +26,7 @@ pub(crate) struct Probe {
 struct Current {
     target: PeerId,
     seq: u32,
-    /// When it began, in milliseconds modulo 2^16: no probe lasts for 65 s, and these two bytes were padding.
+    /// When it began, in milliseconds modulo 2^16: it is read only until the direct ping times out, within 65 s.
     began: u16,
     /// Whether it is the second of its period: there is no third.
     second: bool,
@@ -33,11 +37,15 @@ struct Current {
 /// What is tried when a direct ping fails.
 #[derive(Default)]
 struct Indirect {
+    /// The number of these further pings. It differs from that of the first, whose ack thus measures a round trip.
+    seq: u32,
     helpers: Vec<PeerId>,
     nacks: Vec<PeerId>,
     stream: Option<StreamId>,
     /// Neither a datagram nor a stream can reach it any more in this period.
     stream_failed: bool,
+    /// The target's host refused the stream.
+    refused: bool,
     /// What was tried, for whoever asks why.
     steps: Vec<Step>,
 }
@@ -52,6 +60,10 @@ impl Probe {
 impl Current {
     fn began(&self, now: Time) -> Time {
         now - Duration::from_millis(millis(now).wrapping_sub(self.began).into())
+    }
+
+    fn is_answered_by(&self, seq: u32) -> bool {
+        seq == self.seq || self.indirect.as_ref().is_some_and(|indirect| seq == indirect.seq)
     }
 
     /// One more step of a probe that has come to its helpers.
@@ -135,7 +147,8 @@ impl Swim {
         if self.probe.current.is_some() {
             self.probe_failed(cx);
         }
-        cx.set(Timer::Probe, self.health.scale(self.config.probe_every));
+        self.expire_round_trips(cx);
+        cx.set(Timer::Probe, self.probe_period());
         self.maintain(cx);
         self.probe_somebody(cx, false);
     }
@@ -151,7 +164,7 @@ impl Swim {
         self.probe.current = Some(Current { target, seq, began: millis(cx.now), second, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
-        cx.set(Timer::Indirect, self.config.probe_timeout);
+        cx.set(Timer::Indirect, self.probe_timeout());
     }
 
     /// A ping; one that is suspected is told so with it (Lifeguard section IV-C, the buddy system).
@@ -180,7 +193,8 @@ impl Swim {
         let (period, own) = if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
         // A number that was missed, because health made a period long, is made up for: its member would wait a lap. And a
         // clock that stands or was set back a little must not probe the same member again and again.
-        let period = if period.abs_diff(last) <= 2 * slots { last + 1 } else { period };
+        let tolerated = if period > last { (2 * slots).min(MAX_CATCH_UP) } else { 2 * slots };
+        let period = if period.abs_diff(last) <= tolerated { last + 1 } else { period };
         self.probe.period = period;
         let lap = Permutation::new(mix((period / slots) ^ own) ^ slots, slots as u32);
         Some(self.members.nth_after_me(lap.get((period % slots) as u32)))
@@ -193,7 +207,7 @@ impl Swim {
     /// A probe was answered early: if this node is behind the others, it probes one more in this period.
     fn catch_up(&mut self, cx: &mut Context<'_, Self>) {
         let behind = self.config.order == Order::Shared && self.period(cx.wall) > self.probe.period;
-        if behind && !self.is_leaving() {
+        if behind && self.excess(self.config.probe_every).is_zero() && !self.is_leaving() {
             self.probe_somebody(cx, true);
         }
     }
@@ -202,26 +216,24 @@ impl Swim {
     /// datagrams only).
     pub(crate) fn ask_helpers(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &self.probe.current else { return };
-        let (target, seq, asked) = (current.target, current.seq, current.indirect.is_some());
+        let (target, first_seq, began) = (current.target, current.seq, current.began(cx.now));
+        // Unlike memberlist, the direct ping is repeated beside the indirect ones. A lost packet is the likeliest reason for
+        // silence, and a suspicion costs the whole cluster what a ping costs two nodes.
         let again = self.native();
-        if again {
-            // Ours: the direct way is tried again beside the others. A packet that was lost is the likeliest reason for
-            // silence, and a suspicion costs the whole cluster what a ping costs two.
+        if let Some(seq) = current.indirect.as_ref().map(|indirect| indirect.seq) {
             self.send_ping(cx, target, seq);
+            return self.probe.current.iter_mut().for_each(|current| current.step(cx.now, Tried::Ping));
         }
-        if asked {
-            if let Some(current) = self.probe.current.as_mut().filter(|_| again) {
-                current.step(cx.now, Tried::Ping);
-            }
-            return;
+        let seq = if again { self.next_seq() } else { first_seq };
+        self.expect_late_ack(target, first_seq, began);
+        if again {
+            self.send_ping(cx, target, seq);
+            cx.set(Timer::Indirect, self.probe_timeout() / 2);
         }
-        if self.native() {
-            cx.set(Timer::Indirect, self.config.probe_timeout / 2);
-        }
+        let deadline = self.probe_period().saturating_sub(self.probe_timeout()).max(self.probe_timeout());
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
-        let began = current.began(cx.now);
-        let indirect = current.indirect.insert(Box::default());
+        let indirect = current.indirect.insert(Box::new(Indirect { seq, ..Indirect::default() }));
         step(&mut indirect.steps, began, Tried::Ping);
         if again {
             step(&mut indirect.steps, cx.now, Tried::Ping);
@@ -232,8 +244,8 @@ impl Swim {
             step(&mut indirect.steps, cx.now, Tried::Helper(*helper));
         }
         step(&mut indirect.steps, cx.now, Tried::Stream);
-        let left = self.health.scale(self.config.probe_every).saturating_sub(self.config.probe_timeout);
-        let stream = cx.open(target, Class::Ask, left.max(self.config.probe_timeout));
+        let stream = cx.open(target, Class::Ask, deadline);
+        cx.label(stream, "probe over TCP");
         let digest = self.members.digest();
         match cx.write(stream, Message::Ping { seq, digest }) {
             Ok(()) => indirect.stream = Some(stream),
@@ -252,6 +264,7 @@ impl Swim {
         let indirect = self.probe.current.as_mut().and_then(|c| c.indirect.as_mut());
         if let Some(indirect) = indirect.filter(|i| i.stream == Some(stream)) {
             indirect.stream = None;
+            indirect.refused = what == StreamNews::Closed(Why::Refused);
             indirect.stream_failed = true;
             step(&mut indirect.steps, cx.now, Tried::StreamFailed);
             self.fail_early(cx);
@@ -272,13 +285,21 @@ impl Swim {
         let Some(current) = &mut self.probe.current else { return };
         let target = current.target;
         current.step(cx.now, Tried::Silence);
+        let got_response = current.indirect.as_ref().is_some_and(|indirect| indirect.refused || !indirect.nacks.is_empty());
         let (helpers, nacks, steps) =
             current.indirect.take().map_or((0, vec![], vec![]), |i| (i.helpers.len(), i.nacks, i.steps));
         let health = self.health.score();
         let missed = if helpers == 0 { 1 } else { helpers - nacks.len() };
         self.health.worse(missed as u8);
         self.active.counters.probes_failed += 1;
+        self.active.reachability.got_response = got_response;
         self.probe.unanswered += 1;
+        let reason = match (helpers, nacks.len()) {
+            (0, _) => "no answer",
+            (_, 0) => "no answer, and none from the helpers",
+            _ => "no answer, and the helpers got none either",
+        };
+        cx.report(target, "probe", reason);
         let mut accusers = vec![self.id()];
         if self.nacks_accuse() {
             accusers.extend(nacks);
@@ -299,6 +320,7 @@ impl Swim {
                 cx.close(stream);
             }
             None => {
+                self.observe(Reachability::on_datagram_ping);
                 from.peer.into_iter().for_each(|peer| self.pinged(cx.now, peer));
                 self.compare(cx, from, digest);
             }
@@ -307,7 +329,9 @@ impl Swim {
 
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, digest: u32) {
         if from.path.stream().is_none() {
+            self.observe(Reachability::on_datagram_ack);
             self.answered(cx.now, seq);
+            from.peer.into_iter().for_each(|peer| self.on_late_ack(cx, peer, seq));
             self.compare(cx, from, digest);
             if digest == self.digest_to_show() {
                 self.agrees(cx, seq);
@@ -321,9 +345,17 @@ impl Swim {
             let answer = Message::Ack { seq: relay.theirs, digest: self.digest_to_show() };
             return cx.reply(relay.asker, answer);
         }
-        if let Some(second) = self.probe.current.as_ref().filter(|c| c.seq == seq).map(|c| c.second) {
+        if let Some(current) = self.probe.current.as_ref().filter(|current| current.is_answered_by(seq)) {
+            let (target, second, began, is_prompt) =
+                (current.target, current.second, current.began(cx.now), current.indirect.is_none());
             self.drop_probe(cx);
             self.health.better();
+            if is_prompt {
+                self.on_round_trip(cx, target, began);
+            } else if from.path.stream().is_some() {
+                self.active.reachability.on_tcp_ack(target);
+                cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
+            }
             self.probe.unanswered = 0;
             if self.active.isolation.isolated {
                 self.active.isolation.isolated = false;
@@ -351,7 +383,7 @@ impl Swim {
         let mine = self.next_seq();
         // Lifeguard section IV-A: the nack leaves at 80 % of the timeout, in both dialects. memberlist waits for all of it: with
         // its own settings that nack comes after the end of the period in which it would count.
-        let until = cx.now + self.config.probe_timeout * 4 / 5;
+        let until = cx.now + self.probe_timeout() * 4 / 5;
         self.active.ping_relays.relays.push(Relay { seq: mine, asker: from.path, theirs: seq, until });
         self.send_ping(cx, target, mine);
         self.wait_for_relays(cx);
@@ -380,8 +412,8 @@ impl Swim {
 
     pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let Some(helper) = from.peer else { return };
-        let current = self.probe.current.as_mut().filter(|c| c.seq == seq);
-        let Some(indirect) = current.and_then(|c| c.indirect.as_mut()) else { return };
+        let indirect = self.probe.current.as_mut().and_then(|current| current.indirect.as_mut());
+        let Some(indirect) = indirect.filter(|indirect| indirect.seq == seq) else { return };
         if indirect.helpers.contains(&helper) && !indirect.nacks.contains(&helper) {
             indirect.nacks.push(helper);
             step(&mut indirect.steps, cx.now, Tried::Nack(helper));

@@ -49,6 +49,11 @@ impl Suspicions {
     pub(crate) fn shift(&mut self, lost: Duration) {
         self.of.values_mut().for_each(|s| s.since = s.since + lost);
     }
+
+    /// Replaces the time for which each suspicion has run.
+    pub(crate) fn rescale(&mut self, now: Time, elapsed: impl Fn(Duration) -> Duration) {
+        self.of.values_mut().for_each(|s| s.since = now - elapsed(now.since(s.since)));
+    }
 }
 
 /// How long a suspicion lasts among `n` members with `confirmations` beyond the initiator.
@@ -144,7 +149,7 @@ impl Swim {
 
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
         let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
-        suspicion.since + suspicion_timeout(&self.config, self.members.count(), confirmations)
+        suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations))
     }
 
     /// When this suspicion next asks for attention: a last call, or its end.
@@ -153,7 +158,7 @@ impl Swim {
         if !self.has_last_call() || suspicion.calls >= LAST_CALLS {
             return end;
         }
-        end - self.config.probe_timeout / (suspicion.calls + 1)
+        end - self.probe_timeout() / (suspicion.calls + 1)
     }
 
     pub(crate) fn wait_for_suspicions(&mut self, cx: &mut Context<'_, Self>) {
@@ -175,8 +180,10 @@ impl Swim {
             let suspicion = &self.active.suspicions.of[&peer];
             if self.has_last_call() && suspicion.calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
                 self.active.suspicions.of.get_mut(&peer).expect("it is due").calls += 1;
-                let seq = self.next_seq();
-                self.send_ping(cx, peer, seq);
+                if self.admit_last_call(cx.now) {
+                    let seq = self.next_seq();
+                    self.send_ping(cx, peer, seq);
+                }
             } else {
                 let incarnation = suspicion.incarnation;
                 self.active.suspicions.of.remove(&peer);

@@ -145,10 +145,11 @@ impl Swim {
 
     /// Begins a delta with this peer, unless one is going on.
     pub(crate) fn start_delta(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.is_leaving() || !self.give_up_slow_dial(cx) {
+        if self.is_leaving() || !self.give_up_slow_dial(cx) || !self.admit_delta(cx.now) {
             return;
         }
-        let stream = cx.open(peer, Class::Bulk, SILENCE);
+        let stream = cx.open(peer, Class::Bulk, SILENCE + self.excess(self.config.probe_every));
+        cx.label(stream, "membership sync");
         if self.talk_on(stream) {
             self.active.sync.asking = Some(stream);
             self.active.sync.dialled = Some(cx.now);
@@ -161,7 +162,7 @@ impl Swim {
     /// Whether this node asks nobody, or asked somebody who did not even answer the dial: another is asked then.
     fn give_up_slow_dial(&mut self, cx: &mut Context<'_, Self>) -> bool {
         let Some(stream) = self.active.sync.asking else { return true };
-        let slow = self.active.sync.dialled.is_some_and(|at| cx.now.since(at) > HEDGE);
+        let slow = self.active.sync.dialled.is_some_and(|at| cx.now.since(at) > self.paced(HEDGE));
         if slow {
             self.active.sync.asking = None;
             self.active.sync.sessions.remove(&stream);
@@ -369,7 +370,7 @@ impl Swim {
     fn settle_later(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_settling() {
             // From a quarter of a gossip interval on, longer as more agree; nodes that joined together spread out.
-            let grain = self.config.gossip_every / 4 * 2u32.pow(self.active.sync.agreed);
+            let grain = self.paced(self.config.gossip_every) / 4 * 2u32.pow(self.active.sync.agreed);
             let wait = cx.rng.between(grain, grain * 3);
             cx.set(Timer::Settle, wait);
         }

@@ -263,6 +263,7 @@ impl Swim {
             self.members.update(me, |m| m.incarnation = next);
             self.health.worse(1);
             self.active.counters.refutations += 1;
+            self.active.reachability.on_accusation();
             self.tell_of_me(cx);
         }
         let answer = self.my_update();

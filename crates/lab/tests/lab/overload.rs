@@ -10,7 +10,7 @@ use std::time::Duration;
 const NODES: u32 = 40;
 /// The cluster is idle this long after an overload has ended.
 const RECOVERY: Duration = Duration::from_secs(30);
-/// Forty idle agents need 50 kbit/s, headers included.
+/// Forty idle agents need 63 kbit/s, headers included.
 const IDLE_KBIT: u64 = 80;
 
 /// A link whose queue holds one second of traffic.
@@ -90,7 +90,7 @@ fn a_long_partition_on_a_slow_link_settles() {
 fn the_cluster_recovers_from_a_starved_link() {
     let mut world = formed(4);
     world.set_bottleneck(link(32));
-    println!("starved: {:?}", observe(&mut world, Duration::from_secs(60)));
+    world.run(Duration::from_secs(60));
     world.set_bottleneck(link(1_000));
     assert_recovers(&mut world);
 }

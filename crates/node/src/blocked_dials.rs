@@ -1,0 +1,91 @@
+//! Detects that TCP is blocked while UDP works. Membership does not notice that, but syncs and large values need streams.
+
+use bruit_proto::{PeerId, Time};
+use std::time::Duration;
+
+/// A dial that times out sooner than this may only have met congestion: TCP repeats a SYN after one and three seconds.
+pub(crate) const CONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Failed dials in a row, each to a peer that proved to be running, that establish the fault.
+const DIALS: u32 = 3;
+/// The failures must span this long, which those to a restarting peer do not.
+const LASTING: Duration = Duration::from_secs(10);
+/// A datagram proves that the peer was running only if it arrives this soon after the dial failed.
+const PROOF_WITHIN: Duration = Duration::from_secs(5);
+/// Evidence expires, because a node that needs no stream never learns that dials work again.
+const LIFETIME: Duration = Duration::from_secs(60);
+/// Peers kept in each list.
+const MAX_PEERS: usize = 8;
+
+/// The dials that have failed since the last one succeeded.
+#[derive(Debug, Default)]
+pub(crate) struct BlockedDials {
+    /// Peers that may simply be down.
+    unconfirmed: Vec<(PeerId, Time)>,
+    /// Peers that sent a datagram after the dial to them had failed.
+    peers: Vec<PeerId>,
+    confirmed: u32,
+    first: Time,
+    last: Time,
+}
+
+impl BlockedDials {
+    pub(crate) fn on_dial_failed(&mut self, now: Time, peer: PeerId) {
+        self.unconfirmed.retain(|(other, _)| *other != peer);
+        self.unconfirmed.insert(0, (peer, now));
+        self.unconfirmed.truncate(MAX_PEERS);
+    }
+
+    pub(crate) fn on_datagram(&mut self, now: Time, peer: PeerId) {
+        let Some(i) = self.unconfirmed.iter().position(|(other, _)| *other == peer) else { return };
+        if now.since(self.unconfirmed.remove(i).1) > PROOF_WITHIN {
+            return;
+        }
+        if self.confirmed == 0 || now.since(self.last) > LIFETIME {
+            self.peers.clear();
+            (self.confirmed, self.first) = (0, now);
+        }
+        (self.confirmed, self.last) = (self.confirmed.saturating_add(1), now);
+        if !self.peers.contains(&peer) && self.peers.len() < MAX_PEERS {
+            self.peers.push(peer);
+        }
+    }
+
+    /// The running peers that cannot be dialled. Empty unless the fault is established.
+    pub(crate) fn peers(&self, now: Time) -> &[PeerId] {
+        let holds = self.confirmed >= DIALS && self.last.since(self.first) >= LASTING && now.since(self.last) <= LIFETIME;
+        if holds { &self.peers } else { &[] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PEER: PeerId = PeerId(7);
+
+    fn at(second: u64) -> Time {
+        Time(second * 1_000_000)
+    }
+
+    /// Each dial fails at the first time of its pair, and a datagram arrives at the second.
+    fn after(dials: &[(u64, u64)]) -> BlockedDials {
+        let mut blocked = BlockedDials::default();
+        for (failed, heard) in dials {
+            blocked.on_dial_failed(at(*failed), PEER);
+            blocked.on_datagram(at(*heard), PEER);
+        }
+        blocked
+    }
+
+    #[test]
+    fn lasting_failures_to_a_running_peer_are_a_fault_until_they_expire() {
+        let blocked = after(&[(0, 1), (5, 6), (10, 11)]);
+        assert_eq!((blocked.peers(at(12)), blocked.peers(at(72))), (&[PEER][..], &[][..]));
+    }
+
+    #[test]
+    fn a_peer_that_was_down_or_restarted_is_no_fault() {
+        assert!(after(&[(0, 9), (10, 19), (20, 29)]).peers(at(30)).is_empty());
+        assert!(after(&[(0, 0), (1, 1), (2, 2)]).peers(at(3)).is_empty());
+    }
+}

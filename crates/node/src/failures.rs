@@ -1,0 +1,109 @@
+//! Failed exchanges with peers, rate-limited for the driver's log.
+
+use bruit_proto::{PeerId, Time};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// The same failure with the same host is reported once in this time.
+const INTERVAL: Duration = Duration::from_secs(30);
+/// Distinct failures that are reported within one interval. Strangers can therefore cause about two log lines a second.
+const MAX_TRACKED: usize = 64;
+
+/// A failed exchange with a peer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Failure {
+    /// What was attempted, such as `probe`, `membership sync` or [`Failure::RECEIVE`].
+    pub exchange: &'static str,
+    /// Why it failed.
+    pub reason: &'static str,
+    /// The peer, if it is known.
+    pub peer: Option<PeerId>,
+    /// Its address, if it is known.
+    pub address: Option<SocketAddr>,
+    /// How many failures of any kind the rate limit has suppressed since the previous report.
+    pub suppressed: u64,
+}
+
+impl Failure {
+    /// The [`exchange`](Failure::exchange) of input that this node rejected.
+    pub const RECEIVE: &'static str = "receive";
+
+    /// Ports are ignored unless the peer is known, because every connection has another source port.
+    fn is_like(&self, other: &Failure) -> bool {
+        let key = |failure: &Failure| (failure.exchange, failure.reason, failure.peer, failure.address.map(|at| at.ip()));
+        key(self) == key(other)
+    }
+}
+
+/// The failures of the last interval.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    /// Oldest first.
+    recent: Vec<(Time, Failure)>,
+    /// How many at the end of `recent` the driver has not taken yet.
+    unread: usize,
+    suppressed: u64,
+}
+
+impl Failures {
+    pub(crate) fn add(
+        &mut self,
+        now: Time,
+        (exchange, reason): (&'static str, &'static str),
+        peer: Option<PeerId>,
+        address: Option<SocketAddr>,
+    ) {
+        let expired = self.recent.partition_point(|(at, _)| now.since(*at) >= INTERVAL);
+        self.recent.drain(..expired);
+        self.unread = self.unread.min(self.recent.len());
+        let failure = Failure { exchange, reason, peer, address, suppressed: self.suppressed };
+        if self.recent.len() == MAX_TRACKED || self.recent.iter().any(|(_, other)| other.is_like(&failure)) {
+            self.suppressed += 1;
+        } else {
+            self.recent.push((now, failure));
+            (self.unread, self.suppressed) = (self.unread + 1, 0);
+        }
+    }
+
+    pub(crate) fn next(&mut self) -> Option<Failure> {
+        let (_, failure) = self.recent.get(self.recent.len() - self.unread)?;
+        self.unread -= 1;
+        Some(failure.clone())
+    }
+
+    /// The latest rejection that was reported within the last two intervals, and so may still be going on.
+    pub(crate) fn last_rejection(&self, now: Time) -> Option<&Failure> {
+        let is_current = |(at, failure): &&(Time, Failure)| failure.exchange == Failure::RECEIVE && now.since(*at) < 2 * INTERVAL;
+        self.recent.iter().rfind(is_current).map(|(_, failure)| failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(failures: &mut Failures, millis: u64, host: u16) {
+        let address = SocketAddr::from(([10, 0, (host >> 8) as u8, host as u8], millis as u16));
+        failures.add(Time(millis * 1_000), (Failure::RECEIVE, "bad checksum"), None, Some(address));
+    }
+
+    #[test]
+    fn a_repeated_failure_is_reported_once_per_interval_with_a_count() {
+        let mut failures = Failures::default();
+        let mut reports = Vec::new();
+        for second in 0..61 {
+            add(&mut failures, second * 1_000, 1);
+            reports.extend(failures.next().map(|failure| (second, failure.suppressed)));
+        }
+        assert_eq!(reports, [(0, 0), (30, 29), (60, 29)]);
+    }
+
+    #[test]
+    fn a_flood_from_many_hosts_is_bounded() {
+        let mut failures = Failures::default();
+        (0..10_000).for_each(|i| add(&mut failures, i.into(), i));
+        assert_eq!(std::iter::from_fn(|| failures.next()).count(), MAX_TRACKED);
+        assert!(failures.last_rejection(Time(10_000_000)).is_some() && failures.last_rejection(Time(90_000_000)).is_none());
+    }
+}

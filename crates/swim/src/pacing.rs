@@ -1,0 +1,177 @@
+//! Slows the protocol down when round trips grow.
+//!
+//! The configured timeouts assume that a round trip takes less than the probe timeout. On a congested link it does not. Probes
+//! then fail, and the indirect probes, suspicions, refutations and syncs that follow keep the link full. Lifeguard does not break
+//! this loop, because it lengthens only the probe period.
+//!
+//! So each probe measures a round trip, even if its ack arrives after the probe has failed. The estimate is the smaller of the
+//! last two samples: one slow peer does not raise it, and one prompt ack resets it. While 1.5 times the estimate exceeds the probe
+//! timeout, every timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast network, only
+//! slower, and its traffic falls by the same factor.
+
+use crate::{Swim, Timer};
+use bruit_proto::{Context, Duration, PeerId, Time};
+
+/// A slowdown of one, in thousandths.
+const UNIT: u32 = 1_000;
+/// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an overload within that time.
+const MAX_SLOWDOWN: u32 = 16 * UNIT;
+/// Probes whose acks are still awaited. Periods lengthen after each failure, so eight cover more than half a minute.
+const MAX_OVERDUE: usize = 8;
+/// The estimate is dropped after this many configured periods without a sample.
+const SAMPLE_LIFETIME: u32 = 60;
+/// Last calls in one period. Every node calls every suspect, so without a limit a partition costs n^2 pings at once.
+const MAX_LAST_CALLS: u32 = 8;
+
+/// The round-trip estimate and the limits that follow from it.
+pub(crate) struct Pacing {
+    overdue: Vec<Overdue>,
+    /// The last two samples, the newer one first. Zero stands for a round trip that needs no slowdown.
+    samples: [Duration; 2],
+    /// The peer of the newer sample, and when its ack arrived.
+    sampled: (PeerId, Time),
+    /// In thousandths.
+    slowdown: u32,
+    /// When the current window of last calls ends, and how many were made in it.
+    last_calls: (Time, u32),
+    /// No delta sync begins before this time.
+    next_delta: Time,
+}
+
+bruit_kit::idle!(Pacing {
+    overdue: Vec::new(),
+    samples: [Duration::ZERO; 2],
+    sampled: (PeerId::NONE, Time::ZERO),
+    slowdown: UNIT,
+    last_calls: (Time::ZERO, 0),
+    next_delta: Time::ZERO,
+});
+
+/// A direct ping that was not answered within the probe timeout.
+struct Overdue {
+    peer: PeerId,
+    seq: u32,
+    sent: Time,
+}
+
+impl Swim {
+    /// The factor by which slow round trips currently lengthen all timeouts and intervals: from 1 to 16.
+    pub fn slowdown(&self) -> f64 {
+        f64::from(self.active.pacing.slowdown) / f64::from(UNIT)
+    }
+
+    /// A configured duration under the current slowdown.
+    pub(crate) fn paced(&self, span: Duration) -> Duration {
+        match self.active.pacing.slowdown {
+            UNIT => span,
+            slowdown => span * slowdown / UNIT,
+        }
+    }
+
+    /// What the slowdown adds to a configured duration. Zero on a healthy network.
+    pub(crate) fn excess(&self, span: Duration) -> Duration {
+        self.paced(span) - span
+    }
+
+    pub(crate) fn probe_timeout(&self) -> Duration {
+        self.paced(self.config.probe_timeout)
+    }
+
+    /// Local health and slow round trips usually have the same cause, so their factors are not multiplied.
+    pub(crate) fn probe_period(&self) -> Duration {
+        self.health.scale(self.config.probe_every).max(self.paced(self.config.probe_every))
+    }
+
+    /// Keeps waiting for the ack of a direct ping that has timed out.
+    pub(crate) fn expect_late_ack(&mut self, peer: PeerId, seq: u32, sent: Time) {
+        let overdue = &mut self.active.pacing.overdue;
+        if overdue.len() == MAX_OVERDUE {
+            overdue.remove(0);
+        }
+        overdue.push(Overdue { peer, seq, sent });
+    }
+
+    /// Takes a sample if this ack answers a ping that had timed out.
+    pub(crate) fn on_late_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
+        if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
+            let sent = self.active.pacing.overdue.remove(i).sent;
+            self.on_round_trip(cx, peer, sent);
+        }
+    }
+
+    /// A peer has answered the direct ping that was sent at `sent`.
+    pub(crate) fn on_round_trip(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, sent: Time) {
+        let measured = cx.now.since(sent);
+        let sample = if measured * 3 / 2 > self.config.probe_timeout { measured } else { Duration::ZERO };
+        let is_quiet = sample.is_zero() && self.active.pacing.samples == [Duration::ZERO; 2];
+        if is_quiet || !self.adapts_to_round_trips() {
+            return;
+        }
+        let pacing = &mut self.active.pacing;
+        // A peer that was paused answers several pings at once. They count as one sample.
+        if pacing.sampled.0 != peer || pacing.sampled.1 <= sent {
+            pacing.samples[1] = pacing.samples[0];
+        }
+        (pacing.samples[0], pacing.sampled) = (sample, (peer, cx.now));
+        self.update_slowdown(cx);
+    }
+
+    /// Drops an estimate that no peer has confirmed for a long time.
+    pub(crate) fn expire_round_trips(&mut self, cx: &mut Context<'_, Self>) {
+        let Pacing { samples, sampled, .. } = &self.active.pacing;
+        if *samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > self.config.probe_every * SAMPLE_LIFETIME {
+            self.active.pacing.samples = [Duration::ZERO; 2];
+            self.update_slowdown(cx);
+        }
+    }
+
+    /// After a pause of this node, the acks that waited in its socket say nothing about the network.
+    pub(crate) fn forget_overdue_pings(&mut self) {
+        if let Some(active) = self.active.get_mut() {
+            active.pacing.overdue.clear();
+        }
+    }
+
+    fn update_slowdown(&mut self, cx: &mut Context<'_, Self>) {
+        let pacing = &mut self.active.pacing;
+        let needed = pacing.samples[0].min(pacing.samples[1]) * 3 / 2;
+        let slowdown = needed.as_micros() * u128::from(UNIT) / self.config.probe_timeout.as_micros().max(1);
+        let new = slowdown.clamp(UNIT.into(), MAX_SLOWDOWN.into()) as u32;
+        let old = std::mem::replace(&mut pacing.slowdown, new);
+        if new == old || self.is_leaving() {
+            return;
+        }
+        if new < old {
+            // Running suspicions keep the fraction of their time that is left. Otherwise they would all expire now.
+            self.active.suspicions.rescale(cx.now, |elapsed| elapsed * new / old);
+        }
+        self.wait_for_suspicions(cx);
+        if self.probing().is_none() || new > old {
+            cx.set(Timer::Probe, self.probe_period());
+        }
+    }
+
+    /// Whether the limit allows another last call now. If so, the call is counted.
+    pub(crate) fn admit_last_call(&mut self, now: Time) -> bool {
+        let window = self.paced(self.config.probe_every);
+        let (until, calls) = &mut self.active.pacing.last_calls;
+        if now >= *until {
+            (*until, *calls) = (now + window, 0);
+        }
+        *calls += 1;
+        *calls <= MAX_LAST_CALLS
+    }
+
+    /// Whether a delta sync may begin now. On a healthy network it always may.
+    pub(crate) fn admit_delta(&mut self, now: Time) -> bool {
+        let pause = self.excess(self.config.probe_every);
+        if pause.is_zero() {
+            return true;
+        }
+        let is_due = now >= self.active.pacing.next_delta;
+        if is_due {
+            self.active.pacing.next_delta = now + pause;
+        }
+        is_due
+    }
+}
