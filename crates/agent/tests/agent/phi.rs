@@ -32,12 +32,14 @@ const LS: [&str; 5] = ["state", "ls", "--phi", "--agent", "a"];
 #[test]
 fn phi_beside_membership_and_every_disagreement() {
     let machine = Machine::new();
-    let [_a, _b, mut c] = three(&machine, "both");
+    let [_a, _b, c] = three(&machine, "both");
     let heard =
         |all: &Value| all["nodes"].as_array().is_some_and(|n| n.len() == 2 && n.iter().all(|n| n["samples"].as_u64() > Some(20)));
     let steady = machine.until(&LS, heard);
     assert!(says(&steady, "alive", "alive") && steady["detector"] == "both" && steady["threshold"] == 8.0, "{steady}");
-    c.child.kill().expect("it is killed");
+    // A crash may be noticed by both detectors within one round. A paused process is not refused, so membership takes at least
+    // two probe periods to declare it dead, which is twice the silence that phi needs.
+    c.signal("-STOP");
     let gone = machine.until(&LS, |all| says(all, "unreachable", "dead"));
     assert!(gone["nodes"].as_array().expect("nodes").iter().any(|n| n["phi"].as_f64() > Some(8.0)), "{gone}");
     let differed = gone["disagreements"].as_array().expect("a list");

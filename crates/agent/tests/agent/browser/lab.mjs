@@ -51,6 +51,9 @@ const SMALL = { width: 700, height: 420 };
 /** Steps back from the end: some key frames. */
 const BACK = 10;
 
+const nextFrame = (page) =>
+  page.evaluate(() => new Promise((shown) => requestAnimationFrame(() => requestAnimationFrame(shown))));
+
 /** Runs are over, and stand still at their start. */
 async function ready(settings, panes = 1) {
   const page = await browser.visit(address({ ...settings, at: "0" }), { viewport: SMALL });
@@ -59,6 +62,8 @@ async function ready(settings, panes = 1) {
 }
 
 async function over(page, panes = 1) {
+  // Until the next frame, a pane still shows the outcome of the run that was just replaced.
+  await nextFrame(page);
   const ended = page.locator(".outcome", { hasText: /over after|cut short/ });
   await until(
     async () => (await ended.count()) === panes,
@@ -69,7 +74,7 @@ async function over(page, panes = 1) {
 /** Presses a key, and waits until a frame shows what came of it. */
 async function press(page, key) {
   await page.keyboard.press(key);
-  await page.evaluate(() => new Promise((shown) => requestAnimationFrame(() => requestAnimationFrame(shown))));
+  await nextFrame(page);
 }
 
 for (const [name, settings] of CASES) {
