@@ -117,7 +117,16 @@ impl ConnectionContext {
                     line.report(stream, ConnectionEvent::Opened).await;
                     carry(line, stream, socket, unwritten).await;
                 }
-                Err(_) => line.report(stream, ConnectionEvent::Failed(Why::Refused)).await,
+                Err(error) => {
+                    tracing::trace!(target: crate::task::LOG, %peer, %error, "cannot connect");
+                    // Only a refusal shows that the peer's host was reached.
+                    let why = match error.kind() {
+                        ErrorKind::ConnectionRefused => Why::Refused,
+                        ErrorKind::TimedOut => Why::Late,
+                        _ => Why::Reset,
+                    };
+                    line.report(stream, ConnectionEvent::Failed(why)).await;
+                }
             }
         });
         Connection { peer, outbox, task: task.abort_handle() }

@@ -71,6 +71,9 @@
 //!   or a composition of yours and ours, without the rest.
 //! * Feature `srv`: seeds by the name of a service (DNS SRV).
 //!
+//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for each
+//! peer and reason. At the `trace` level every packet is.
+//!
 //! A node is one task, woken by packets, orders, connections and the next deadline. Each connection is a small task of its own,
 //! and each log of the data directory has a thread, if there is one.
 
@@ -93,6 +96,7 @@ mod ip_multicast;
 pub mod kv;
 mod live;
 mod mismatch;
+mod network_fault;
 mod node;
 mod operator_log;
 mod own;
@@ -148,6 +152,7 @@ pub use faults::{Cut, Faults, Paused};
 pub use handle::Handle;
 pub use inbox::{Inbox, Received};
 pub use live::Live;
+pub use network_fault::{NetworkFault, NetworkFaultKind};
 pub use node::Node;
 pub use own::Own;
 pub use seeds::{Contact, resolve};

@@ -39,6 +39,11 @@ impl Refusals {
         });
     }
 
+    /// This node cannot reach the address because of its own configuration.
+    pub(crate) fn unroutable(&mut self, contact: Contact, problem: &str) {
+        self.seeds.push(format!("{contact} ({problem})"));
+    }
+
     /// This name leads nowhere.
     pub(crate) fn unresolved(&mut self, seed: &str, why: &io::Error) {
         self.seeds.push(format!("{seed} ({why})"));

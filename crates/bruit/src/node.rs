@@ -153,7 +153,12 @@ impl Node {
                         return Err(JoinError::NameTaken { name: self.name().into() });
                     }
                     let over = asked.extract_if(.., |x| x.0 == contact);
-                    over.for_each(|(_, at)| failed.add(self.names.contact(at), why, mismatch));
+                    over.for_each(|(_, at)| {
+                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != Why::Refused) {
+                            Some(problem) => failed.unroutable(self.names.contact(at), &problem),
+                            None => failed.add(self.names.contact(at), why, mismatch),
+                        }
+                    });
                 }
                 // The answer may be among what was lost: they are asked again.
                 Event::Lagged(_) => {

@@ -25,7 +25,10 @@ use std::time::{Duration, SystemTime};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Sleep, sleep_until};
+use tracing::{info, trace};
 
+/// The target of the driver's log lines.
+pub(crate) const LOG: &str = "bruit::driver";
 /// Packets, orders or reports taken in one turn. Then timers run and other tasks get the thread.
 const TURN: usize = 64;
 /// Packets, orders, reports, the disk, the group and connections.
@@ -132,11 +135,13 @@ impl<P: Stack, E: Told> Task<P, E> {
         // Before its first event a socket seems full.
         let _ = self.sockets.udp.writable().await;
         let now = self.now();
+        self.node.report_failures();
         self.node.start(now);
         let mut more = false;
         loop {
             self.carry_out();
             self.tell_misfits();
+            self.log_failures();
             self.arm();
             if more {
                 tokio::task::yield_now().await;
@@ -237,6 +242,7 @@ impl<P: Stack, E: Told> Task<P, E> {
         if self.faults.loses(from, Direction::In) {
             return self.line.meter.packets_faulted.add(1);
         }
+        trace!(target: LOG, %from, bytes = bytes.len(), "packet received");
         self.line.meter.packets_in.add(1);
         self.line.meter.packet_bytes_in.add(bytes.len());
         match lane {
@@ -311,7 +317,10 @@ impl<P: Stack, E: Told> Task<P, E> {
     fn carry_out(&mut self) {
         while let Some(output) = self.node.poll() {
             match output {
-                Output::Packet { to, bytes } => self.send(to, &bytes),
+                Output::Packet { to, bytes } => {
+                    trace!(target: LOG, %to, bytes = bytes.len(), "packet sent");
+                    self.send(to, &bytes);
+                }
                 Output::Dial { stream, to } => {
                     let connection = self.line.dial(stream, to, self.faults.cuts(to));
                     self.streams.insert(stream, connection);
@@ -339,6 +348,15 @@ impl<P: Stack, E: Told> Task<P, E> {
                     }
                 }
             }
+        }
+    }
+
+    fn log_failures(&mut self) {
+        while let Some(failure) = self.node.next_failure() {
+            let peer = failure.peer.and_then(|peer| self.node.name(peer));
+            let (address, suppressed) =
+                (failure.address.map(tracing::field::display), Some(failure.suppressed).filter(|n| *n > 0));
+            info!(target: LOG, peer, address, reason = failure.reason, suppressed, "{} failed", failure.exchange);
         }
     }
 

@@ -52,6 +52,8 @@ pub struct Agent {
     pub(super) leave_asked_by: OnceLock<String>,
     /// The operator has asked it to leave without handing its data over.
     pub(super) skips_handover: AtomicBool,
+    /// It has been in contact with another member since it started.
+    pub(super) has_met_peers: AtomicBool,
     /// Held from reading tags until they are set.
     tags: tokio::sync::Mutex<()>,
     /// Held during a reload, and for as long as its files are read.
@@ -87,6 +89,7 @@ impl Agent {
             kept: StandingQueries::default(),
             leave_asked_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
+            has_met_peers: AtomicBool::new(false),
             tags: tokio::sync::Mutex::new(()),
             reloading: Arc::default(),
             http,

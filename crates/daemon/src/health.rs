@@ -1,64 +1,59 @@
-//! Whether an agent is well, and whether it is ready: one rule for `health`, `/readyz` and the service manager.
+//! Whether an agent is healthy and ready: one rule for `health`, `/readyz`, the metrics and the service manager.
 
 use crate::agent::{Agent, Phase};
 use crate::kv_health::KvHealth;
-use bruit::{Status, Stopped};
+use crate::network_health::NetworkHealth;
+use bruit::Stopped;
+use std::collections::BTreeMap;
 
-/// Each check, and what follows from them.
+/// The result of all checks.
 pub(super) struct Health {
-    /// By name, in alphabetical order.
-    pub(super) checks: [(&'static str, bool); 8],
-    /// It is in contact with another member, or has nobody to be in contact with; its key-value store is ready; and it stays.
+    /// Each check by name. One that fails has a description of its cause and remedy.
+    pub(super) checks: BTreeMap<&'static str, Option<String>>,
+    /// Whether the agent should get traffic. Only a fault of its own makes this false, not that of a peer.
     pub(super) ready: bool,
-    /// Local health of failure detection: 0 is healthy.
+    /// Lifeguard's local health: 0 is healthy.
     pub(super) score: u8,
     /// Why the data directory cannot be written now.
     pub(super) disk: Option<String>,
-    /// What is amiss with the database.
+    /// The problems of the key-value store, including those that fail no check.
     pub(super) database: Option<String>,
 }
 
 impl Health {
     pub(super) async fn of(agent: &Agent) -> Result<Health, Stopped> {
-        let look = agent.node.handle().look(|full| {
-            let swim = full.swim();
-            let me = swim.me().id();
-            let others = |is: fn(Status) -> bool| swim.members().any(|m| m.id() != me && is(m.status));
-            // While a cluster changes its membership, neighbours may be in nobody's table of members.
-            let near = full.core().view().is_some_and(|view| view.neighbours().next().is_some());
-            let others = (near || others(Status::is_live), others(|status| status == Status::Dead));
-            (swim.is_isolated(), swim.health(), others)
-        });
-        let (isolated, score, (company, dead)) = look.await?;
-        let kv = KvHealth::of(&agent.node).await?;
+        let (network, kv) = (NetworkHealth::of(agent).await?, KvHealth::of(&agent.node).await?);
         let running = *agent.phase.borrow() == Phase::Running && !kv.is_leaving;
-        let seeds = &agent.loaded().settings.join;
-        // Who is alone has joined if there is nobody to join.
-        let joined = company || agent.seed_lookup.others(&agent.node, seeds).await == Some(false);
-        // All others are dead, or cut off: only names that lead to nobody say that they are gone.
-        let connected = if company { !isolated } else { !dead || (joined && !seeds.is_empty()) };
         let disk = agent.node.handle().storage().failing;
-        let stored = disk.is_none();
-        Ok(Health {
-            checks: [
-                ("connected", connected),
-                ("joined", joined),
-                ("punctual", score == 0),
-                ("running", running),
-                ("space", kv.has_room),
-                ("stored", stored),
-                ("united", kv.is_united),
-                ("whole", kv.is_ready),
-            ],
-            ready: running && joined && !(company && isolated) && kv.is_ready,
-            score,
-            disk,
-            database: (!kv.problems.is_empty()).then(|| kv.problems.join(". ")),
-        })
+        let database =
+            [&kv.sync, &kv.space, &kv.apart, &kv.clock].into_iter().flatten().cloned().reduce(|all, next| all + ". " + &next);
+        let ready = running && !network.is_at_fault && kv.sync.is_none();
+        let checks = BTreeMap::from([
+            ("connected", network.connected),
+            ("joined", network.joined),
+            ("punctual", network.punctual),
+            ("reachable", network.reachable),
+            ("running", (!running).then(|| "the agent is leaving".into())),
+            ("space", kv.space),
+            ("stored", disk.as_ref().map(|why| format!("the data directory cannot be written: {why}"))),
+            ("united", kv.apart),
+            ("whole", kv.sync),
+        ]);
+        Ok(Health { checks, ready, score: network.score, disk, database })
+    }
+
+    /// Each check, and whether it holds.
+    pub(super) fn results(&self) -> impl Iterator<Item = (&'static str, bool)> {
+        self.checks.iter().map(|(name, problem)| (*name, problem.is_none()))
+    }
+
+    /// Each failed check, and its problem.
+    pub(super) fn problems(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.checks.iter().filter_map(|(name, problem)| Some((*name, problem.as_deref()?)))
     }
 
     /// Whether all checks hold.
     pub(super) fn is_well(&self) -> bool {
-        self.checks.iter().all(|check| check.1)
+        self.problems().next().is_none()
     }
 }

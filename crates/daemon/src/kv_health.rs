@@ -15,16 +15,19 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that waits for less than this is just starting, which is not worth a warning.
 const QUIET_START: u32 = 5;
 
-/// The checks of the key-value store. All hold on a node without one.
+/// The problems of the key-value store. A node without one has none.
+#[derive(Default)]
 pub(crate) struct KvHealth {
-    /// The replica has a complete copy and has caught up after its start.
-    pub(crate) is_ready: bool,
     /// The node is handing its data over, or has done so.
     pub(crate) is_leaving: bool,
-    pub(crate) has_room: bool,
-    /// No member has an independently created database.
-    pub(crate) is_united: bool,
-    pub(crate) problems: Vec<String>,
+    /// The replica has no complete copy, or has not caught up after its start.
+    pub(crate) sync: Option<String>,
+    /// The store is nearly full.
+    pub(crate) space: Option<String>,
+    /// A member has an independently created database.
+    pub(crate) apart: Option<String>,
+    /// A member's clock is far ahead.
+    pub(crate) clock: Option<String>,
 }
 
 impl KvHealth {
@@ -34,26 +37,21 @@ impl KvHealth {
     }
 
     fn read(full: &Full, now: Time) -> KvHealth {
-        let Some(kv) = full.kv() else {
-            return KvHealth { is_ready: true, is_leaving: false, has_room: true, is_united: true, problems: Vec::new() };
-        };
+        let Some(kv) = full.kv() else { return KvHealth::default() };
         let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
         let (status, apart) = (kv.sync_status(now), kv.apart().map(name).collect::<Vec<_>>().join(", "));
-        let space = space_problem(kv.base().bytes(), kv.base().tombstone_bytes(), kv.max());
-        let (has_room, is_united) = (space.is_none(), apart.is_empty());
-        let problems = [
-            sync_problem(&status).filter(|_| !status.ready),
-            space,
-            (!is_united)
+        KvHealth {
+            is_leaving: kv.is_leaving(),
+            sync: (!status.ready).then(|| sync_problem(&status).unwrap_or_else(|| "the key-value store is catching up".into())),
+            space: space_problem(kv.base().bytes(), kv.base().tombstone_bytes(), kv.max()),
+            apart: (!apart.is_empty())
                 .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
-            kv.base().fast_clock().map(|(peer, ahead)| {
+            clock: kv.base().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
                 format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))
             }),
-        ];
-        let is_leaving = kv.is_leaving();
-        KvHealth { is_ready: status.ready, is_leaving, has_room, is_united, problems: problems.into_iter().flatten().collect() }
+        }
     }
 }
 

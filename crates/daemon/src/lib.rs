@@ -12,6 +12,7 @@ mod kv_health;
 mod log;
 mod memory_limit;
 mod metrics;
+mod network_health;
 mod outbox;
 pub mod process;
 mod reload;
@@ -163,6 +164,7 @@ async fn serve(
     }
     tokio::spawn(Arc::clone(&agent).keep_journal());
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
+    tokio::spawn(network_health::log_faults(Arc::clone(&agent)));
     tokio::spawn(tell_of_disk(Arc::clone(&agent)));
     tokio::spawn(log_damage(Arc::clone(&agent)));
     tokio::spawn(signals.obey(Arc::clone(&agent)));

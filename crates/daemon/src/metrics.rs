@@ -56,6 +56,7 @@ pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     let by_state = members.iter().map(|(state, n)| (format!("state=\"{state}\""), *n));
     page.family("members", "gauge", "Members known, this one included.", by_state);
     page.counters("member_transitions_total", "Members that became this.", "to", agent.observer.journal.transitions());
+    health(&mut page, agent).await?;
     membership(&mut page, agent).await?;
     events(&mut page, agent).await?;
     state::write(&mut page, agent).await?;
@@ -75,6 +76,16 @@ fn outside(page: &mut Exposition, agent: &Agent) {
     page.gauge("storage_failing", "Whether the data directory cannot be written.", u8::from(storage.failing.is_some()));
     page.counter("storage_lost_total", "Batches that the data directory did not take.", storage.lost);
     page.counter("log_dropped_total", "Lines of the log that nobody read.", agent.log.dropped());
+}
+
+async fn health(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    let health = crate::health::Health::of(agent).await?;
+    page.gauge("ready", "Whether /readyz passes.", u8::from(health.ready));
+    let checks = health.results().map(|(check, holds)| (format!("check=\"{check}\""), u8::from(holds)));
+    page.family("health_check", "gauge", "Whether this health check holds. `bruit health` names the cause and remedy.", checks);
+    let slowdown = agent.node.handle().look(|full| full.swim().slowdown()).await?;
+    page.gauge("probe_slowdown", "The factor by which slow round trips lengthen failure detection; 1 is normal.", slowdown);
+    Ok(())
 }
 
 async fn membership(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {

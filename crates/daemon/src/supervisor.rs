@@ -69,7 +69,7 @@ pub(super) async fn keep(agent: Arc<Agent>) {
         let mut status = census.collect::<Vec<_>>().join(", ");
         let Ok(condition) = Health::of(&agent).await else { return };
         if !condition.ready {
-            let failed = condition.checks.iter().filter(|check| !check.1).map(|check| check.0);
+            let failed = condition.problems().map(|(check, _)| check);
             status = format!("{status}; not ready, not {}", failed.collect::<Vec<_>>().join(", not "));
         }
         tell(&[NotifyState::Status(&status)]);

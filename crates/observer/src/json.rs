@@ -101,6 +101,9 @@ pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str
             let mut data = json!({ "why": format!("{why:?}").to_lowercase() });
             if let Some(contact) = node.contact(*contact).await.ok().flatten() {
                 data["address"] = contact.address.to_string().into();
+                if let Some(problem) = node.loopback_problem(contact.address).filter(|_| *why != bruit::proto::Why::Refused) {
+                    data["why"] = problem.into();
+                }
                 if let Some(seed) = contact.seed {
                     data["seed"] = (*seed).into();
                 }

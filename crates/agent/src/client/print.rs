@@ -135,6 +135,10 @@ fn health(value: &Value) {
     for (check, holds) in value["checks"].as_object().into_iter().flatten() {
         println!("{check:<12} {}", if *holds == true { "yes" } else { "NO" });
     }
+    let problems = value["problems"].as_object().into_iter().flatten();
+    let other = problems.filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
+    other.for_each(|(_, problem)| println!("{}", shown(word(problem))));
+    // Agents of earlier releases have no `problems`, so these two fields are printed instead of their checks' entries.
     if let Some(why) = value["disk"].as_str() {
         println!("the data directory cannot be written: {}", shown(why));
     }

@@ -28,6 +28,7 @@ mod manager;
 mod manners;
 mod metrics;
 mod namespaces;
+mod network_faults;
 mod pages;
 mod partial;
 mod partition;

@@ -33,6 +33,11 @@ impl Hosts {
         ip(&format!("-n {} link set eth0 {way}", self.name(1))).expect("a cable");
     }
 
+    /// Runs a command line on a host.
+    pub(crate) fn exec(&self, i: u32, line: &str) {
+        ip(&format!("netns exec {} {line}", self.name(i))).expect(line);
+    }
+
     fn name(&self, i: u32) -> String {
         format!("bruit{}a{}{i}", self.0, self.1)
     }

@@ -70,7 +70,8 @@ pub(super) async fn health(State(agent): State<Arc<Agent>>) -> Answer {
     Ok(Json(json!({
         "ok": condition.is_well(),
         "ready": condition.ready,
-        "checks": BTreeMap::from(condition.checks),
+        "checks": BTreeMap::from_iter(condition.results()),
+        "problems": BTreeMap::from_iter(condition.problems()),
         "local_health": condition.score,
         "disk": condition.disk,
         "database": condition.database,
@@ -92,12 +93,13 @@ pub(super) struct Ready {
 /// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
 pub(super) async fn readyz(State(agent): State<Arc<Agent>>, Query(how): Query<Ready>) -> Result<String, Problem> {
     let condition = Health::of(&agent).await?;
-    let listed = condition.checks.map(|(name, holds)| format!("{name} {}", if holds { "ok" } else { "failed" }));
+    let listed: Vec<_> =
+        condition.results().map(|(name, holds)| format!("{name} {}", if holds { "ok" } else { "failed" })).collect();
     match (condition.ready, how.verbose) {
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
         (false, _) => {
-            let detail = listed.join(", ") + &condition.database.map(|problem| format!("; {problem}")).unwrap_or_default();
+            let detail = condition.problems().fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
         }
     }

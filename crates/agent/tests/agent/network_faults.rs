@@ -1,0 +1,138 @@
+//! An agent that cannot exchange data with its cluster says so, with the cause and the remedy.
+#![cfg(target_os = "linux")]
+
+use crate::debian::have;
+use crate::machine::{Agent, Machine, ends, live, skipped, text, three};
+use crate::partition::Hosts;
+use serde_json::Value;
+
+fn health(machine: &Machine, agent: &str) -> Value {
+    serde_json::from_slice(&machine.bruit(&["health", "--agent", agent, "-o", "json"]).stdout).unwrap_or_default()
+}
+
+#[track_caller]
+fn until_health(machine: &Machine, agent: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    let deadline = crate::wait::Deadline::new();
+    loop {
+        let health = health(machine, agent);
+        if holds(&health) {
+            return health;
+        }
+        deadline.pause(health);
+    }
+}
+
+fn names(health: &Value, check: &str, word: &str) -> bool {
+    health["checks"][check] == false && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
+}
+
+fn log_of(agent: Agent) -> String {
+    agent.signal("-KILL");
+    agent.end().1
+}
+
+fn hosts(which: u32) -> Option<Hosts> {
+    have(&[("iptables", "iptables")]).and_then(|()| Hosts::up(which)).map_err(|why| skipped("network faults", &why)).ok()
+}
+
+#[test]
+fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
+    let Some(hosts) = hosts(40) else { return };
+    let machine = Machine::new();
+    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
+    let b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
+    until_health(&machine, "b", |health| health["ready"] == true);
+
+    hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
+    until_health(&machine, "b", |health| names(health, "reachable", "UDP") && health["ready"] == false);
+    assert!(text(&machine.bruit(&["health", "--agent", "b"]).stdout).contains("allow UDP"));
+    until_health(&machine, "a", |health| health["ok"] == true && health["ready"] == true);
+
+    hosts.exec(1, "iptables -F");
+    until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
+    let log = log_of(b);
+    assert!(log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")), "{log}");
+}
+
+#[test]
+fn an_unreachable_advertised_address_is_named() {
+    let Some(hosts) = hosts(41) else { return };
+    let machine = Machine::new();
+    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
+    until_health(&machine, "b", |health| names(health, "reachable", "10.79.0.99") && health["ready"] == false);
+}
+
+#[test]
+fn a_loopback_bind_is_blamed_and_not_the_seed() {
+    let Some(hosts) = hosts(42) else { return };
+    let machine = Machine::new();
+    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let b = hosts.agent_at(&machine, 1, "b", "127.0.0.1:7946", &[]);
+    until_health(&machine, "b", |health| names(health, "joined", "`bind`"));
+    let error = text(&machine.bruit(&["join", "10.79.0.2", "--agent", "b"]).stderr);
+    assert!(error.contains("loopback") && !error.contains("refused"), "{error}");
+    let log = log_of(b);
+    assert!(log.contains("loopback") && !log.contains("refused"), "{log}");
+}
+
+#[test]
+fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
+    let Some(hosts) = hosts(43) else { return };
+    let machine = Machine::new();
+    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
+    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
+    until_health(&machine, "b", |health| health["ready"] == true);
+    hosts.cable("down");
+    until_health(&machine, "b", |health| names(health, "connected", "no other member") && health["ready"] == false);
+}
+
+#[test]
+fn a_survivor_stays_ready_when_its_peers_crash() {
+    let machine = Machine::new();
+    let [a, b, _c] = three(&machine);
+    until_health(&machine, "c", |health| health["ready"] == true);
+    drop((a, b));
+    ["a", "b"].iter().for_each(|peer| machine.sees("c", peer, "dead"));
+    let health = health(&machine, "c");
+    assert!(health["ready"] == true && names(&health, "connected", "force-leave"), "{health}");
+}
+
+#[test]
+fn a_survivor_stays_healthy_when_its_seed_leaves() {
+    let machine = Machine::new();
+    let (_a, seed) = machine.named("a", &[]);
+    let (_b, _) = machine.named("b", &["--join", &seed]);
+    until_health(&machine, "b", |health| health["ready"] == true);
+    ends(&machine.bruit(&["leave", "--agent", "a"]), 0);
+    machine.sees("b", "a", "left");
+    until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
+}
+
+#[test]
+fn a_duplicate_name_is_reported_under_partial_membership() {
+    let (machine, other) = (Machine::new(), Machine::new());
+    let (_a, seed) = machine.named("a", &["--membership", "partial"]);
+    let flags = ["--membership", "partial", "--join", &seed];
+    let (_b, _) = machine.named("b", &flags);
+    machine.sees("a", "b", "alive");
+    let (_twin, _) = other.named("b", &flags);
+    let is_reported = |machine| names(&health(machine, "b"), "reachable", "same name");
+    crate::wait::until("one of the two reports the conflict", || is_reported(&machine) || is_reported(&other));
+}
+
+#[test]
+fn rejected_packets_are_logged_once_with_their_sender() {
+    let machine = Machine::new();
+    let (a, address) = machine.named("a", &[]);
+    let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
+    (0..50).for_each(|_| _ = socket.send_to(&[0xFF; 40], &address).expect("it is sent"));
+    // Every call passes through the node's task, which reads its sources in turn.
+    (0..3).for_each(|_| drop(machine.json(&["info", "--agent", "a"])));
+    let (log, sender) = (log_of(a), socket.local_addr().expect("an address").to_string());
+    assert_eq!(log.lines().filter(|line| line.contains("receive failed") && line.contains(&sender)).count(), 1, "{log}");
+}

@@ -1,0 +1,134 @@
+//! The health of an agent's contact with the cluster, with the cause and remedy of each problem.
+
+use crate::LOG;
+use crate::agent::Agent;
+use bruit::{Full, NetworkFault, Status, Stopped};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// How often the network is checked for the log.
+const LOG_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The network checks. Each is `None` if it holds, and otherwise describes the problem.
+pub(crate) struct NetworkHealth {
+    /// The agent has been in contact with a member since it started, or has nobody to join.
+    pub(crate) joined: Option<String>,
+    /// It is still in contact.
+    pub(crate) connected: Option<String>,
+    /// UDP, TCP and the advertised address work, and the name is unique.
+    pub(crate) reachable: Option<String>,
+    /// Its probes and those of others are answered in time.
+    pub(crate) punctual: Option<String>,
+    /// Whether the evidence points to this agent rather than to a peer.
+    pub(crate) is_at_fault: bool,
+    /// Lifeguard's local health: 0 is healthy.
+    pub(crate) score: u8,
+}
+
+/// What membership knows about the other members.
+struct Contact {
+    live: usize,
+    dead: usize,
+    /// A member other than those recalled from the data directory is known, whatever its status.
+    has_met: bool,
+    is_isolated: bool,
+    /// The last failed probe got some response, such as a refused connection, so the network was working.
+    peer_was_down: bool,
+    score: u8,
+    slowdown: f64,
+}
+
+impl Contact {
+    fn read(full: &Full) -> Contact {
+        let swim = full.swim();
+        let others = || swim.members().filter(|member| member.id() != swim.me().id());
+        // While a cluster changes its kind of membership, neighbours may be in nobody's member table.
+        let neighbours = full.core().view().map_or(0, |view| view.neighbours().count());
+        Contact {
+            live: others().filter(|member| member.is_live()).count().max(neighbours),
+            dead: others().filter(|member| member.status == Status::Dead).count(),
+            has_met: neighbours > 0 || others().any(|member| !member.is_recalled()),
+            is_isolated: swim.is_isolated(),
+            peer_was_down: swim.last_failure_was_remote(),
+            score: swim.health(),
+            slowdown: swim.slowdown(),
+        }
+    }
+
+    fn delay_problem(&self) -> Option<String> {
+        let Contact { score, slowdown, .. } = self;
+        let cause = if *slowdown > 1.0 {
+            format!("round trips are slow, so failure detection runs {slowdown:.1} times slower")
+        } else {
+            "probes have failed recently, or this node was paused or suspected".into()
+        };
+        (*score > 0).then(|| format!("local health is {score}: {cause}; if this lasts, check the network and the machine's load"))
+    }
+}
+
+impl NetworkHealth {
+    pub(crate) async fn of(agent: &Agent) -> Result<NetworkHealth, Stopped> {
+        let contact = agent.node.handle().look(Contact::read).await?;
+        let has_met = agent.has_met_peers.fetch_or(contact.has_met, Ordering::Relaxed) || contact.has_met;
+        let seeds = &agent.loaded().settings.join;
+        let is_alone = contact.live == 0;
+        let has_no_seed = is_alone && agent.seed_lookup.others(&agent.node, seeds).await == Some(false);
+        // If all others are dead, only seed names that lead to nobody prove that they are gone.
+        let is_lost = if is_alone { contact.dead > 0 && (!has_no_seed || seeds.is_empty()) } else { contact.is_isolated };
+        // With a single silent peer, the peer is as likely at fault as this agent.
+        let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > 1 && !contact.peer_was_down;
+        let has_joined = has_met || has_no_seed;
+
+        let remedy = if has_joined && !is_lost { String::new() } else { remedy(agent, seeds).await? };
+        let fault = agent.node.network_fault().await?;
+        Ok(NetworkHealth {
+            joined: (!has_joined).then(|| format!("no seed ({}) has answered yet; {remedy}", seeds.join(", "))),
+            connected: is_lost.then(|| {
+                let gone = if is_alone { ", or use `bruit force-leave` for members that are gone for good" } else { "" };
+                format!("no other member answers; {remedy}{gone}")
+            }),
+            reachable: fault.as_ref().map(NetworkFault::to_string),
+            punctual: contact.delay_problem(),
+            is_at_fault: !has_joined || is_cut_off || fault.is_some_and(|fault| fault.is_local),
+            score: contact.score,
+        })
+    }
+}
+
+/// The likeliest remedy for an agent that reaches nobody.
+async fn remedy(agent: &Agent, seeds: &[String]) -> Result<String, Stopped> {
+    let mut addresses = seeds.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok());
+    if let Some(problem) = addresses.find_map(|address| agent.node.loopback_problem(address)) {
+        return Ok(problem);
+    }
+    Ok(match agent.node.last_rejection().await? {
+        Some((address, reason)) => {
+            format!("input from {} is rejected ({reason}): check that all agents have the same keys and label", address.ip())
+        }
+        None => "check that other agents are running, and that UDP and TCP reach them".into(),
+    })
+}
+
+/// Logs a network fault when it begins or changes, and when it ends.
+pub(crate) async fn log_faults(agent: Arc<Agent>) {
+    let mut logged = None;
+    while let Ok(fault) = agent.node.network_fault().await {
+        let kind = fault.as_ref().map(|fault| fault.kind);
+        if std::mem::replace(&mut logged, kind) != kind {
+            match fault {
+                Some(fault) => warn!(target: LOG, "{fault}"),
+                None => info!(target: LOG, "the network fault is no longer observed"),
+            }
+        }
+        // Members that have left are forgotten after a while, whether or not anybody has asked for the health meanwhile.
+        if !agent.has_met_peers.load(Ordering::Relaxed)
+            && agent.node.handle().look(Contact::read).await.is_ok_and(|contact| contact.has_met)
+        {
+            agent.has_met_peers.store(true, Ordering::Relaxed);
+        }
+        tokio::time::sleep(LOG_INTERVAL).await;
+    }
+}
