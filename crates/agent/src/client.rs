@@ -60,12 +60,12 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
     talk(agent, async |agent| {
         let socket = find::agent(agent).await?;
         match command {
-            Client::Monitor => monitor(socket, format, &[]).await,
+            Client::Monitor => monitor(socket, agent, format, &[]).await,
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
                 follow(socket, &request.path, format, |summary| Some(print::added_up(summary))).await
             }
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
-            Client::State(StateCommand::Watch) => monitor(socket, format, &["state", "state-removed", "lagged"]).await,
+            Client::State(StateCommand::Watch) => monitor(socket, agent, format, &["state", "state-removed", "lagged"]).await,
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::Members { name: None, .. } if format == Output::Text => {
                 let done = answer(command, socket.ask(&request).await?, format)?;
@@ -271,9 +271,26 @@ fn refused(status: u16, problem: &Value) -> Failure {
 }
 
 /// Prints events of these kinds, or all, until the agent ends or nobody reads.
-async fn monitor(socket: Socket, format: Output, kinds: &[&str]) -> Result<ExitCode, Failure> {
+async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[&str]) -> Result<ExitCode, Failure> {
     let wanted = |event: &Value| kinds.is_empty() || kinds.iter().any(|kind| event["kind"] == *kind);
-    follow(socket, "/v1/stream", format, |event| wanted(event).then(|| print::happening(event))).await
+    let text = |event: &Value| wanted(event).then(|| print::happening(event));
+    let mut events = socket.stream("/v1/stream", None).await?;
+    let mut resumed_after: Option<String> = None;
+    loop {
+        // The agent closes a connection whose reader stalls. The next one resumes there, and reports a gap as `lagged`.
+        let broken = match print_stream(&mut events, format, text).await {
+            Err(failure) if failure.code == Failure::UNREACHABLE => failure,
+            outcome => return outcome,
+        };
+        let Some(id) = events.last_id.take().filter(|id| Some(id) != resumed_after.as_ref()) else { return Err(broken) };
+        let Some(resumed) = resume(agent, &id).await else { return Err(broken) };
+        (events, resumed_after) = (resumed, Some(id));
+    }
+}
+
+/// Reopens the event stream after an id. Returns `None` if the agent has stopped.
+async fn resume(agent: Option<&str>, id: &str) -> Option<http::EventStream> {
+    find::agent(agent).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
 }
 
 /// Prints a stream, of which `text` says what people see of each event, if anything.
@@ -283,7 +300,14 @@ async fn follow(
     format: Output,
     text: impl Fn(&Value) -> Option<String>,
 ) -> Result<ExitCode, Failure> {
-    let mut events = socket.stream(path).await?;
+    print_stream(&mut socket.stream(path, None).await?, format, text).await
+}
+
+async fn print_stream(
+    events: &mut http::EventStream,
+    format: Output,
+    text: impl Fn(&Value) -> Option<String>,
+) -> Result<ExitCode, Failure> {
     while let Some(event) = events.next().await? {
         let Some(line) = text(&event) else { continue };
         let line = if format == Output::Text { line } else { event.to_string() };

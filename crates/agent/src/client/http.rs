@@ -49,7 +49,7 @@ impl Socket {
     pub(super) async fn ask(self, request: &Request) -> Result<Reply, Failure> {
         let place = self.place.clone();
         let asked = async {
-            let response = self.send(request).await?;
+            let response = self.send(request, None).await?;
             let status = response.status().as_u16();
             let body = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
             let bytes = body.map_err(|e| broken(&place, &e))?.to_bytes();
@@ -60,26 +60,31 @@ impl Socket {
         within(patience, &place, "whether it did what it was asked for is not known", asked).await
     }
 
-    pub(super) async fn stream(self, path: &str) -> Result<EventStream, Failure> {
+    /// Opens a stream of server-sent events, from now on or after the event with this id.
+    pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
         let place = self.place.clone();
-        let response = self.send(&Request { method: "GET", path: path.into(), body: None }).await?;
+        let response = self.send(&Request { method: "GET", path: path.into(), body: None }, after).await?;
         let status = response.status();
         if !status.is_success() {
             let body = Limited::new(response.into_body(), MAX_EVENT).collect().await.map(|body| body.to_bytes());
             let problem = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
             return Err(super::refused(status.as_u16(), &problem));
         }
-        Ok(EventStream { place, body: response.into_body(), held: Vec::new(), seen: 0 })
+        Ok(EventStream { place, body: response.into_body(), held: Vec::new(), seen: 0, last_id: None })
     }
 
-    async fn send(self, request: &Request) -> Result<Response<Incoming>, Failure> {
+    async fn send(self, request: &Request, last_event_id: Option<&str>) -> Result<Response<Incoming>, Failure> {
         let Socket { place, host, stream } = self;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&place, &e))?;
         tokio::spawn(connection);
         // Whoever hangs would do it later, when nobody expects it any more.
         within(ALIVE, &place, "nothing was asked of it", alive(&mut sender, &host, &place)).await?;
         let body = request.body.as_ref().map(ToString::to_string).unwrap_or_default();
-        let request = hyper::Request::builder()
+        let mut builder = hyper::Request::builder();
+        if let Some(id) = last_event_id {
+            builder = builder.header("last-event-id", id);
+        }
+        let request = builder
             .method(request.method)
             .uri(&request.path)
             .header(header::HOST, host)
@@ -121,6 +126,8 @@ pub(super) struct EventStream {
     held: Vec<u8>,
     /// So much of that has no end of an event.
     seen: usize,
+    /// The id of the last complete event, after which a new stream can resume.
+    pub(super) last_id: Option<String>,
 }
 
 impl EventStream {
@@ -131,6 +138,9 @@ impl EventStream {
             while let Some(end) = self.held[self.seen..].windows(2).position(|w| w == b"\n\n") {
                 let event: Vec<u8> = self.held.drain(..self.seen + end + 2).collect();
                 self.seen = 0;
+                if let Some(id) = field(&event, "id:") {
+                    self.last_id = Some(id.to_owned());
+                }
                 if let Some(data) = data(&event) {
                     return Ok(Some(data));
                 }
@@ -151,9 +161,11 @@ impl EventStream {
 
 /// The data of one event; nothing of a comment that keeps the connection.
 fn data(event: &[u8]) -> Option<Value> {
-    let text = std::str::from_utf8(event).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("data:"))?;
-    serde_json::from_str(line.trim_start()).ok()
+    serde_json::from_str(field(event, "data:")?).ok()
+}
+
+fn field<'a>(event: &'a [u8], prefix: &str) -> Option<&'a str> {
+    std::str::from_utf8(event).ok()?.lines().find_map(|line| line.strip_prefix(prefix)).map(str::trim_start)
 }
 
 /// A segment of a path.
