@@ -253,7 +253,7 @@ impl Cluster {
                     }
                     self.nodes[index].stored(now, receipt, Ok(()));
                 }
-                Output::Event(_) => {}
+                Output::WriteAhead(_) | Output::Event(_) => {}
             }
         }
     }

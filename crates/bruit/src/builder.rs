@@ -341,7 +341,7 @@ impl Builder {
                 listeners = Some(all);
                 full.with_guest(guest)
             };
-            let handle = bound.run(contents.loaded, make, (told, misfit, rewrite_log))?;
+            let handle = bound.run(contents.loaded, make, (told, misfit, rewrite_log), crate::event::report_missed())?;
             let by: Arc<str> = handle.record().name().into();
             let node = Node::new(handle, by.clone(), post, listeners);
             #[cfg(feature = "aggregate")]
@@ -361,7 +361,8 @@ impl Builder {
             if !seeds.is_empty() {
                 if contents.is_new {
                     let orders = node.handle().orders().clone();
-                    tokio::spawn(record_first_join(node.events(), orders, node.name().into(), by));
+                    node.pending_joins.push(by);
+                    tokio::spawn(record_first_join(node.events(), orders, node.pending_joins.clone()));
                 }
                 tokio::spawn(keep_joining(&node, seeds));
             }

@@ -7,8 +7,9 @@ use crate::faults::InjectedFaults;
 use crate::handle::Handle;
 use crate::sockets::Sockets;
 use crate::subscribers::{Lagged, News, Subscribers};
-use crate::task::{OnDamage, Task};
+use crate::task::{Inspect, OnDamage, Task};
 use crate::traffic::Meter;
+use crate::write_ahead::{self, WriteAhead};
 use bruit_node::{KeyRing, Mismatch, Node, Settings};
 use bruit_proto::{Nobody, Protocol, Record, Restored, Tags, Wire};
 use bruit_store::Options;
@@ -222,7 +223,7 @@ impl Driver {
     ) -> Result<Handle<P, E>, StartError> {
         let bound = self.open().await?;
         let loaded = bound.load(bound.loader()).await?;
-        bound.run(loaded, |local| make(local), (tell, |_, _| None, |_, _| {}))
+        bound.run(loaded, |local| make(local), (tell, |_, _| None, |_, _| {}), Box::new(|_| None))
     }
 
     /// Locks the data directory and binds the sockets.
@@ -292,7 +293,11 @@ impl Bound {
     pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
         let (dir, apart) = (self.dir.clone(), self.driver.apart.clone());
         move || match dir {
-            Some(dir) => Opened::open(&dir, apart).map(|(opened, found)| (Some(opened), found)),
+            Some(dir) => {
+                let (opened, mut found) = Opened::open(&dir, apart)?;
+                found.restored.add_missing(write_ahead::recover(dir.path()));
+                Ok((Some(opened), found))
+            }
             None => Ok(Loaded::default()),
         }
     }
@@ -320,6 +325,7 @@ impl Bound {
         (opened, found): Loaded,
         make: impl FnOnce(&mut Local) -> P,
         (tell, misfit, on_damage): (Tell<P, E>, Misfit<E>, OnDamage<P>),
+        inspect: Inspect<P, E>,
     ) -> Result<Handle<P, E>, StartError> {
         let Bound { driver, sockets, mut local, settings, .. } = self;
         local.restored = found.restored;
@@ -336,9 +342,10 @@ impl Bound {
             Some(opened) => opened.run(end).map_err(|source| driver.directory(source))?,
             None => Disk::None,
         };
+        let write_ahead = WriteAhead::start(driver.data_dir.as_deref()).map_err(|source| driver.directory(source))?;
         let storage = disk.watch();
         let told = (tell, misfit, Arc::clone(&subscribers));
-        let task = Task::new(sockets, node, control, (faults, disk, on_damage), told, Arc::clone(&meter));
+        let task = Task::new(sockets, node, control, (faults, disk, on_damage), told, (write_ahead, inspect), Arc::clone(&meter));
         let (who, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
         Ok(Handle::new(orders, subscribers, meter, who, disk, tokio::spawn(task.run()).abort_handle()))
     }

@@ -239,6 +239,10 @@ pub enum CallError {
     #[cfg(feature = "state")]
     #[error(transparent)]
     NotRemoved(#[from] bruit_stacks::state::NotRemoved),
+    /// The write or removal would change a key of endpoint state that a protocol uses.
+    #[cfg(feature = "state")]
+    #[error("cannot change state key {0}: it is reserved, because nodes announce their protocols with it; use another name")]
+    ReservedKey(bruit_stacks::state::Key),
     /// This node has no endpoint state.
     #[cfg(feature = "state")]
     #[error("this node was started without state: give its builder the settings of it")]

@@ -1,6 +1,7 @@
 use crate::error::CallError;
 use crate::handle::Handle;
 use crate::subscribers::Lagged;
+use crate::task::Inspect;
 use bruit_node::Mismatch;
 use bruit_proto::{Change, Context, PeerId, Peers, Why};
 use bruit_stacks::events::{Delivered, EventId, Refused, Trace};
@@ -14,6 +15,9 @@ use tokio::time::{Instant, sleep};
 
 /// How long an event waits until the others of the cluster have had time to reach all: twenty times as long as one turn of it.
 const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The minimum time between two [`Event::Missed`]. Losses in between are added up.
+const MISSED_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What happens in the cluster, as one node sees it.
 #[derive(Clone, Debug)]
@@ -38,6 +42,9 @@ pub enum Event {
     Changed(Member),
     /// Somebody said something to this node, to its group or to all.
     Delivered(Delivered),
+    /// This many events were sent while this node was a member, and peers no longer had them when it could have received them.
+    /// The count includes events addressed to other members only.
+    Missed(u64),
     /// This node does not tell this event any more, unless somebody turns out to lack it: of susceptible, infective and
     /// removed, it is removed now.
     Quiet(EventId),
@@ -135,6 +142,19 @@ impl From<Lagged> for Event {
 /// Who does not fit.
 pub(crate) fn misfit(address: SocketAddr, why: Mismatch) -> Option<Event> {
     Some(Event::Mismatch { address, why })
+}
+
+/// Reports each increase of the number of missed events.
+pub(crate) fn report_missed() -> Inspect<Full, Event> {
+    let (mut reported, mut next_report) = (0, Instant::now());
+    Box::new(move |full| {
+        let missed = full.events().missed();
+        if missed == reported || Instant::now() < next_report {
+            return None;
+        }
+        next_report = Instant::now() + MISSED_REPORT_INTERVAL;
+        Some(Event::Missed(missed - std::mem::replace(&mut reported, missed)))
+    })
 }
 
 /// Says an event in a turn of the node, as soon as there is room for it.

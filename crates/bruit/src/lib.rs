@@ -119,6 +119,7 @@ mod traffic;
 mod tree;
 mod view;
 mod wait;
+mod write_ahead;
 
 #[cfg(feature = "aggregate")]
 pub use aggregate::{Aggregates, Known, Owned, Summary, Watch};

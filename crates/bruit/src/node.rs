@@ -8,7 +8,7 @@ use crate::handle::Handle;
 use crate::inbox::Inboxes;
 use crate::live::Live;
 use crate::mismatch::Refusals;
-use crate::operator_log::keep_recording;
+use crate::operator_log::{PendingJoins, record_joins};
 use crate::own::{Listeners, Own};
 use crate::seeds::{Contact, Names, OwnAddresses, join, resolve_all};
 use crate::subscribers::Events;
@@ -45,6 +45,7 @@ pub struct Node {
     handle: Handle<Full, Event>,
     /// Who asks, for the history.
     by: Arc<str>,
+    pub(crate) pending_joins: PendingJoins,
     names: Arc<Names>,
     post: Arc<Inboxes>,
     /// Of its own protocol, if it has one.
@@ -62,6 +63,7 @@ impl Node {
         Node {
             handle,
             by,
+            pending_joins: PendingJoins::default(),
             names: Arc::default(),
             post,
             listeners,
@@ -142,7 +144,8 @@ impl Node {
             };
             match event.ok_or(Stopped)? {
                 Event::Joined { contact } if asked.iter().any(|x| x.0 == contact) => {
-                    tokio::spawn(keep_recording(self.handle.orders().clone(), self.name().into(), Arc::clone(&self.by)));
+                    self.pending_joins.push(Arc::clone(&self.by));
+                    tokio::spawn(record_joins(self.handle.orders().clone(), self.pending_joins.clone()));
                     return Ok(());
                 }
                 Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),

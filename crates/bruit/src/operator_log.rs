@@ -5,9 +5,11 @@ use crate::event::Event;
 use crate::handle::Orders;
 use crate::node::Node;
 use crate::subscribers::Events;
+use bruit_proto::{Context, Peers};
 use bruit_stacks::Full;
 use bruit_stacks::history::{EntryId, Refused, What};
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -17,31 +19,73 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// Whoever waits for an entry waits no longer: the history may be learned for five seconds, and as much is for the disk.
 const RECORDED: Duration = Duration::from_secs(10);
 
-/// Adds to the history as soon as the node knows it.
-async fn append(orders: &Orders<Full>, what: What, node: &str, by: &Arc<str>) -> Result<EntryId, CallError> {
+/// Joins that are not in the history yet, each with the name of its requester. A node learns the history before it appends to it,
+/// so they wait here and go before any later entry.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct PendingJoins(Arc<Mutex<VecDeque<Arc<str>>>>);
+
+impl PendingJoins {
+    pub(crate) fn push(&self, by: Arc<str>) {
+        self.lock().push_back(by);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<str>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Appends all of them. Fails if the history cannot take one yet.
+    fn flush(&self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), Refused> {
+        let (mut pending, me) = (self.lock(), Arc::clone(&full.swim().me().record));
+        while let Some(by) = pending.front() {
+            if let Err(busy @ (Refused::Joining | Refused::Waiting)) = full.append(cx, What::Join, me.name(), by) {
+                return Err(busy);
+            }
+            pending.pop_front();
+        }
+        Ok(())
+    }
+}
+
+/// Appends an entry, after the pending joins, as soon as the node knows the history.
+async fn append(node: &Node, what: What, subject: &str) -> Result<EntryId, CallError> {
     loop {
-        let (name, who) = (node.to_owned(), Arc::clone(by));
-        match orders.order(move |node, now| node.command(now, |full, cx| full.append(cx, what, &name, &who))).await? {
+        let (subject, by, joins) = (subject.to_owned(), Arc::clone(node.by()), node.pending_joins.clone());
+        let append = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            // The join through the seeds is pending from the start, but has happened only if there is a peer.
+            if !full.swim().is_empty() {
+                joins.flush(full, cx)?;
+            }
+            full.append(cx, what, &subject, &by)
+        };
+        match node.handle().command(append).await? {
             Err(Refused::Joining | Refused::Waiting) => sleep(AGAIN).await,
             result => return Ok(result?),
         }
     }
 }
 
-/// Records a join, which has already happened: nobody waits for it. Does not keep the node alive.
-pub(crate) async fn keep_recording(orders: Orders<Full>, node: String, by: Arc<str>) {
+/// Records the pending joins in the background. Does not keep the node alive.
+pub(crate) async fn record_joins(orders: Orders<Full>, joins: PendingJoins) {
+    let record = async {
+        loop {
+            let joins = joins.clone();
+            match orders.order(move |node, now| node.command(now, |full, cx| joins.flush(full, cx))).await {
+                Ok(Err(_)) => sleep(AGAIN).await,
+                Ok(Ok(())) | Err(_) => return,
+            }
+        }
+    };
     tokio::select! {
         () = orders.0.closed() => {}
-        // What a disk loses is told by an event.
-        _ = append(&orders, What::Join, &node, &by) => {}
+        () = record => {}
     }
 }
 
-/// Records the join through seeds of a node that is new, once it is in, whoever found whom. Does not keep the node alive.
-pub(crate) async fn record_first_join(mut events: Events<Event>, orders: Orders<Full>, node: String, by: Arc<str>) {
+/// Records the join of a new node through its seeds, once it has a peer. Does not keep the node alive.
+pub(crate) async fn record_first_join(mut events: Events<Event>, orders: Orders<Full>, joins: PendingJoins) {
     while let Some(event) = events.next().await {
         if matches!(event, Event::Joined { .. } | Event::Up(_)) {
-            return keep_recording(orders, node, by).await;
+            return record_joins(orders, joins).await;
         }
     }
 }
@@ -54,7 +98,7 @@ impl Node {
 
     async fn record_in_time(&self, what: What, node: String) -> Result<EntryId, CallError> {
         let mut events = self.events();
-        let id = append(self.handle().orders(), what, &node, self.by()).await?;
+        let id = append(self, what, &node).await?;
         loop {
             match events.next().await.ok_or(Stopped)? {
                 Event::Recorded(entry) if entry.id == id => return Ok(id),

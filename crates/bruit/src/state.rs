@@ -3,7 +3,7 @@
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
 use crate::handle::Handle;
-use bruit_proto::PeerId;
+use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::state::{Disagreement, Doubt, Endpoint, Exchange, Key, Pulse, Schema, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,20 +28,24 @@ pub struct Shared {
     pub value: Value,
 }
 
+fn check_unreserved(full: &Full, key: &Key, value: Option<&str>) -> Result<(), CallError> {
+    if full.is_reserved(key, value) { Err(CallError::ReservedKey(key.clone())) } else { Ok(()) }
+}
+
 impl State<'_> {
     /// Says something under one of this node's own keys; its version.
     ///
     /// # Errors
-    /// [`CallError`] if key or value are out of bounds, or the node has no state or has stopped; nothing was changed.
+    /// [`CallError`] if key or value are out of bounds, the key is [reserved](CallError::ReservedKey), or the node has no state or has stopped; nothing was changed.
     ///
     /// Cancellation: it is said, or not.
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
-        let (key, value) = (key.to_owned(), value.to_owned());
-        Ok(self
-            .0
-            .command(move |full, cx| full.in_also(cx, |state, cx| state.set(cx, &key, &value)))
-            .await?
-            .ok_or(CallError::NoState)??)
+        let (key, value) = (Key::own(key), value.to_owned());
+        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            check_unreserved(full, &key, Some(&value))?;
+            Ok(full.in_also(cx, |state, cx| state.set(cx, &key.name, &value)).ok_or(CallError::NoState)??)
+        };
+        self.0.command(change).await?
     }
 
     /// Writes a shared key; its version at this node. It is on the disk soon after, not yet when this returns.
@@ -51,12 +55,12 @@ impl State<'_> {
     ///
     /// Cancellation: it is written, or not.
     pub async fn set_in(&self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
-        let (namespace, key, value) = (namespace.to_owned(), key.to_owned(), value.to_owned());
-        Ok(self
-            .0
-            .command(move |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, &namespace, &key, &value)))
-            .await?
-            .ok_or(CallError::NoState)??)
+        let (key, value) = (Key::shared(namespace, key), value.to_owned());
+        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            check_unreserved(full, &key, Some(&value))?;
+            Ok(full.in_also(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, &value)).ok_or(CallError::NoState)??)
+        };
+        self.0.command(change).await?
     }
 
     /// Says nothing any more under one of this node's own keys. All others see it go, and its room is free at once: a node has
@@ -67,12 +71,12 @@ impl State<'_> {
     ///
     /// Cancellation: it is removed, or not.
     pub async fn remove(&self, key: &str) -> Result<(), CallError> {
-        let key = key.to_owned();
-        Ok(self
-            .0
-            .command(move |full, cx| full.in_also(cx, |state, cx| state.remove(cx, &key)))
-            .await?
-            .ok_or(CallError::NoState)??)
+        let key = Key::own(key);
+        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            check_unreserved(full, &key, None)?;
+            Ok(full.in_also(cx, |state, cx| state.remove(cx, &key.name)).ok_or(CallError::NoState)??)
+        };
+        self.0.command(change).await?
     }
 
     /// Removes a shared key. It is on the disk soon after, not yet when this returns. Without a database this takes back what this node
@@ -84,12 +88,12 @@ impl State<'_> {
     ///
     /// Cancellation: it is removed, or not.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
-        let (namespace, key) = (namespace.to_owned(), key.to_owned());
-        Ok(self
-            .0
-            .command(move |full, cx| full.in_also(cx, |state, cx| state.remove_in(cx, &namespace, &key)))
-            .await?
-            .ok_or(CallError::NoState)??)
+        let key = Key::shared(namespace, key);
+        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            check_unreserved(full, &key, None)?;
+            Ok(full.in_also(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
+        };
+        self.0.command(change).await?
     }
 
     /// What the node of this name says under one of its own keys.
@@ -171,7 +175,8 @@ impl State<'_> {
         self.0
             .look(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
-                let others = state.nodes().map(|(node, _)| node).filter(|node| *node != me);
+                let present = state.nodes().filter(|(_, endpoint)| endpoint.status != bruit_stacks::state::Status::Removed);
+                let others = present.map(|(node, _)| node).filter(|node| *node != me);
                 others.map(|node| (node, state.pulse(node, now))).collect()
             })
             .await

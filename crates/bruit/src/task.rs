@@ -11,6 +11,7 @@ use crate::faults::{Cut, Direction, InjectedFaults};
 use crate::sockets::Sockets;
 use crate::subscribers::Subscribers;
 use crate::traffic::Meter;
+use crate::write_ahead::WriteAhead;
 use bruit_node::{Node, Now, Output};
 use bruit_proto::{StreamId, Time, Wall, Why};
 use std::cell::RefCell;
@@ -49,6 +50,9 @@ pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 /// Informs a protocol that damaged records were dropped from its log and a marker row was added.
 pub(crate) type OnDamage<P> = fn(&mut P, &mut bruit_proto::Context<'_, P>);
 
+/// Inspects the protocol after each turn, for a notification that its own event type has no variant for.
+pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
+
 /// What a node's task is asked for by its handles.
 pub(crate) enum ControlMessage<P: Stack> {
     Command(Command<P>),
@@ -71,6 +75,7 @@ enum Wake<P: Stack> {
     Report(Option<(StreamId, ConnectionEvent)>),
     Stored(Outcome),
     Damaged,
+    WrittenAhead,
     Accepted(io::Result<(TcpStream, SocketAddr)>),
     Deadline,
 }
@@ -87,6 +92,8 @@ pub(crate) struct Task<P: Stack, E: Told> {
     subscribers: Arc<Subscribers<E>>,
     faults: InjectedFaults,
     disk: Disk,
+    write_ahead: WriteAhead<E>,
+    inspect: Inspect<P, E>,
     on_damage: OnDamage<P>,
     /// Time zero of this node's own time.
     pub(crate) epoch: Instant,
@@ -104,6 +111,7 @@ impl<P: Stack, E: Told> Task<P, E> {
         orders: mpsc::Receiver<ControlMessage<P>>,
         (faults, disk, on_damage): (InjectedFaults, Disk, OnDamage<P>),
         (tell, misfit, subscribers): (Tell<P, E>, Misfit<E>, Arc<Subscribers<E>>),
+        (write_ahead, inspect): (WriteAhead<E>, Inspect<P, E>),
         meter: Arc<Meter>,
     ) -> Task<P, E> {
         let (reporting, reports) = mpsc::channel(REPORTS);
@@ -121,6 +129,8 @@ impl<P: Stack, E: Told> Task<P, E> {
             subscribers,
             faults,
             disk,
+            write_ahead,
+            inspect,
             on_damage,
             epoch,
             first: 0,
@@ -168,7 +178,7 @@ impl<P: Stack, E: Told> Task<P, E> {
                     false
                 }
                 Wake::Accepted(result) => self.accept(result),
-                Wake::Deadline => false,
+                Wake::WrittenAhead | Wake::Deadline => false,
             };
             let now = self.now();
             if self.node.deadline().is_some_and(|(at, _)| at <= now.mono) {
@@ -180,6 +190,9 @@ impl<P: Stack, E: Told> Task<P, E> {
     /// Sources come before the alarm: what came in time counts, however late we look. And each in its turn, so that no
     /// flood of one keeps the others waiting.
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
+        if self.write_ahead.poll_progress(cx).is_ready() {
+            return Poll::Ready(Wake::WrittenAhead);
+        }
         for _ in 0..SOURCES {
             let wake = match self.first {
                 0 => self.poll_packets(cx, Lane::Own),
@@ -342,12 +355,30 @@ impl<P: Stack, E: Told> Task<P, E> {
                         self.node.stored(now, receipt, outcome);
                     }
                 }
+                Output::WriteAhead(key) => self.write_ahead.write(&key),
                 Output::Event(event) => {
                     if let Some(event) = (self.tell)(self.node.protocol(), event) {
-                        self.subscribers.tell(&event);
+                        self.publish(event);
                     }
                 }
             }
+        }
+        if let Some(event) = (self.inspect)(self.node.protocol()) {
+            self.publish(event);
+        }
+        self.publish_held();
+    }
+
+    fn publish(&mut self, event: E) {
+        if let Some(event) = self.write_ahead.admit(event) {
+            self.subscribers.tell(&event);
+        }
+    }
+
+    /// Publishes the events whose write-ahead keys have been written.
+    fn publish_held(&mut self) {
+        while let Some(event) = self.write_ahead.release() {
+            self.subscribers.tell(&event);
         }
     }
 
@@ -391,7 +422,7 @@ impl<P: Stack, E: Told> Task<P, E> {
     /// Sets the alarm to the node's next deadline, or to the next try to accept.
     fn arm(&mut self) {
         let due = self.node.deadline().map(|(at, _)| self.epoch + Duration::from_micros(at.0));
-        let at = due.into_iter().chain(self.accept_at).min();
+        let at = due.into_iter().chain(self.accept_at).chain(self.write_ahead.deadline()).min();
         if let Some(at) = at
             && self.armed != Some(at)
         {
@@ -409,6 +440,7 @@ impl<P: Stack, E: Told> Task<P, E> {
 
 impl<P: Stack, E: Told> Drop for Task<P, E> {
     fn drop(&mut self) {
+        self.publish_held();
         self.subscribers.close();
     }
 }

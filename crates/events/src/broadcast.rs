@@ -90,9 +90,9 @@ impl<S: Spread> Events<S> {
 
     /// This node's clock is the cluster's.
     pub(crate) fn has_joined(&mut self, cx: &mut Context<'_, Self>) {
-        let first = !std::mem::replace(&mut self.joined, true);
-        if first && self.kept.as_ref().is_some_and(|keep| keep.is_new()) {
-            self.keep_joined(cx, self.clock.now());
+        if !std::mem::replace(&mut self.joined, true) {
+            self.store.losses.join(self.clock.now());
+            self.record_first_join(cx);
         }
         if !self.held.is_empty() {
             cx.cancel(Timer::Release);

@@ -73,7 +73,7 @@ pub struct Events<S: Spread = Way> {
     pub(crate) clock: Lamport,
     pub(crate) serial: u32,
     /// Since when this node has peers, or since its start: older events are not for it.
-    since: Time,
+    pub(crate) since: Time,
     had_peers: bool,
     /// When something was news last.
     pub(crate) news: Option<Time>,
@@ -88,6 +88,8 @@ pub struct Events<S: Spread = Way> {
     pub(crate) held: Vec<UserEvent>,
     /// Whether some digest was equal since the last session of ours: what differs now is new.
     pub(crate) agreed: bool,
+    /// Whether events may have been lost in a restart or below the floor of a peer, and have not been counted yet.
+    pub(crate) suspects_loss: bool,
     pub(crate) sessions: RepairSessions,
     pub(crate) kept: Option<Box<Persistence>>,
 }
@@ -130,6 +132,7 @@ impl<S: Spread> Events<S> {
             joined: false,
             held: Vec::new(),
             agreed: false,
+            suspects_loss: false,
             sessions: session::sessions(me, &config),
             kept: None,
             config,
@@ -171,10 +174,13 @@ impl<S: Spread> Events<S> {
         Counters { evicted: self.store.evicted(), backlog_dropped: self.spread.dropped(), ..self.counters }
     }
 
-    /// Events that others said to all while this node was a member and that never came here: they were still missing when a
-    /// window of later ones had come. Counted when the next of the same origin falls out of the window.
+    /// The number of events that were sent while this node was a member, and that its peers no longer had when it could have
+    /// received them. With a disk that includes the time between two processes.
+    ///
+    /// This is a lower bound: a missing event is not noticed if another event has the same Lamport time and this node has not
+    /// received both an earlier and a later event of the same sending process.
     pub fn missed(&self) -> u64 {
-        self.store.missed()
+        self.store.losses.count()
     }
 
     /// How long to wait before [saying](Events::event) another event in a cluster of so many peers; nothing if it may be said now.
@@ -188,7 +194,7 @@ impl<S: Spread> Events<S> {
     /// A copy of an event, from a peer or from this node's user.
     pub(crate) fn learn(&mut self, cx: &mut Context<'_, Self>, event: Arc<UserEvent>, arrival: Arrival, how: Transport) -> Seen {
         let young = self.config.replay || arrival.age <= cx.now.since(self.since);
-        let timely = young || self.was_away(&event.stamp);
+        let timely = young || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
         let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, heard: cx.now, timely });
         match seen {
             Seen::Old => self.counters.old += 1,
@@ -205,12 +211,10 @@ impl<S: Spread> Events<S> {
                 self.counters.overheard += u64::from(how == Transport::Group);
                 self.news = Some(cx.now);
                 self.differing = 0;
-                if !timely {
-                    self.keep_joined(cx, event.stamp.ltime);
-                } else if !self.was_delivered(&event.stamp) {
-                    self.keep_delivered(cx, event.stamp);
+                if self.record_received(cx, event.stamp, timely) && timely {
                     self.deliver(cx, &event, arrival);
                 }
+                self.record_losses(cx);
                 self.cover(cx, &event, arrival, timely && self.is_meant(&event));
                 self.infective.insert(event.stamp);
                 if young && how != Transport::Repair && !mutant("event never relayed") {

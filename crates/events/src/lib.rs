@@ -20,8 +20,9 @@
 //! * **Not before its time**: each copy carries its age. A node delivers what is younger than its own membership, so a
 //!   joiner learns old events (and can repair others with them) without delivering them, and a node that was cut off
 //!   delivers all it missed. With [`Config::replay`] it delivers the old ones too.
-//! * **Nor after a restart**: with a disk, stamps of what was delivered survive the process, and with them the clock. What was
-//!   said while the process was away is delivered by the next, as far as the others still keep it.
+//! * **Once across restarts**: with a disk, the stamp of an event is written before the event is delivered. The next process
+//!   restores the stamps and the clock, and delivers what was sent in between, as far as peers still have it.
+//! * **Losses are counted**: [`Events::missed`] is the number of events that peers no longer had.
 //! * **Who has it**: the origin of an event may wait. Then those who delivered it are reported up the tree in which it came,
 //!   each node for its subtree, so that the origin hears from its few children: a bitmap of ranks in the table of members,
 //!   ids where that is shorter or views differ, a count above 2,000 members. A report is repeated until it is confirmed, and
@@ -43,6 +44,7 @@ mod events;
 mod gaps;
 mod id;
 mod infection;
+mod losses;
 mod message;
 mod notation;
 mod parcel;

@@ -119,6 +119,7 @@ impl<S: Spread> Events<S> {
     fn meet(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
         self.clock.approach(clock);
         let floor = floor.filter(|floor| floor.ltime <= self.clock.now());
+        self.suspects_loss |= floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
         floor.is_some_and(|floor| self.store.raise(floor))
     }
 

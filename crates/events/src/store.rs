@@ -1,17 +1,12 @@
-use crate::id::{EventId, Stamp};
+use crate::id::Stamp;
+use crate::losses::Losses;
 use crate::message::Message;
 use crate::user_event::{UserEvent, Wait};
 use bruit_kit::{Seen, Window};
 use bruit_proto::{PeerId, Time};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Origins whose gaps are counted: 4,096, as many as a window can hold events of; 100 kB.
-const MAX_ORIGINS: usize = 4_096;
-/// The longest gap between two serials of one process. Those of its next start at a random number: one in 65,536 of them would be
-/// taken for a gap.
-const MAX_GAP: u32 = 1 << 16;
 /// A window must outlast the time that news takes to reach all: a second until a gap counts as one under load, and another for
 /// the conversation that closes it.
 const OUTLAST: Duration = Duration::from_secs(2);
@@ -80,17 +75,14 @@ pub struct Store {
     window: Window<Stamp, StoredEvent>,
     sum: u64,
     evicted: u64,
-    missed: u64,
-    /// Of each origin the serial of the last event that fell out, and whether that was said in this node's time.
-    fallen: BTreeMap<PeerId, (u32, bool)>,
+    pub(crate) losses: Losses,
     max_len: usize,
     max_bytes: usize,
 }
 
 impl Store {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
-        let (window, fallen) = (Window::new(max_len, max_bytes), BTreeMap::new());
-        Store { window, sum: 0, evicted: 0, missed: 0, fallen, max_len, max_bytes }
+        Store { window: Window::new(max_len, max_bytes), sum: 0, evicted: 0, losses: Losses::default(), max_len, max_bytes }
     }
 
     pub(crate) fn insert(&mut self, held: StoredEvent) -> Seen {
@@ -115,19 +107,14 @@ impl Store {
         while let Some((stamp, held)) = self.window.shrink() {
             self.sum = self.sum.wrapping_sub(stamp.hash());
             self.evicted += 1;
-            self.count_missed(stamp.id, held.timely);
+            self.losses.examine(stamp, held.timely);
         }
     }
 
-    /// Events of one process fall out in the order in which it said them: those between two of them never came, and will not.
-    fn count_missed(&mut self, id: EventId, timely: bool) {
-        if self.fallen.len() >= MAX_ORIGINS && !self.fallen.contains_key(&id.origin) {
-            // Counting begins anew: some may go uncounted, and none is counted that came.
-            self.fallen.clear();
-        }
-        if let Some((last, true)) = self.fallen.insert(id.origin, (id.serial, timely)) {
-            let gap = id.serial.wrapping_sub(last).wrapping_sub(1);
-            self.missed += u64::from(if gap < MAX_GAP { gap } else { 0 });
+    /// Counts all events that are missing before or between the held ones as lost, without waiting for evictions.
+    pub(crate) fn count_gaps_as_lost(&mut self) {
+        for (stamp, held) in self.window.iter() {
+            self.losses.examine(*stamp, held.timely);
         }
     }
 
@@ -189,10 +176,6 @@ impl Store {
 
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted
-    }
-
-    pub(crate) fn missed(&self) -> u64 {
-        self.missed
     }
 
     /// The digest of all that is older than this Lamport time.

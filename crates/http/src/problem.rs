@@ -162,6 +162,7 @@ impl From<CallError> for Problem {
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, "too-many-events"),
             CallError::NotRemoved(state::NotRemoved::Unknown(_)) => (StatusCode::NOT_FOUND, "unknown-key"),
             CallError::NotRemoved(state::NotRemoved::Stopped) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),
+            CallError::ReservedKey(_) => (StatusCode::CONFLICT, "reserved-key"),
             CallError::NotRemoved(_) => (StatusCode::CONFLICT, "written-elsewhere"),
             CallError::Event(events::Refused::Joining) => (StatusCode::SERVICE_UNAVAILABLE, "joining"),
             CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, "stopped"),

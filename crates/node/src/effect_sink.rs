@@ -277,6 +277,11 @@ where
         receipt
     }
 
+    fn write_ahead(&mut self, key: Vec<u8>) {
+        self.count();
+        self.output(Output::WriteAhead(key));
+    }
+
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.book.know(peer, record);
         self.envelope.know(peer, record.map(|r| r.session()), self.book.find(peer));

@@ -46,6 +46,8 @@ pub enum Output<E> {
         /// All of it or nothing.
         batch: Batch,
     },
+    /// Write this key to the disk, without syncing, before passing any later `Event` to the user.
+    WriteAhead(Vec<u8>),
     /// Tell the user.
     Event(E),
 }

@@ -120,6 +120,7 @@ pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str
         Event::Ring(Health::Well) => ("ring-well", json!({})),
         Event::Ring(Health::Alone) => ("ring-alone", json!({})),
         Event::Ring(Health::Differs { member, why }) => ("ring-differs", json!({ "name": &**member, "why": why.to_string() })),
+        Event::Missed(n) => ("missed", json!({ "missed": n })),
         Event::Lagged(n) => ("lagged", json!({ "missed": n })),
         _ => return None,
     };
@@ -147,6 +148,9 @@ pub(crate) fn log(kind: &'static str, data: &Value) {
         "suspect" => info!(target: LOG, member, by = data["by"].as_str(), "suspect"),
         "dead" | "isolated" | "name-taken" | "lagged" => warn!(target: LOG, member, "{kind}"),
         "state" | "state-removed" => debug!(target: LOG, node = data["node"].as_str(), key = data["key"].as_str(), "{kind}"),
+        "missed" => {
+            warn!(target: LOG, count = data["missed"].as_u64(), "events were missed: peers no longer had them when this node caught up");
+        }
         "infection" => debug!(target: LOG, id = data["id"].as_str(), "removed"),
         "event" => debug!(target: LOG, name = member, from = data["from"].as_str(), "event"),
         "ring-alone" => warn!(target: LOG, "this agent is alone in its ring, and serves all keys"),

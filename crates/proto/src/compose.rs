@@ -177,6 +177,12 @@ impl<'a, X: Part> Lent<'a, X> {
     pub(crate) fn new(outer: &'a mut dyn Sink<X::Whole>, wiring: &'a mut Wiring<X::Said>) -> Self {
         Lent { outer, wiring }
     }
+
+    /// Prepends the storage key prefix of the part.
+    fn add_prefix(&self, key: &mut Vec<u8>) {
+        let prefix = self.wiring.keys.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
+        key.splice(..0, prefix.iter().copied());
+    }
 }
 
 impl<X: Part> Sink<X::Of> for Lent<'_, X> {
@@ -210,13 +216,16 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
         self.outer.cancel(X::timer(timer));
     }
     fn persist(&mut self, mut batch: Batch) -> Receipt {
-        let under = self.wiring.keys.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
         for (key, _) in &mut batch {
-            key.splice(..0, under.iter().copied());
+            self.add_prefix(key);
         }
         let receipt = self.outer.persist(batch);
         self.wiring.tables().receipts.push((receipt, X::LANE));
         receipt
+    }
+    fn write_ahead(&mut self, mut key: Vec<u8>) {
+        self.add_prefix(&mut key);
+        self.outer.write_ahead(key);
     }
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.outer.know(peer, record);

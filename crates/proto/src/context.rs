@@ -43,6 +43,10 @@ pub trait Sink<P: Protocol> {
     fn cancel(&mut self, timer: P::Timer);
     /// See [`Context::persist`].
     fn persist(&mut self, batch: Batch) -> Receipt;
+    /// See [`Context::write_ahead`]. By default the key is dropped.
+    fn write_ahead(&mut self, key: Vec<u8>) {
+        let _ = key;
+    }
     /// See [`Context::know`].
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>);
     /// See [`Context::reject`].
@@ -128,6 +132,15 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// Asks for a batch to be kept. [`Protocol::on_stored`] says when it is, or that it is lost.
     pub fn persist(&mut self, batch: Batch) -> Receipt {
         self.sink.persist(batch)
+    }
+
+    /// Writes a key, with an empty value, before the user receives any later notification. The key survives a crash of the
+    /// process but not a power cut, so [`persist`](Context::persist) it as well; a persisted value takes precedence.
+    ///
+    /// This is best effort and has no receipt: a full or stalled disk does not block notifications. The latest 8,192 keys of up
+    /// to 27 bytes, the prefixes of compositions included, are restored, even if they have been deleted since.
+    pub fn write_ahead(&mut self, key: Vec<u8>) {
+        self.sink.write_ahead(key);
     }
 
     /// Tells the book where a peer is, or to forget it.

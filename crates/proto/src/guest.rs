@@ -181,6 +181,9 @@ impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
     fn persist(&mut self, batch: Batch) -> Receipt {
         self.outer.persist(batch)
     }
+    fn write_ahead(&mut self, key: Vec<u8>) {
+        self.outer.write_ahead(key);
+    }
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.outer.know(peer, record);
     }

@@ -1,6 +1,6 @@
 use crate::SortedRows;
 use crate::compose::Part;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What earlier processes of this node persisted, by key: what a protocol that keeps something is made with. Empty at the
 /// first start, and after the disk was lost.
@@ -56,6 +56,13 @@ impl Restored {
     pub fn into_rows(self) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
         let under = self.0.under.len();
         self.0.rows.into_map(move |key, value| (key[under..].to_vec(), value.to_vec()))
+    }
+
+    /// Adds the keys that are absent, with empty values. Drivers restore [write-ahead keys](crate::Context::write_ahead) with it.
+    pub fn add_missing(&mut self, keys: impl IntoIterator<Item = Vec<u8>>) {
+        let missing: BTreeSet<Vec<u8>> =
+            keys.into_iter().filter(|key| self.get(key).is_none()).map(|key| self.key(&key)).collect();
+        self.0.rows.apply(missing.iter().map(|key| (&key[..], Some(&[][..]))));
     }
 
     /// Whether there is nothing.

@@ -93,6 +93,9 @@ impl<P: Protocol> Sink<P> for FillSink<'_, P> {
     fn persist(&mut self, _: Batch) -> Receipt {
         panic!("{LAW}");
     }
+    fn write_ahead(&mut self, _: Vec<u8>) {
+        panic!("{LAW}");
+    }
     fn know(&mut self, _: PeerId, _: Option<&Arc<Record>>) {
         panic!("{LAW}");
     }

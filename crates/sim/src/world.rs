@@ -264,6 +264,7 @@ where
     pub fn unplug(&mut self, i: u32) {
         self.shared.story(|| format!("{i} is unplugged"));
         self.kill_silently(i);
+        self.hosts[i as usize].disk.cut_power();
         self.shared.network.hosts[i as usize] = HostStatus::Gone;
     }
 

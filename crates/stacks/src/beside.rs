@@ -28,7 +28,7 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     own: Q,
     also: Option<R>,
-    guest: Option<Guest>,
+    pub(crate) guest: Option<Guest>,
     /// Who speaks the guest's protocol.
     company: Participants,
     aggregate: Option<Aggregate>,
@@ -68,8 +68,8 @@ pub trait Mailbox: Send {
 }
 
 /// The keys of endpoint state under which a node says which protocols it speaks that others may not.
-const GUESTS: &str = "protocols";
-const AGGREGATE: &str = "aggregate";
+pub(crate) const GUESTS: &str = "protocols";
+pub(crate) const AGGREGATE: &str = "aggregate";
 pub(crate) const KV: &str = "kv";
 
 /// Parts that are given those peers alone that have them, too.

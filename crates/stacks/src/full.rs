@@ -101,7 +101,12 @@ impl Full {
     /// # Errors
     /// See there.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
-        self.in_core(cx, |core, cx| core.force_leave(cx, name, prune))
+        self.in_core(cx, |core, cx| core.force_leave(cx, name, prune))?;
+        #[cfg(feature = "state")]
+        if prune {
+            self.in_also(cx, |state, cx| state.prune(cx, PeerId::named(name)));
+        }
+        Ok(())
     }
 
     /// As [`Core::ping`].
@@ -200,12 +205,19 @@ impl Full {
                 look: |state, cx, without, full, settled| state.set_home(cx, state::Home { without, mark: KV, full, settled }),
             },
         };
-        self.add(State::new(me, config).keep(&restored.part::<at::Also<Full>>()), board);
+        let state = State::new(me, config).with_session(self.swim().me().record.session());
+        self.add(state.with_internal_values(crate::internal_keys::is_internal).keep(&restored.part::<at::Also<Full>>()), board);
         self
     }
 
     fn may_write(&mut self, cx: &mut Context<'_, Self>, order: &kv::Order) -> Result<(), String> {
         let Some(key) = path::key(&order.key) else { return Ok(()) };
+        if self.is_reserved(&key, None) {
+            return Err(format!(
+                "{} is reserved for the ring; release slots with `bruit ring drain`, or use another key",
+                order.key
+            ));
+        }
         let value = order.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
         let value = value.map_err(|_| format!("{key} is a shared key, which has text"))?;
         self.in_also(cx, |state, cx| state.may_keep(cx, &key, value)).unwrap_or(Ok(()))

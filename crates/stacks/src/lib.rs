@@ -5,6 +5,8 @@ pub mod beside;
 pub mod carrier;
 mod core;
 mod full;
+#[cfg(feature = "state")]
+mod internal_keys;
 mod never;
 mod participants;
 #[cfg(feature = "state")]

@@ -2,7 +2,7 @@
 //! such, each is said there, too, by its writer, or by the next on the ring who has the database.
 
 use crate::common::Kept;
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Status};
 use crate::event::Event;
 use crate::remove::NotRemoved;
 use crate::spread::Spread;
@@ -111,7 +111,8 @@ impl<S: Spread> State<S> {
 
     /// What each node says, with the shared keys that the database has of it; of who is forgotten those alone.
     pub fn all(&self) -> BTreeMap<PeerId, Endpoint> {
-        let mut all: BTreeMap<PeerId, Endpoint> = self.nodes().map(|(node, endpoint)| (node, endpoint.clone())).collect();
+        let present = self.nodes().filter(|(_, endpoint)| endpoint.status != Status::Removed);
+        let mut all: BTreeMap<PeerId, Endpoint> = present.map(|(node, endpoint)| (node, endpoint.clone())).collect();
         for (key, writer, value) in self.table.common.values(None) {
             all.entry(writer).or_default().show(key, value);
         }
@@ -120,7 +121,7 @@ impl<S: Spread> State<S> {
 
     /// As [`all`](State::all), of one node.
     pub fn of(&self, node: PeerId) -> Option<Endpoint> {
-        let mut endpoint = self.endpoint(node).cloned();
+        let mut endpoint = self.endpoint(node).filter(|endpoint| endpoint.status != Status::Removed).cloned();
         for (key, _, value) in self.table.common.values(None).filter(|held| held.1 == node) {
             endpoint.get_or_insert_default().show(key, value);
         }

@@ -1,5 +1,6 @@
 //! What becomes of news, of others and of oneself.
 
+use crate::config::Detector;
 use crate::counters::Counters;
 use crate::delta::{Delta, bound};
 use crate::digest::Digest;
@@ -28,12 +29,14 @@ impl<S: Spread> State<S> {
         let node = delta.node;
         if node == self.me {
             self.hear_of_me(cx, delta.digest());
+            self.verify_copy(cx, from, delta);
             self.adopt(cx, &delta.values);
             return false;
         }
         if !self.is_heard(cx, delta) {
             return false;
         }
+        self.detect_conflict(delta);
         self.restore(cx, delta);
         if delta.age == 0 {
             self.make_room(cx, node);
@@ -43,6 +46,7 @@ impl<S: Spread> State<S> {
             .get(node)
             .map_or((HeartBeat::default(), 0), |entry| (entry.endpoint.heart_beat, entry.endpoint.max_version()));
         let later = delta.generation > held.generation;
+        let was_removed = max == HeartBeat::REMOVED;
         if later && delta.above == 0 {
             self.validator.forget(node);
         }
@@ -51,6 +55,11 @@ impl<S: Spread> State<S> {
             table.take(delta, cx.now, &mut |key, value| admits(validator, stamps, counters, (cx.now, cx.wall), node, key, value));
         if !self.heed(cx, from, delta, outcome.taken, gaps) {
             return false;
+        }
+        // A pruned member may refute its removal before membership on this node has seen it leave.
+        let has_returned = was_removed && delta.status == Status::Running && cx.peers.contains(node);
+        if has_returned && self.config.detector != Detector::Phi && !self.is_alive(node) {
+            self.alive(cx, node);
         }
         self.counters.news += 1;
         if push || !delta.values.is_empty() {
@@ -148,7 +157,7 @@ impl<S: Spread> State<S> {
             if heard.generation == HeartBeat::MAX_GENERATION {
                 self.clock = self.clock.max(heard.version.min(HeartBeat::MAX_VERSION / 2));
             }
-            self.live_in(cx, HeartBeat::begin(Some(heard.generation), None, 0));
+            self.live_in(cx, self.unique_generation(heard.generation + 1));
         }
     }
 
@@ -216,6 +225,7 @@ pub(crate) fn admits(
         return false;
     }
     let fine = validator.admits(node, key, value, now);
+    validator.record_outcome(node, key, value, fine);
     counters.breaches += u64::from(!fine);
     fine
 }

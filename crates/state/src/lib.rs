@@ -26,7 +26,7 @@
 //!   time; what comes late is too old for everybody.
 //! * **A key is removed** by another life of its node, which says all but that again: whoever hears of a later life drops what
 //!   the last one said. So nobody needs to remember what is gone.
-//! * **No clock is compared with another**: a generation is one above the last known; a node that finds itself known in a
+//! * **No clock is compared with another**: a generation is above the last known; a node that finds itself known in a
 //!   later life goes above that.
 //! * **Two kinds of keys**: a node's own, and shared ones in a namespace, of which the latest value by hybrid logical
 //!   clock is shown. They live in a database beside this, and are said here for members without one ([`Home`]); where there is none,
@@ -57,6 +57,7 @@ mod persistence;
 mod pulse;
 mod rebuild;
 mod remove;
+mod repair;
 mod round;
 mod shadow;
 mod spread;

@@ -11,6 +11,7 @@ use crate::notation::Exchange;
 use crate::persistence::Persistence;
 use crate::pulse::Doubt;
 use crate::rebuild::Rebuild;
+use crate::repair::Repair;
 use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
 use crate::table::Table;
@@ -91,6 +92,7 @@ pub struct State<S: Spread = Relay> {
     /// Own keys that are to be said a second time.
     pub(crate) announced: BTreeSet<Key>,
     pub(crate) rebuild: Option<Rebuild>,
+    pub(crate) repair: Repair,
     /// The sum over those whom a peer leaves out of the SYN that it sends now.
     pub(crate) left_out: Option<(PeerId, u64)>,
     pub(crate) open: Option<Exchange>,
@@ -141,6 +143,7 @@ impl<S: Spread> State<S> {
             sweeping: false,
             announced: BTreeSet::new(),
             rebuild: None,
+            repair: Repair::default(),
             left_out: None,
             open: None,
             trace: None,
@@ -158,10 +161,14 @@ impl<S: Spread> State<S> {
         self.seeds.dedup();
     }
 
-    /// Other schemas hold from now on, for what is set and for what arrives; what is held stays, until its namespace is
-    /// [`reset`](State::reset) or its owner says something else.
+    /// Replaces the schemas for local writes and received values. Values that the old schemas rejected and the new ones allow are
+    /// fetched again. Values that are already held stay until their namespace is [`reset`](State::reset) or they are overwritten.
     pub fn set_schemas(&mut self, schemas: BTreeMap<Key, Schema>) {
-        self.validator.replace(schemas);
+        let Some(owners) = self.validator.replace(schemas) else { return };
+        self.table.common.wants_all = true;
+        for owner in owners {
+            self.mark_stale(owner);
+        }
     }
 
     /// What a node says under one of its own keys.
@@ -264,7 +271,7 @@ impl<S: Spread> State<S> {
     /// A life begins, above all that are known of.
     pub(crate) fn begin(&mut self, cx: &mut Context<'_, Self>, seen: Option<u64>) {
         self.phase = Phase::Running;
-        let generation = HeartBeat::begin(self.stored, seen, cx.wall.0 / 1000);
+        let generation = self.unique_generation(HeartBeat::begin(self.stored, seen, cx.wall.0 / 1000));
         self.live_in(cx, generation);
         self.restore_shared(cx);
         if self.config.beats() {
@@ -410,7 +417,13 @@ impl<S: Spread> Protocol for State<S> {
         } else {
             match self.phase {
                 Phase::Shadow(_) => self.in_shadow(cx, from, message),
-                Phase::Running => self.dispatch(cx, from, message),
+                Phase::Running => {
+                    self.dispatch(cx, from, message);
+                    if let Some(peer) = from.peer {
+                        self.audit(cx, peer);
+                    }
+                    self.request_renewals(cx);
+                }
                 Phase::Stopped => {}
             }
         }
@@ -433,6 +446,9 @@ impl<S: Spread> Protocol for State<S> {
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if peer != self.me {
             self.liveness().on_peer(self, cx, peer, change);
+            if change == Change::Up && self.is_running() {
+                self.audit_new_peer(cx, peer);
+            }
         }
     }
 

@@ -2,6 +2,7 @@ use crate::value::{Key, Value};
 use bruit_kit::{Breach, Schema};
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The schemas of a node, what numbers moved last, and who broke what.
 #[derive(Debug)]
@@ -9,6 +10,10 @@ pub(crate) struct Validator {
     schemas: BTreeMap<Key, Schema>,
     last: BTreeMap<(PeerId, Key), (f64, Time)>,
     refused: BTreeMap<(PeerId, Key), u64>,
+    /// The current values of peers that were rejected: at most one per node and schema.
+    rejected: BTreeMap<(PeerId, Key), Arc<str>>,
+    /// Recognises values that no schema applies to.
+    pub(crate) is_internal: fn(&Key, &str) -> bool,
     /// Refusals that found the table full.
     beyond: u64,
 }
@@ -20,18 +25,44 @@ const MAX_NAMED: usize = 256;
 
 impl Validator {
     pub(crate) fn new(schemas: BTreeMap<Key, Schema>) -> Validator {
-        Validator { schemas, last: BTreeMap::new(), refused: BTreeMap::new(), beyond: 0 }
+        Validator {
+            schemas,
+            last: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            rejected: BTreeMap::new(),
+            is_internal: |_, _| false,
+            beyond: 0,
+        }
     }
 
-    /// Others hold from now on; what numbers moved stays.
-    pub(crate) fn replace(&mut self, schemas: BTreeMap<Key, Schema>) {
+    /// Replaces the schemas. Returns the owners of rejected values that are valid now, or `None` if the schemas are unchanged.
+    pub(crate) fn replace(&mut self, schemas: BTreeMap<Key, Schema>) -> Option<Vec<PeerId>> {
+        if schemas == self.schemas {
+            return None;
+        }
+        let mut owners = Vec::new();
+        self.rejected.retain(|(owner, key), value| {
+            let is_valid = schemas.get(key).is_none_or(|schema| schema.check(value).is_ok());
+            owners.extend(is_valid.then_some(*owner));
+            !is_valid
+        });
         self.last.retain(|(_, key), _| schemas.contains_key(key));
         self.schemas = schemas;
+        Some(owners)
+    }
+
+    /// Records whether the latest value of a peer was accepted.
+    pub(crate) fn record_outcome(&mut self, node: PeerId, key: &Key, value: &Value, accepted: bool) {
+        if !accepted {
+            self.rejected.insert((node, key.clone()), Arc::clone(&value.value));
+        } else if !self.rejected.is_empty() {
+            self.rejected.remove(&(node, key.clone()));
+        }
     }
 
     /// Whether a node may set this now. Of itself, `own`, a node knows when it was; of others when it came here.
     pub(crate) fn check(&mut self, node: PeerId, key: &Key, value: &Value, now: Time, own: bool) -> Result<(), Breach> {
-        let Some(schema) = self.schemas.get(key) else { return Ok(()) };
+        let Some(schema) = self.schemas.get(key).filter(|_| !(self.is_internal)(key, &value.value)) else { return Ok(()) };
         let number = schema.check(&value.value)?;
         let (Some(number), Some(rate)) = (number, schema.rate()) else { return Ok(()) };
         let at = (node, key.clone());
@@ -67,6 +98,7 @@ impl Validator {
     /// A node is gone, or begins again: its numbers may begin anywhere.
     pub(crate) fn forget(&mut self, node: PeerId) {
         self.last.retain(|(owner, _), _| *owner != node);
+        self.rejected.retain(|(owner, _), _| *owner != node);
     }
 
     pub(crate) fn refused(&self) -> impl Iterator<Item = (PeerId, &Key, u64)> {

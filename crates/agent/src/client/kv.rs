@@ -53,7 +53,8 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         KvCommand::Export { prefix } => {
             let mut pages = Pages::new(prefix, None);
             while let Some(page) = pages.next(agent).await? {
-                page.iter().for_each(|entry| {
+                let is_reserved = |entry: &&Value| entry["key"].as_str().is_some_and(bruit::Full::is_reserved_in_kv);
+                page.iter().filter(|entry| !is_reserved(entry)).for_each(|entry| {
                     let key = entry["key"].as_str().unwrap_or_default();
                     let left = entry["left_ms"].as_u64().map(|left| Duration::from_millis(left.max(1)));
                     output::json(&Change::put(key, &value_of(entry), left));

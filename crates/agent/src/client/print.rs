@@ -67,6 +67,7 @@ pub(super) fn happening(event: &Value) -> String {
         "state-removed" => format!("state {} {} is removed", shown(word(&event["node"])), key(event)),
         "suspect" => format!("suspect {} by {}", member(), word(&event["by"])),
         "up" | "refuted" | "dead" | "left" | "changed" => format!("{kind} {}", member()),
+        "missed" => format!("missed: {} events never reached this agent", event["missed"]),
         "lagged" if event["restarted"] == true => "lagged: the agent was restarted".into(),
         "lagged" => format!("lagged: {} missed", event["missed"]),
         "ring-differs" => format!("ring-differs {}: {}", shown(name), word(&event["why"])),

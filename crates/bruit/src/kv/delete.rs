@@ -74,6 +74,7 @@ pub struct DeleteError {
 impl Database<'_> {
     /// Deletes the keys under a prefix, in key order and in batches of up to [`MAX_CHANGES`]. Each batch is atomic on this node; the
     /// entire operation is not. A key that is written meanwhile, or that this node has not received yet, may remain.
+    /// The keys that the ring reserves are skipped.
     ///
     /// ```no_run
     /// # async fn example(node: bruit::Node) -> Result<(), bruit::kv::DeleteError> {
@@ -104,7 +105,8 @@ impl Database<'_> {
             let (prefix, size) = (prefix.clone().unwrap_or_default(), MAX_CHANGES.min(limit - *deleted));
             let scan = move |kv: &Kv| {
                 kv.must_be_whole()?;
-                let mut rows = kv.base().scan(&prefix, after.as_deref());
+                let mut rows =
+                    kv.base().scan(&prefix, after.as_deref()).filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
                 let keys: Vec<String> = rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
                 Ok::<_, Refused>((keys, rows.next().is_some()))
             };

@@ -279,3 +279,14 @@ async fn a_wait_says_who_has_it_and_who_does_not() {
     let nobody = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Share::All, TIMEOUT).await.unwrap();
     assert!(nobody.met && nobody.addressed == 0);
 }
+
+#[tokio::test]
+async fn a_member_that_leaves_right_after_joining_has_both_entries() {
+    let start = async |name: &str| bruit::Node::bind("127.0.0.1:0").name(name).start().await.unwrap();
+    let (seed, member) = (start("seed").await, start("member").await);
+    member.join([seed.local_addr().to_string()]).await.unwrap();
+    member.leave().await.unwrap();
+    let changes: Vec<_> = seed.history().await.unwrap().iter().map(|entry| entry.what).collect();
+    // On a stalled machine the leave may give up before it has handed its entry over.
+    assert!([bruit::What::Join, bruit::What::Leave].starts_with(&changes), "{changes:?}");
+}

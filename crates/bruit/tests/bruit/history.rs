@@ -53,3 +53,19 @@ fn whoever_lost_its_disk_learns_the_history_and_who_comes_late_is_told_once() {
     let told = cluster.events(4).into_iter().filter(|event| matches!(event, Event::Recorded(_))).count();
     assert_eq!(told, 5, "each entry once");
 }
+
+#[test]
+fn a_crash_right_after_a_delivery_does_not_repeat_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.run_until(converged).expect("they find each other");
+    cluster.run(Duration::from_secs(5));
+    let deliveries =
+        |cluster: &mut Cluster<Full>| cluster.events(1).iter().filter(|event| matches!(event, Event::Delivered(_))).count();
+    cluster.event(0, "reboot", b"").unwrap();
+    cluster.run(Duration::from_millis(50));
+    assert_eq!(deliveries(&mut cluster), 1);
+    cluster.kill(1);
+    cluster.restart(1);
+    cluster.run(Duration::from_secs(30));
+    assert_eq!((deliveries(&mut cluster), cluster.protocol(1).events().store().len()), (0, 1));
+}

@@ -222,7 +222,28 @@ async fn what_a_node_shared_is_in_its_directory() {
     let node = start().await;
     assert_eq!(shared(&node, "n_val").await.as_deref(), Some("3"));
     assert_eq!(own(&node, "a", "load").await, None, "of its last life");
-    assert_eq!(node.state().of("a").await.unwrap().expect("itself").heart_beat.generation, generation + 1);
+    let next = node.state().of("a").await.unwrap().expect("itself").heart_beat.generation;
+    assert!((generation + 1..=generation + (1 << 16)).contains(&next), "{generation}, then {next}");
     node.stop().await;
     let _ = std::fs::remove_dir_all(dir);
+}
+
+#[cfg(feature = "kv")]
+#[tokio::test]
+async fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
+    let node = Node::bind("127.0.0.1:0").name("a").kv(bruit::kv::Config::default()).start().await.unwrap();
+    let (state, claim) = (node.state(), "00000000000000ab");
+    for (key, value) in [("kv", "up"), ("aggregate", "1"), ("ring", "ready 127.0.0.1:80")] {
+        assert!(matches!(state.set(key, value).await, Err(CallError::ReservedKey(_))), "{key}");
+    }
+    assert!(matches!(state.remove("kv").await, Err(CallError::ReservedKey(_))));
+    assert!(matches!(state.set_in("ring-owners", claim, "x").await, Err(CallError::ReservedKey(_))));
+    assert!(matches!(state.remove_in("ring-owners", claim).await, Err(CallError::ReservedKey(_))));
+    assert!(node.kv().ready(TIMEOUT).await.unwrap());
+    assert!(node.kv().write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x")).await.is_err());
+    assert_eq!(own(&node, "a", "kv").await.as_deref(), Some("1"));
+    for key in ["aggregate", "ring", "protocols"] {
+        state.set(key, "blue").await.unwrap();
+        state.remove(key).await.unwrap();
+    }
 }

@@ -22,7 +22,7 @@ pub(super) struct NodeQuery {
 /// Each node with what it says, by name; of shared keys, those whose latest value it wrote.
 pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(which): Query<NodeQuery>) -> Answer {
     let (node, only) = (&agent.node, which.node);
-    let names = Names::of(node).await?;
+    let names = Names::of_all_times(node).await?;
     let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
     let alive = node.state().alive().await?;
     let of = |id: &PeerId, endpoint: &Endpoint| {
@@ -70,7 +70,7 @@ pub(super) async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key
     let key = Key::shared(&namespace, &key);
     let unset = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("nobody has written {key}"));
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(unset)?;
-    let writer = Names::of(&agent.node).await?.name(found.writer);
+    let writer = Names::of_all_times(&agent.node).await?.name(found.writer);
     Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
 }
 

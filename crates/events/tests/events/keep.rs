@@ -118,3 +118,117 @@ fn what_the_disk_lost_is_written_again_and_what_cannot_be_read_is_counted() {
     cluster.run(5);
     assert!(cluster.delivered(2).is_empty());
 }
+
+/// Node 1 has sent five events. Nodes 2 and 3 joined afterwards, and then all stopped.
+fn stopped_after_joining_late() -> Cluster {
+    let mut cluster = Cluster::new(3, 7, 0);
+    [2, 3].into_iter().for_each(|i| cluster.net.kill(i));
+    (0..5).for_each(|_| cluster.say(1, "early"));
+    cluster.run(20);
+    [2, 3].into_iter().for_each(|i| cluster.restart_with(i, 70 + u64::from(i), BTreeMap::new()));
+    cluster.run(10);
+    assert!(cluster.all_equal() && cluster.delivered(3).is_empty());
+    (1..=3).for_each(|i| cluster.net.kill(i));
+    cluster
+}
+
+#[test]
+fn the_clock_survives_a_full_restart_without_any_delivery() {
+    let mut cluster = stopped_after_joining_late();
+    cluster.restart_from_disk(2, 80);
+    cluster.say(2, "deploy");
+    cluster.run(5);
+    cluster.restart_from_disk(3, 81);
+    cluster.run(10);
+    let delivered: Vec<_> = cluster.deliveries(3).iter().map(|event| (event.name.to_string(), event.ltime)).collect();
+    assert_eq!((delivered, cluster.events(3).missed()), (vec![("deploy".into(), 6)], 0));
+}
+
+#[test]
+fn an_event_from_a_sender_whose_clock_was_reset_is_delivered_after_a_restart() {
+    let mut cluster = stopped_after_joining_late();
+    cluster.restart(2, 80);
+    cluster.say(2, "deploy");
+    cluster.run(5);
+    cluster.restart_from_disk(3, 81);
+    cluster.run(10);
+    assert_eq!(cluster.delivered(3), ["deploy"]);
+    cluster.restart_from_disk(3, 82);
+    cluster.run(10);
+    assert!(cluster.delivered(3).is_empty());
+}
+
+#[test]
+fn a_jump_of_the_wall_clock_does_not_revive_events_from_before_the_join() {
+    let mut cluster = Cluster::new(2, 8, 0);
+    cluster.net.kill(2);
+    cluster.say(1, "reboot");
+    cluster.run(20);
+    cluster.restart_with(2, 70, BTreeMap::new());
+    cluster.run(10);
+    cluster.net.set_clock(2, Duration::from_secs(86_400));
+    cluster.restart_from_disk(2, 71);
+    cluster.run(10);
+    assert!(cluster.all_equal() && cluster.delivered(2).is_empty());
+}
+
+/// Three members with disks, of which node 3 is down.
+fn with_one_member_down(config: Config) -> Cluster {
+    let mut cluster = Cluster::with(3, 9, 0, config);
+    (1..=3).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
+    cluster.run(3);
+    (1..=2).for_each(|i| cluster.say(i, "first"));
+    cluster.run(3);
+    assert_eq!(cluster.delivered(3).len(), 2);
+    cluster.net.kill(3);
+    cluster
+}
+
+#[test]
+fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() {
+    let by_count = Config { window: 64, ..Config::default() };
+    let by_bytes = Config { window_bytes: 4_096, ..Config::default() };
+    for (config, senders) in [(by_count.clone(), 1), (by_count, 2), (by_bytes, 1)] {
+        let mut cluster = with_one_member_down(config);
+        for _ in 0..300 / senders {
+            (1..=senders).for_each(|i| cluster.say(i, "x"));
+            cluster.net.run(Duration::from_millis(20));
+        }
+        cluster.restart_from_disk(3, 70);
+        cluster.run(5);
+        let delivered = cluster.delivered(3).len() as u64;
+        assert!(delivered <= 64);
+        assert_eq!(cluster.events(3).missed(), 300 - delivered, "{senders} senders");
+        cluster.restart_from_disk(3, 71);
+        cluster.run(5);
+        assert_eq!((cluster.delivered(3).len(), cluster.events(3).missed()), (0, 0), "{senders} senders");
+    }
+}
+
+#[test]
+fn events_that_all_peers_forgot_in_a_restart_are_counted() {
+    let mut cluster = with_one_member_down(Config::default());
+    (0..7).for_each(|_| cluster.say(1, "forgotten"));
+    cluster.run(3);
+    (1..=3).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
+    cluster.run(3);
+    cluster.say(2, "next");
+    cluster.run(5);
+    assert_eq!((cluster.delivered(3), cluster.events(3).missed()), (vec!["next".to_owned()], 7));
+    assert_eq!(cluster.events(1).missed() + cluster.events(2).missed(), 0);
+}
+
+#[test]
+fn a_new_member_misses_nothing_that_was_sent_before_it_joined() {
+    let mut cluster = Cluster::with(2, 10, 0, Config { window: 64, ..Config::default() });
+    cluster.net.kill(2);
+    (0..2).for_each(|_| {
+        (0..50).for_each(|_| cluster.say(1, "early"));
+        cluster.run(10);
+    });
+    for session in [70, 71] {
+        cluster.restart_from_disk(2, session);
+        cluster.run(5);
+        assert_eq!((cluster.delivered(2).len(), cluster.events(2).missed()), (0, 0));
+    }
+}

@@ -341,7 +341,7 @@ impl Watch {
                     seen.dropped = true;
                 }
                 Output::Packet { bytes, .. } => assert!(bytes.len() <= 1_200),
-                Output::Persist { .. } | Output::Event(_) => {}
+                Output::Persist { .. } | Output::WriteAhead(_) | Output::Event(_) => {}
             }
         }
         let closed = |line: &&String| line.contains("Closed");

@@ -1,8 +1,11 @@
 use bruit_proto::{Batch, Lost, Restored, Rng};
 use bruit_store::{Memory, Options, Rows, Table};
+use std::collections::VecDeque;
 
 /// Bytes of the first line of a log, which says what it is.
 const MAGIC: usize = 8;
+/// The number of write-ahead keys that are retained, as in a data directory.
+const WRITE_AHEAD_KEYS: usize = 8_192;
 
 /// What a node keeps over a restart: the table that an agent has, on bytes in memory.
 ///
@@ -11,6 +14,8 @@ const MAGIC: usize = 8;
 pub struct Disk {
     /// Absent until something is kept: most worlds keep nothing.
     table: Option<Box<Table<Memory>>>,
+    /// The latest write-ahead keys. They survive a crash of the process, but not a power cut.
+    write_ahead: VecDeque<Vec<u8>>,
     full: bool,
     damaged: u32,
     damage_marker: Option<Vec<u8>>,
@@ -24,7 +29,9 @@ impl Disk {
 
     /// What the next process is made with.
     pub fn restored(&self) -> Restored {
-        Restored::new(self.rows())
+        let mut restored = Restored::new(self.rows());
+        restored.add_missing(self.write_ahead.iter().cloned());
+        restored
     }
 
     /// From now on it takes nothing, or takes it again.
@@ -62,6 +69,21 @@ impl Disk {
         let kept = table.keep(&[batch]);
         table.step();
         kept.map_err(|_| Lost)
+    }
+
+    pub(crate) fn write_ahead(&mut self, key: Vec<u8>) {
+        if self.full {
+            return;
+        }
+        if self.write_ahead.len() == WRITE_AHEAD_KEYS {
+            self.write_ahead.pop_front();
+        }
+        self.write_ahead.push_back(key);
+    }
+
+    /// Drops everything that was not synced.
+    pub(crate) fn cut_power(&mut self) {
+        self.write_ahead.clear();
     }
 
     /// The process ends while this is being written.

@@ -387,6 +387,10 @@ where
                     self.persist(at, receipt, batch, shared);
                     None
                 }
+                Output::WriteAhead(key) => {
+                    self.disk.write_ahead(key);
+                    None
+                }
                 Output::Event(event) => {
                     let at = Duration::from_micros(at);
                     shared.told.push(Told { at, node: me, event });

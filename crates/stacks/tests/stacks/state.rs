@@ -210,3 +210,72 @@ fn with_both_membership_decides_and_phi_is_kept_beside_it() {
     let last = state.disagreements().last().expect("they disagree");
     assert!(last.node == of && !last.alive, "{last:?}");
 }
+
+fn publish(net: &mut Harness<Full>, site: u32, key: &str, value: &str) {
+    net.turn(site, |full, cx| full.in_also(cx, |state, cx| state.set(cx, key, value))).unwrap().unwrap();
+}
+
+fn copy_of(net: &Harness<Full>, site: u32, owner: u32) -> Option<state::Endpoint> {
+    net.site(site).state().unwrap().of(record(owner, 1).id())
+}
+
+fn has_converged(net: &Harness<Full>, owner: u32) -> bool {
+    (1..=N).all(|site| copy_of(net, site, owner) == copy_of(net, owner, owner))
+}
+
+/// The disk has the same generation at every start, as if no process could write to it. The last restart repeats the random
+/// number of its predecessor, so that the generations collide.
+#[test]
+fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
+    let mut net = joined(all);
+    let disk = Restored::new(net.disk(2).clone());
+    for (session, key) in [(70, "a"), (71, "b"), (72, "c"), (73, "d"), (73, "e")] {
+        let mut disk: Disk = disk.iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
+        let generation = disk.iter_mut().find(|(key, _)| key.ends_with(b"generation")).unwrap().1;
+        *generation = (if session == 73 { 1u64 << 30 } else { 1 << 20 }).to_be_bytes().to_vec();
+        net.restart(2, full(2, session, &disk));
+        publish(&mut net, 2, key, "1");
+        net.turn(2, |full, cx| full.join(cx, &[PeerId::contact(1)]));
+        net.run(Duration::from_secs(30));
+        assert!(has_converged(&net, 2), "{key}");
+    }
+}
+
+#[test]
+fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
+    let mut net = joined(all);
+    let limit = |net: &mut Harness<Full>, max| {
+        let schemas = BTreeMap::from([(state::Key::own("workers"), state::Schema::Int { min: 0, max, max_change_per_s: None })]);
+        net.turn(2, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
+    };
+    limit(&mut net, 100);
+    publish(&mut net, 1, "workers", "150");
+    net.run(Duration::from_secs(10));
+    assert!(!has_converged(&net, 1));
+    limit(&mut net, 200);
+    net.run(Duration::from_secs(10));
+    assert!(has_converged(&net, 1));
+}
+
+#[test]
+fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
+    let mut net = joined(all);
+    publish(&mut net, 2, "role", "primary");
+    net.turn(2, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "app", "size", "3"))).unwrap().unwrap();
+    net.run(Duration::from_secs(5));
+    net.kill(2);
+    net.run(Duration::from_secs(30));
+    net.turn(1, |full, cx| full.force_leave(cx, "n2", true)).unwrap();
+    net.run(Duration::from_secs(10));
+    for site in [1, 3, 4, 5] {
+        assert_eq!(copy_of(&net, site, 2), None);
+        assert!(net.site(site).state().unwrap().get_in("app", "size").is_some());
+    }
+    net.restart(2, full(2, 70, &Disk::new()));
+    net.turn(2, |full, cx| full.join(cx, &[PeerId::contact(1)]));
+    net.run(Duration::from_secs(30));
+    assert!(has_converged(&net, 2));
+    net.turn(1, |full, cx| full.force_leave(cx, "n3", true)).unwrap();
+    net.run(Duration::from_secs(30));
+    assert!(has_converged(&net, 3) && net.site(3).state().unwrap().is_running(), "a running member refutes its removal");
+}

@@ -161,6 +161,7 @@ impl World {
                         }
                     }
                 }
+                Output::WriteAhead(_) => {}
                 Output::Persist { receipt, .. } => self.later(DELAY, i, Due::Stored(receipt)),
                 Output::Event(event) => {
                     self.nodes.get_mut(&i).unwrap().command(Now { mono: self.now, wall: Wall(self.now.0 / 1000) }, |p, _| {

@@ -1,0 +1,49 @@
+//! The keys of endpoint state that protocols use, which users must not change.
+//!
+//! Released agents read these names, so they cannot move to a private namespace. A name stays available to users wherever no peer
+//! would take the value for an announcement.
+
+use crate::Full;
+use crate::beside::shared::path;
+use crate::beside::{AGGREGATE, GUESTS, KV};
+use crate::sharing::{self, CLAIMS, Standing};
+use bruit_state::Key;
+
+/// Whether a shared key is the claim of a ring owner, whose name is a node id.
+fn is_claim(key: &Key) -> bool {
+    &*key.namespace == CLAIMS && key.name.len() == 16 && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Whether peers read this value as the announcement of a built-in protocol.
+fn is_announcement(key: &Key, value: &str) -> bool {
+    match &*key.name {
+        _ if key.is_shared() => is_claim(key),
+        KV | AGGREGATE => value == "1",
+        sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<Standing>().is_ok()),
+        _ => false,
+    }
+}
+
+/// Whether schemas must not apply to a value. Any text may be the name of a custom protocol.
+pub(crate) fn is_internal(key: &Key, value: &str) -> bool {
+    is_announcement(key, value) || (!key.is_shared() && &*key.name == GUESTS)
+}
+
+impl Full {
+    /// Whether writing `value` to a key of endpoint state, or removing the key if it is `None`, would change an internal key.
+    pub fn is_reserved(&self, key: &Key, value: Option<&str>) -> bool {
+        if key.is_shared() {
+            return is_claim(key);
+        }
+        if &*key.name == GUESTS {
+            return self.guest.is_some();
+        }
+        let current = self.state().and_then(|state| state.get(self.swim().me().id(), &key.name)).map(|current| &*current.value);
+        current.into_iter().chain(value).any(|value| is_announcement(key, value))
+    }
+
+    /// Whether a key of the key-value store holds an internal key of endpoint state.
+    pub fn is_reserved_in_kv(key: &str) -> bool {
+        path::key(key).is_some_and(|key| is_claim(&key))
+    }
+}

@@ -1,0 +1,151 @@
+//! Keeps the copies of a node's state equal to the original where digests cannot tell them apart.
+//!
+//! Equal digests imply equal values only if no two processes share a generation and no receiver has dropped a value. Both cases
+//! have one remedy: the owner starts a new generation, which replaces every copy.
+
+use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::endpoint::Status;
+use crate::event::Event;
+use crate::heart_beat::HeartBeat;
+use crate::message::{Ack, Message, Syn};
+use crate::spread::Spread;
+use crate::state::State;
+use crate::table::Quiet;
+use crate::value::{Key, Value};
+use bruit_proto::{Context, Origin, PeerId, Time, mix, mutant};
+use std::collections::BTreeMap;
+
+/// The range of the random step between generations. [`HeartBeat::JUMP`] allows for 131,072 of the largest.
+const GENERATION_SPREAD: u64 = 1 << 16;
+/// How far above its last generation a pruned node is removed. A removal of its current generation would stop a node that is
+/// still running; a removal of a later one makes it start a new generation.
+const PRUNE_OFFSET: u64 = 1 << 24;
+/// Audits after the start. More than one, because a packet may be lost and a peer may lack the copy of an earlier process.
+const INITIAL_AUDITS: u32 = 3;
+
+#[derive(Debug, Default)]
+pub(crate) struct Repair {
+    /// The random number of this process.
+    session: Option<u64>,
+    next_audit: Time,
+    audits_due: u32,
+    /// Nodes whose copy here is wrong or incomplete, with the generation of that copy. At most one entry per known node.
+    stale: BTreeMap<PeerId, u64>,
+    next_request: Time,
+}
+
+impl<S: Spread> State<S> {
+    /// Sets the random number of this process, before the start. Its generations then include a random step, so that they differ
+    /// from those of other processes whatever the clock and the disk did, and the node audits the copies that its peers hold.
+    #[must_use]
+    pub fn with_session(mut self, session: u64) -> Self {
+        (self.repair.session, self.repair.audits_due) = (Some(session), INITIAL_AUDITS);
+        self
+    }
+
+    /// Exempts the values that announce a protocol from schemas, before the start.
+    #[must_use]
+    pub fn with_internal_values(mut self, is_internal: fn(&Key, &str) -> bool) -> Self {
+        self.validator.is_internal = is_internal;
+        self
+    }
+
+    /// A generation of at least `least` that another process is unlikely to choose.
+    pub(crate) fn unique_generation(&self, least: u64) -> u64 {
+        let session = self.repair.session.filter(|_| !mutant("restarted process reuses its generation"));
+        let step = session.map_or(0, |session| mix(session ^ mix(least)) % GENERATION_SPREAD);
+        (least + step).min(HeartBeat::MAX_GENERATION)
+    }
+
+    /// A peer that joins or returns may hold the copy of an earlier process.
+    pub(crate) fn audit_new_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.repair.audits_due = self.repair.audits_due.max(self.repair.session.is_some().into());
+        self.audit(cx, peer);
+    }
+
+    /// If an audit is due, asks a peer for its copy of this node's state. At most once a round.
+    pub(crate) fn audit(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let repair = &mut self.repair;
+        if repair.audits_due == 0 || cx.now < repair.next_audit || mutant("restarted process reuses its generation") {
+            return;
+        }
+        repair.audits_due -= 1;
+        repair.next_audit = cx.now + self.config.every;
+        self.counters.syns += 1;
+        cx.send(peer, Message::Syn(Syn { from: self.me, to: self.me, digests: Vec::new() }));
+    }
+
+    /// Starts a new generation if a peer's copy of the current one has a value that this process has not published.
+    pub(crate) fn verify_copy(&mut self, cx: &mut Context<'_, Self>, from: Origin, copy: &Delta) {
+        let own = self.own();
+        if !self.is_running() || copy.generation != own.heart_beat.generation {
+            return;
+        }
+        // Within a generation, keys are overwritten but never removed.
+        let is_ours = |(key, value): &(Key, Value)| own.get(key).is_some_and(|own| own.version > value.version || own == value);
+        if !copy.values.iter().all(is_ours) {
+            self.counters.renewed += 1;
+            self.live_in(cx, self.unique_generation(copy.generation + 1));
+        } else if copy.heartbeat == 0 && !copy.values.is_empty() {
+            // The copy did not fit into one packet.
+            self.counters.acks += 1;
+            cx.reply(from.path, Message::Ack(Ack { wants: vec![copy.digest()], ..Ack::default() }));
+        }
+    }
+
+    /// Marks the local copy of a node as stale if a delta has another value under the same generation, key and version.
+    pub(crate) fn detect_conflict(&mut self, delta: &Delta) {
+        let Some(held) = self.endpoint(delta.node).filter(|held| held.heart_beat.generation == delta.generation) else { return };
+        let conflicts =
+            |(key, value): &(Key, Value)| held.get(key).is_some_and(|held| held.version == value.version && held != value);
+        if delta.values.iter().any(conflicts) {
+            self.mark_stale(delta.node);
+        }
+    }
+
+    pub(crate) fn mark_stale(&mut self, node: PeerId) {
+        if let Some(entry) = self.table.get(node).filter(|_| node != self.me) {
+            self.repair.stale.insert(node, entry.endpoint.heart_beat.generation);
+        }
+    }
+
+    /// Once a round, asks the owners of stale copies for a new generation. The request is a digest with a version that the owner
+    /// has not reached, which every release answers that way.
+    pub(crate) fn request_renewals(&mut self, cx: &mut Context<'_, Self>) {
+        let State { repair, table, counters, config, .. } = self;
+        if repair.stale.is_empty() || cx.now < repair.next_request {
+            return;
+        }
+        repair.next_request = cx.now + config.every;
+        repair
+            .stale
+            .retain(|node, generation| table.get(*node).is_some_and(|entry| entry.endpoint.heart_beat.generation == *generation));
+        let live = repair.stale.iter().filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
+        for (&node, &generation) in live.take(crate::detect::MAX_JUDGED) {
+            counters.syns += 1;
+            let digests = vec![Digest { node, generation, version: HeartBeat::MAX_VERSION }];
+            cx.send(node, Message::Syn(Syn { from: node, to: node, digests }));
+        }
+    }
+
+    /// Removes the state of a member that an operator has pruned, on all nodes. Shared keys that it wrote remain. If the member is
+    /// still running, or restarts, it publishes its state again.
+    pub fn prune(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
+        let Some(endpoint) = self.endpoint(node).filter(|endpoint| endpoint.status != Status::Removed) else { return };
+        if node == self.me || !self.is_running() {
+            return;
+        }
+        let generation = (endpoint.heart_beat.generation + PRUNE_OFFSET).min(HeartBeat::MAX_GENERATION);
+        let shared = endpoint.values().filter(|(key, _)| key.is_shared() && self.table.is_shown(node, key) && !self.is_homed());
+        let shared: Vec<(Key, Value)> = shared.map(|(key, value)| (key.clone(), value.clone())).collect();
+        self.say_again(cx, &shared);
+        self.down(cx, node);
+        self.table.bury(node, generation);
+        self.table.grow_old(node, Quiet::from(cx.now));
+        self.validator.forget(node);
+        self.spread.forget(node);
+        cx.notify(Event::Removed(node));
+        self.disseminate(cx, node, 0, None);
+    }
+}
