@@ -2,7 +2,7 @@
 
 use crate::options::Options;
 use crate::report::Report;
-use crate::{EXIT_INTERNAL, EXIT_UNAVAILABLE, EXIT_VIOLATION, round, sandbox};
+use crate::{EXIT_INTERNAL, EXIT_UNAVAILABLE, EXIT_VIOLATION, plan, round, sandbox};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::process::{Child, ChildStdin, ExitCode};
@@ -21,11 +21,24 @@ struct Running {
 }
 
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
-    let missing = sandbox::missing_requirements(options)?;
+    let mut options = options.clone();
+    let mut missing = sandbox::missing_requirements(&options)?;
+    let episodes = plan::usable_episodes(&options.selection);
+    if missing.is_empty() && episodes.contains(&plan::POWER_CUT) {
+        missing = sandbox::missing_for_power_cuts(&options)?;
+        if !missing.is_empty() && episodes.len() > 1 {
+            println!("skipped: {} episodes: this machine lacks {}", plan::POWER_CUT, missing.join(", "));
+            (options.skip_power_cuts, missing) = (true, Vec::new());
+        }
+    }
     if !missing.is_empty() {
         eprintln!("bruit-blackbox: this machine lacks:\n  {}", missing.join("\n  "));
         return Ok(ExitCode::from(EXIT_UNAVAILABLE));
     }
+    run_rounds(&options)
+}
+
+fn run_rounds(options: &Options) -> Result<ExitCode> {
     eprintln!("testing {} from seed {}", options.bruit.display(), options.seed);
     let start = Instant::now();
     let max_rounds = options.rounds.unwrap_or(if options.duration.is_some() { u64::MAX } else { 1 });
@@ -97,6 +110,7 @@ fn print_round(options: &Options, seed: u64, report: &Report) {
         let program = std::env::args().next().unwrap_or_default();
         println!("\n{}", report.violations.join("\n"));
         println!("history, logs and data: {}", round::artifact_dir(options, seed).display());
-        println!("replay: {program} --bruit {} --seed {seed}\n", options.bruit.display());
+        let selection: String = options.selection.arguments().iter().map(|argument| format!(" {argument}")).collect();
+        println!("replay: {program} --bruit {} --seed {seed}{selection}\n", options.bruit.display());
     }
 }

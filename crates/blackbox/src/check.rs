@@ -1,13 +1,23 @@
 //! The checker: a pure function from a history to the rules that it violates.
 
+mod aggregates;
+#[cfg(test)]
+mod builder;
 mod copies;
+pub(crate) mod events;
 pub(crate) mod kv;
+pub(crate) mod reception;
+mod register;
+pub(crate) mod ring;
+pub(crate) mod state;
+mod timeline;
 
 use crate::history::{ClusterEvent, Entry, History};
 use crate::report::Counts;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
+use timeline::Timeline;
 
 /// How many violations of one rule are shown.
 const EXAMPLES: usize = 2;
@@ -22,6 +32,19 @@ pub(crate) enum Rule {
     WatchReplay,
     Convergence,
     Ttl,
+    EventOnce,
+    EventLoss,
+    EventIntegrity,
+    EventOrder,
+    StateConvergence,
+    StateOwner,
+    RingOwner,
+    RingClaim,
+    RingConvergence,
+    Forwarding,
+    AggregateValue,
+    AggregateCoverage,
+    HealthyReceives,
     Readiness,
     AgentExit,
 }
@@ -40,7 +63,22 @@ impl Rule {
             Rule::WatchReplay => ("watch-replay", "replaying a watch gives the state of its node"),
             Rule::Convergence => ("convergence", "after the faults end, all replicas are ready and have the same data"),
             Rule::Ttl => ("ttl", "replicas agree on keys with a TTL, and such keys expire"),
-            Rule::Readiness => ("readiness", "a node becomes ready after the faults end, and a ready node serves reads"),
+            Rule::EventOnce => ("event-once", "a node delivers an event at most once, also across restarts with its data"),
+            Rule::EventLoss => ("event-loss", "a member delivers each event, or counts it as missed if no peer retains it"),
+            Rule::EventIntegrity => ("event-integrity", "a node delivers only unaltered events that were sent to it"),
+            Rule::EventOrder => ("event-order", "an event has a higher Lamport time than those that its sender had delivered"),
+            Rule::StateConvergence => ("state-convergence", "after the faults end, all peers show the state of its owner"),
+            Rule::StateOwner => ("state-owner", "a node publishes exactly the keys that were set in its current process"),
+            Rule::RingOwner => ("ring-owner", "a lookup names the slot and the owner that follow from the members of the ring"),
+            Rule::RingClaim => ("ring-claim", "a node that has not reached its seeds claims no key"),
+            Rule::RingConvergence => ("ring-convergence", "after the faults end, every node routes each key to its owner"),
+            Rule::Forwarding => ("forwarding", "messages are forwarded unaltered, and a request with a body at most once"),
+            Rule::AggregateValue => ("aggregate-value", "an aggregate covers the current gauge of each node that answered, once"),
+            Rule::AggregateCoverage => {
+                ("aggregate-coverage", "an answer accounts for all members, and all answer after the faults end")
+            }
+            Rule::HealthyReceives => ("healthy-receives", "a node that reports itself healthy receives what its peers publish"),
+            Rule::Readiness => ("readiness", "a node is ready unless a fault affects it, and a ready node serves reads"),
             Rule::AgentExit => ("agent-exit", "an agent exits when it is asked to, and only then"),
         }
     }
@@ -89,7 +127,10 @@ fn evidence<'a>(finding: String, entries: impl IntoIterator<Item = &'a Entry>) -
 pub(crate) fn run(history: &History) -> Verdict {
     let mut verdict = Verdict::default();
     check_processes(history, &mut verdict);
-    kv::check(history, &mut verdict);
+    let timeline = Timeline::new(history);
+    for check in [kv::check, events::check, state::check, ring::check, aggregates::check, reception::check] {
+        check(history, &timeline, &mut verdict);
+    }
     verdict
 }
 

@@ -1,13 +1,15 @@
-//! The two ways to reach an agent: HTTP on its control socket, and the CLI.
+//! The ways to reach an agent: HTTP on its control socket, the CLI, and its forwarding port.
 //!
-//! Requests use HTTP/1.0, so a response has no chunked encoding and ends when its connection closes.
+//! Requests to the control socket use HTTP/1.0, so a response has no chunked encoding and ends when its connection closes.
 
-use crate::cluster::control_socket;
+use crate::cluster::{control_socket, forward_address};
+use crate::history::Outcome;
 use crate::node::Node;
 use crate::process::{command, poll};
 use serde_json::Value;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -16,6 +18,8 @@ use std::time::Duration;
 
 /// After this time without an answer, an operation has an unknown outcome.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a forwarded request, which waits for as long as its owner is cut off.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Client {
     bruit: PathBuf,
@@ -60,6 +64,30 @@ impl Response {
     }
 }
 
+/// Classifies the result of a request that changes something.
+pub(crate) fn outcome(result: &Result<Response, HttpError>) -> Outcome {
+    match result {
+        Ok(Response { status: 200, .. }) => Outcome::Acknowledged,
+        Ok(Response { status: 400..500, .. }) | Err(HttpError::NotSent(_)) => Outcome::Refused(describe(result)),
+        Ok(_) | Err(HttpError::NoResponse(_)) => Outcome::Unknown(describe(result)),
+    }
+}
+
+/// The JSON body of a successful response, or else a description of the failure.
+pub(crate) fn body(result: Result<Response, HttpError>) -> Result<Value, String> {
+    match &result {
+        Ok(response) if response.status == 200 => Ok(response.json()),
+        _ => Err(describe(&result)),
+    }
+}
+
+fn describe(result: &Result<Response, HttpError>) -> String {
+    match result {
+        Ok(response) => format!("{} {}", response.status, response.problem_code()),
+        Err(error) => error.to_string(),
+    }
+}
+
 pub(crate) struct CliOutput {
     pub(crate) code: i32,
     pub(crate) stdout: String,
@@ -78,11 +106,22 @@ impl Client {
         self.request(node, "GET", path, b"")
     }
 
-    /// Sends a request. The body of a POST is declared as JSON.
+    /// Sends a request with an opaque body.
     pub(crate) fn request(&self, node: Node, method: &str, path: &str, body: &[u8]) -> Result<Response, HttpError> {
-        let headers = if method == "POST" { "content-type: application/json\r\n" } else { "" };
-        let connection = send(node, &format!("{method} {path}"), headers, body)?;
-        read_response(&mut BufReader::new(connection)).map_err(HttpError::NoResponse)
+        receive(send(node, &format!("{method} {path}"), "", body)?)
+    }
+
+    pub(crate) fn send_json(&self, node: Node, method: &str, path: &str, body: &Value) -> Result<Response, HttpError> {
+        receive(send(node, &format!("{method} {path}"), "content-type: application/json\r\n", body.to_string().as_bytes())?)
+    }
+
+    /// Sends a complete HTTP request to a node's forwarding port.
+    pub(crate) fn forward(&self, node: Node, request: &str) -> Result<Response, HttpError> {
+        let mut connection = TcpStream::connect_timeout(&forward_address(node), FORWARD_TIMEOUT).map_err(HttpError::NotSent)?;
+        connection.set_read_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
+        connection.set_write_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
+        connection.write_all(request.as_bytes()).map_err(HttpError::NoResponse)?;
+        receive(connection)
     }
 
     /// Opens a stream of server-sent events that resumes after `last_id`, or returns `None` if the agent does not serve it now.
@@ -115,6 +154,10 @@ fn send(node: Node, request_line: &str, headers: &str, body: &[u8]) -> Result<Un
     let head = format!("{request_line} HTTP/1.0\r\nhost: agent\r\ncontent-length: {}\r\n{headers}\r\n", body.len());
     connection.write_all(&[head.as_bytes(), body].concat()).map_err(HttpError::NoResponse)?;
     Ok(connection)
+}
+
+fn receive(connection: impl Read) -> Result<Response, HttpError> {
+    read_response(&mut BufReader::new(connection)).map_err(HttpError::NoResponse)
 }
 
 /// Reads the status line and the headers. Returns a response without a body, and the declared length of the body.

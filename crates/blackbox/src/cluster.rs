@@ -1,7 +1,10 @@
 //! The agent processes of a round, with their network, disks and clocks.
 
 mod disk;
+mod ext4;
 mod network;
+
+pub(crate) use ext4::probe as probe_power_cut;
 
 use crate::node::{Node, NodeSet};
 use crate::plan::Layout;
@@ -13,10 +16,13 @@ use network::Network;
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 
 const PORT: u16 = 7946;
+const FORWARD_PORT: u16 = 8000;
+const FIRST_UPSTREAM_PORT: u16 = 9001;
 
 pub(crate) struct Cluster {
     bruit: PathBuf,
@@ -29,7 +35,7 @@ impl Cluster {
     /// Sets up the network and the disks. No agent runs yet.
     pub(crate) fn create(bruit: &Path, layout: Layout) -> Result<Cluster> {
         let cluster = Cluster { bruit: bruit.into(), layout, network: Network::create(layout.nodes)?, agents: BTreeMap::new() };
-        layout.disks.iter().try_for_each(|node| Disk::of(node).mount())?;
+        layout.disks.iter().try_for_each(|node| cluster.disk(node).create())?;
         layout.skewed.iter().try_for_each(|node| cluster.set_clock(node, 0))?;
         process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
         Ok(cluster)
@@ -53,7 +59,11 @@ impl Cluster {
             agent.args(["--encrypt", "off"]);
         }
         if self.layout.disks.contains(node) {
-            agent.arg("--data-dir").arg(Disk::of(node).data_dir());
+            agent.arg("--data-dir").arg(self.disk(node).data_dir());
+        }
+        if let Some(policy) = self.layout.ring_crash {
+            agent.args(["--ring", "ready", "--ring-crash", policy]);
+            agent.args(["--forward", &forward_address(node).to_string(), "--upstream", &upstream_address(node).to_string()]);
         }
         let log = File::options().create(true).append(true).open(node_file(node, "log"))?;
         let child = agent.stdout(log.try_clone()?).stderr(log).spawn().with_context(|| format!("cannot start {node}"))?;
@@ -82,7 +92,7 @@ impl Cluster {
     }
 
     pub(crate) fn disk(&self, node: Node) -> Disk {
-        Disk::of(node)
+        Disk::of(node, self.layout.on_ext4.contains(node))
     }
 
     /// Sets the offset of a skewed node's wall clock. A running agent sees it within two seconds.
@@ -114,6 +124,16 @@ pub(crate) fn control_socket(node: Node) -> PathBuf {
     format!("{ROOT}/bruit/{node}.sock").into()
 }
 
+/// Where a node's agent accepts requests to forward.
+pub(crate) fn forward_address(node: Node) -> SocketAddr {
+    (network::address(node), FORWARD_PORT).into()
+}
+
+/// Where the harness serves the requests that a node's agent passes to its upstream.
+pub(crate) fn upstream_address(node: Node) -> SocketAddr {
+    (network::HARNESS_ADDRESS, FIRST_UPSTREAM_PORT + node.0 as u16).into()
+}
+
 /// Finds the thread-safe build of libfaketime.
 pub(crate) fn faketime_library() -> Option<PathBuf> {
     let multiarch = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
@@ -126,7 +146,7 @@ pub(crate) fn probe() -> Result<()> {
     let mut network = Network::create(NodeSet::first(1))?;
     network.block_probes(Node(0))?;
     network.throttle(Node(0), 1000)?;
-    Disk::of(Node(0)).mount()
+    Disk::of(Node(0), false).create()
 }
 
 /// Copies the agents' logs and data directories out of the sandbox.
@@ -134,5 +154,6 @@ pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
     for node in layout.nodes.iter().filter(|node| node_file(*node, "log").exists()) {
         fs::copy(node_file(node, "log"), dir.join(format!("{node}.log")))?;
     }
-    layout.disks.iter().try_for_each(|node| disk::copy_dir(&Disk::of(node).data_dir(), &dir.join(format!("{node}.data"))))
+    let data_dir = |node| Disk::of(node, layout.on_ext4.contains(node)).data_dir();
+    layout.disks.iter().try_for_each(|node| disk::copy_dir(&data_dir(node), &dir.join(format!("{node}.data"))))
 }

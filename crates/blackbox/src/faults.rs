@@ -6,7 +6,7 @@ use crate::history::{ClusterEvent, Event};
 use crate::node::{Node, NodeSet};
 use crate::plan::Step;
 use crate::process::{DEADLINE, poll};
-use crate::workload::{Context, Workload};
+use crate::workload::{Context, Workload, reception};
 use fastrand::Rng;
 use rustix::process::Signal;
 use std::thread;
@@ -19,6 +19,10 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 const SLOW_LINK_LIMIT: Duration = Duration::from_secs(10);
 /// The fewest client operations in a [`Step::Wait`], so that a slow machine still tests something.
 const MIN_OPERATIONS: u64 = 10;
+/// The interval at which a [`Step::Publish`] tries to reach a starting agent.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(5);
+/// How long a [`Step::Publish`] gives its data to reach the peers. It is short, so that two restarts fit into a second.
+const SPREAD_TIME: Duration = Duration::from_millis(100);
 
 /// A change to the cluster or its environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +46,10 @@ pub(crate) enum Fault {
     },
     /// Drops UDP and new TCP connections to a node. Probes fail, while open transfers continue.
     BlockProbes(Node),
+    /// Drops the gossip datagrams to a node. TCP works.
+    BlockUdp(Node),
+    /// Drops the gossip connections to and from a node. UDP works.
+    BlockTcp(Node),
     /// Limits a node's link in both directions.
     Throttle {
         node: Node,
@@ -57,6 +65,8 @@ pub(crate) enum Fault {
     Restore(Node),
     /// Flips bits in the `kv` log of a stopped agent.
     Corrupt(Node),
+    /// Discards what a killed agent has not synced to its disk.
+    PowerCut(Node),
     FillDisk(Node),
     FreeDisk(Node),
     /// Sets the offset of a node's wall clock from the true time.
@@ -77,10 +87,13 @@ impl Fault {
             Fault::Partition(..) => "partition",
             Fault::OneWayPartition { .. } => "one-way partition",
             Fault::BlockProbes(_) => "blocked probes",
+            Fault::BlockUdp(_) => "blocked UDP",
+            Fault::BlockTcp(_) => "blocked TCP",
             Fault::Throttle { .. } => "slow link",
             Fault::Wipe(_) => "wipe",
             Fault::Restore(_) => "restore",
             Fault::Corrupt(_) => "corruption",
+            Fault::PowerCut(_) => "power cut",
             Fault::FillDisk(_) => "full disk",
             Fault::StepClock { .. } => "clock step",
             Fault::Start(_) | Fault::Resume(_) | Fault::Heal | Fault::Backup(_) | Fault::FreeDisk(_) => return None,
@@ -168,6 +181,13 @@ impl<'a> Nemesis<'a> {
                 thread::sleep(duration);
                 poll(DEADLINE, PROBE_INTERVAL, || (self.cx.operations() >= target).then_some(()));
             }
+            Step::Publish(node) => {
+                poll(DEADLINE, STARTUP_INTERVAL, || self.cx.client.get(node, "/v1/info").ok());
+                self.workloads.iter().for_each(|workload| drop(workload.publish(self.cx, node)));
+                thread::sleep(SPREAD_TIME);
+            }
+            Step::Flood(node) => self.workloads.iter().for_each(|workload| workload.flood(self.cx, node)),
+            Step::AwaitReception(node) => reception::observe(self.cx, self.workloads, node),
             Step::AwaitReady(node) => {
                 if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || self.cx.client.is_ready(node).then_some(())).is_none() {
                     self.inject(Fault::Heal)?;
@@ -213,12 +233,15 @@ impl<'a> Nemesis<'a> {
             Fault::Partition(a, b) => cluster.network.block(a, b).and_then(|()| cluster.network.block(b, a))?,
             Fault::OneWayPartition { from, to } => cluster.network.block(from, to)?,
             Fault::BlockProbes(node) => cluster.network.block_probes(node)?,
+            Fault::BlockUdp(node) => cluster.network.block_udp(node)?,
+            Fault::BlockTcp(node) => cluster.network.block_tcp(node)?,
             Fault::Throttle { node, kbit } => cluster.network.throttle(node, kbit)?,
             Fault::Heal => cluster.network.heal()?,
             Fault::Wipe(node) => cluster.disk(node).wipe()?,
             Fault::Backup(node) => cluster.disk(node).backup()?,
             Fault::Restore(node) => cluster.disk(node).restore()?,
             Fault::Corrupt(node) => cluster.disk(node).corrupt(&mut self.rng)?,
+            Fault::PowerCut(node) => cluster.disk(node).cut_power()?,
             Fault::FillDisk(node) => cluster.disk(node).fill()?,
             Fault::FreeDisk(node) => cluster.disk(node).free()?,
             Fault::StepClock { node, seconds } => cluster.set_clock(node, seconds)?,

@@ -1,6 +1,11 @@
 //! The record of a round: what the clients saw, and what was done to the cluster.
 
+pub(crate) mod aggregates;
+pub(crate) mod events;
 pub(crate) mod kv;
+pub(crate) mod reception;
+pub(crate) mod ring;
+pub(crate) mod state;
 
 use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
@@ -31,6 +36,21 @@ pub(crate) enum ClusterEvent {
 pub(crate) enum Event {
     Cluster(ClusterEvent),
     Kv(kv::Event),
+    Events(events::Event),
+    State(state::Event),
+    Ring(ring::Event),
+    Aggregates(aggregates::Event),
+    Reception(reception::Reception),
+}
+
+/// The result of a request that changes something at one node.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Outcome {
+    Acknowledged,
+    /// It had no effect.
+    Refused(String),
+    /// It may take effect at any time after its start, or never.
+    Unknown(String),
 }
 
 /// An interval on the harness's monotonic clock, measured from the start of the round.
@@ -63,6 +83,11 @@ impl History {
         self.entries.iter().filter_map(|entry| if let Event::Kv(event) = &entry.event { Some((entry, event)) } else { None })
     }
 
+    /// The entries for which `pick` returns something.
+    pub(crate) fn select<'a, T>(&'a self, pick: impl Fn(&'a Event) -> Option<T>) -> impl Iterator<Item = (&'a Entry, T)> {
+        self.entries.iter().filter_map(move |entry| Some((entry, pick(&entry.event)?)))
+    }
+
     /// Counts the operations and the faults by kind.
     pub(crate) fn counts(&self) -> (Counts, Counts) {
         let (mut operations, mut faults) = (Counts::default(), Counts::default());
@@ -70,8 +95,12 @@ impl History {
             let (counts, kind) = match &entry.event {
                 Event::Cluster(ClusterEvent::Fault(fault)) => (&mut faults, fault.kind()),
                 Event::Cluster(ClusterEvent::MemoryLost(_)) => (&mut faults, Some("restart without a data directory")),
-                Event::Cluster(_) => continue,
+                Event::Cluster(_) | Event::Reception(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
+                Event::Events(event) => (&mut operations, event.kind()),
+                Event::State(event) => (&mut operations, event.kind()),
+                Event::Ring(event) => (&mut operations, event.kind()),
+                Event::Aggregates(event) => (&mut operations, event.kind()),
             };
             if let Some(kind) = kind {
                 counts.add(kind, 1);
@@ -88,6 +117,11 @@ impl fmt::Display for Entry {
             Event::Cluster(ClusterEvent::Fault(fault)) => write!(f, "** {fault:?}"),
             Event::Cluster(event) => write!(f, "** {event:?}"),
             Event::Kv(event) => event.fmt(f),
+            Event::Events(event) => event.fmt(f),
+            Event::State(event) => event.fmt(f),
+            Event::Ring(event) => write!(f, "ring {event:?}"),
+            Event::Aggregates(event) => write!(f, "aggregate {event:?}"),
+            Event::Reception(reception) => reception.fmt(f),
         }
     }
 }

@@ -16,6 +16,7 @@ mod process;
 mod report;
 mod round;
 mod sandbox;
+mod selection;
 mod workload;
 
 use options::{Mode, Options};
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
     let result = match options.mode {
         Mode::Campaign => campaign::run(&options),
         Mode::Probe => sandbox::enter().and_then(|()| cluster::probe()).map(|()| ExitCode::SUCCESS),
+        Mode::ProbePowerCut => sandbox::enter().and_then(|()| cluster::probe_power_cut()).map(|()| ExitCode::SUCCESS),
         Mode::Round => sandbox::enter().and_then(|()| round::run(&options)).map(|report| {
             println!("{}", report.to_json());
             ExitCode::SUCCESS

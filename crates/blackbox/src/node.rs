@@ -6,6 +6,14 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Node(pub(crate) usize);
 
+impl Node {
+    /// The node with this name.
+    pub(crate) fn parse(name: &str) -> Option<Node> {
+        let number: usize = name.strip_prefix('n')?.parse().ok()?;
+        (1..=u8::BITS as usize).contains(&number).then(|| Node(number - 1))
+    }
+}
+
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "n{}", self.0 + 1)

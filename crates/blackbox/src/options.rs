@@ -1,7 +1,10 @@
 //! The command line.
 
-use crate::sandbox;
-use clap::{Arg, ArgAction, Command, value_parser};
+use crate::selection::{Feature, Selection};
+use crate::{plan, sandbox};
+use clap::builder::PossibleValuesParser;
+use clap::error::ErrorKind;
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,15 +18,20 @@ pub(crate) enum Mode {
     Campaign,
     /// Inside a sandbox: tries the kernel features that rounds need.
     Probe,
+    /// Inside a sandbox: tries a power cut.
+    ProbePowerCut,
     /// Inside a sandbox: runs one round.
     Round,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Options {
     pub(crate) mode: Mode,
     pub(crate) bruit: PathBuf,
     pub(crate) seed: u64,
+    pub(crate) selection: Selection,
+    /// Set if the machine cannot simulate power cuts.
+    pub(crate) skip_power_cuts: bool,
     /// The time after which no further episode starts.
     pub(crate) duration: Option<Duration>,
     pub(crate) rounds: Option<u64>,
@@ -38,11 +46,19 @@ impl Options {
         let mut matches = command().get_matches();
         let mode = match matches.get_one::<String>("sandboxed").map(String::as_str) {
             Some("probe") => Mode::Probe,
+            Some("probe-power-cut") => Mode::ProbePowerCut,
             Some(_) => Mode::Round,
             None => Mode::Campaign,
         };
+        let selection = selection(&matches);
+        if plan::usable_episodes(&selection).is_empty() {
+            let message = "none of the selected episodes applies to the selected workloads; add the workload that they test";
+            command().error(ErrorKind::ArgumentConflict, message).exit();
+        }
         Options {
             mode,
+            selection,
+            skip_power_cuts: matches.get_flag("skip-power-cuts"),
             bruit: matches.remove_one("bruit").expect("required"),
             seed: matches.remove_one("seed").expect("has a default"),
             duration: matches.remove_one("for"),
@@ -52,6 +68,14 @@ impl Options {
             out: matches.remove_one("out").expect("has a default"),
         }
     }
+}
+
+fn selection(matches: &ArgMatches) -> Selection {
+    let is_selected = |option, name: &str| matches.get_many::<String>(option).is_none_or(|mut names| names.any(|n| n == name));
+    let mut selection = Selection::all();
+    selection.workloads.retain(|feature| is_selected("workloads", feature.name()));
+    selection.episodes.retain(|name| is_selected("episodes", name));
+    selection
 }
 
 fn command() -> Command {
@@ -66,12 +90,19 @@ fn command() -> Command {
             option("seed", "N|random", "The seed of the first round; later rounds count up")
                 .default_value("random")
                 .value_parser(seed),
+            option("workloads", "NAME,...", "Run only these workloads")
+                .value_delimiter(',')
+                .value_parser(Feature::ALL.map(Feature::name)),
+            option("episodes", "NAME,...", "Run only these kinds of episode")
+                .value_delimiter(',')
+                .value_parser(PossibleValuesParser::new(plan::episode_names())),
             option("for", "TIME", "Start no episode after this time, such as 2m").value_parser(humantime::parse_duration),
             option("rounds", "N", "Run at most this many rounds [default: 1 without --for]").value_parser(positive()),
-            option("jobs", "N", "Rounds that run at the same time").default_value("3").value_parser(positive()),
+            option("jobs", "N", "Rounds that run at the same time").default_value("1").value_parser(positive()),
             option("out", "DIR", "Where failed rounds are saved").default_value("target/blackbox").value_parser(path),
             Arg::new("keep-going").long("keep-going").action(ArgAction::SetTrue).help("Continue after a failed round"),
-            Arg::new("sandboxed").long("sandboxed").value_parser(["probe", "round"]).hide(true),
+            Arg::new("sandboxed").long("sandboxed").value_parser(["probe", "probe-power-cut", "round"]).hide(true),
+            Arg::new("skip-power-cuts").long("skip-power-cuts").action(ArgAction::SetTrue).hide(true),
         ])
 }
 
@@ -93,4 +124,23 @@ fn path(text: &str) -> Result<PathBuf, String> {
 fn binary(text: &str) -> Result<PathBuf, String> {
     let path = path(text)?;
     if path.is_file() { Ok(path) } else { Err("no such file; build it with `cargo build`".into()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn select(arguments: &[String]) -> Selection {
+        let program = std::env::current_exe().unwrap().display().to_string();
+        selection(&command().get_matches_from([program.clone(), format!("--bruit={program}")].iter().chain(arguments)))
+    }
+
+    #[test]
+    fn a_selection_survives_the_replay_command() {
+        assert_eq!(select(&[]), Selection::all());
+        assert!(Selection::all().arguments().is_empty());
+        let some = select(&["--workloads=state,kv".into(), "--episodes=pause,crash".into()]);
+        assert_eq!(some, Selection { workloads: vec![Feature::Kv, Feature::State], episodes: vec!["crash", "pause"] });
+        assert_eq!(select(&some.arguments()), some);
+    }
 }

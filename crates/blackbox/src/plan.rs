@@ -2,10 +2,13 @@
 
 mod scenarios;
 
+pub(crate) use scenarios::POWER_CUT;
+
 use crate::faults::Fault;
 use crate::node::{Node, NodeSet};
+use crate::selection::{Feature, Selection};
 use fastrand::Rng;
-use scenarios::{SCENARIOS, Script};
+use scenarios::{EVENT_FLOOD, SCENARIOS, Scenario, Script};
 use std::fmt;
 use std::time::Duration;
 
@@ -19,7 +22,11 @@ pub(crate) struct Layout {
     pub(crate) disks: NodeSet,
     /// Nodes whose clocks may be stepped.
     pub(crate) skewed: NodeSet,
+    /// Nodes whose power may be cut. Their disks are ext4 file systems on loop devices.
+    pub(crate) on_ext4: NodeSet,
     pub(crate) encrypted: bool,
+    /// The setting `ring_crash`, if the agents take part in the ring.
+    pub(crate) ring_crash: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -29,6 +36,12 @@ pub(crate) enum Step {
     WipeIfHandedOver(Node),
     /// Lets the clients run.
     Wait(Duration),
+    /// Publishes at a node as soon as it answers.
+    Publish(Node),
+    /// Sends more events from a node than its peers retain.
+    Flood(Node),
+    /// Publishes at every node while a firewall affects this one, and waits until all healthy nodes have received it.
+    AwaitReception(Node),
     /// Waits for `/readyz`, while all agents run and can reach each other.
     AwaitReady(Node),
     /// Waits until all nodes are ready and have converged, and checks the history.
@@ -50,18 +63,40 @@ pub(crate) struct Plan {
     pub(crate) episodes: Vec<Episode>,
 }
 
+pub(crate) fn episode_names() -> impl Iterator<Item = &'static str> {
+    SCENARIOS.iter().map(|scenario| scenario.name)
+}
+
+/// The selected kinds of episode that apply to the selected workloads.
+pub(crate) fn usable_episodes(selection: &Selection) -> Vec<&'static str> {
+    usable_scenarios(selection).map(|scenario| scenario.name).collect()
+}
+
+fn usable_scenarios(selection: &Selection) -> impl Iterator<Item = &'static Scenario> {
+    SCENARIOS.iter().filter(|scenario| {
+        selection.episodes.contains(&scenario.name)
+            && scenario.workload.is_none_or(|needed| selection.workloads.contains(&needed))
+    })
+}
+
 impl Plan {
-    pub(crate) fn generate(rng: &mut Rng) -> Plan {
+    pub(crate) fn generate(rng: &mut Rng, selection: &Selection) -> Plan {
         let nodes = NodeSet::first([3, 3, 4, 5][rng.usize(..4)]);
         let disks = match rng.u8(..4) {
             0 => NodeSet::EMPTY,
             1 => nodes.iter().filter(|_| rng.bool()).collect(),
             _ => nodes,
         };
-        let mut scenarios: Vec<_> = SCENARIOS.iter().filter(|scenario| !scenario.needs_disk || !disks.is_empty()).collect();
+        let disks =
+            if disks.is_empty() && usable_scenarios(selection).all(|scenario| scenario.needs_disk) { nodes } else { disks };
+        let mut scenarios: Vec<_> =
+            usable_scenarios(selection).filter(|scenario| !scenario.needs_disk || !disks.is_empty()).collect();
         rng.shuffle(&mut scenarios);
+        scenarios.truncate(SCENARIOS_PER_ROUND);
+        // After a flood, every restart would transfer a full window of events.
+        scenarios.sort_by_key(|scenario| scenario.name == EVENT_FLOOD);
         let mut episodes = Vec::new();
-        for scenario in scenarios.into_iter().take(SCENARIOS_PER_ROUND) {
+        for scenario in scenarios {
             episodes.push(Episode { name: scenario.name, steps: Script::build(rng, nodes, disks, scenario.script) });
         }
         // A restore goes back to a backup from any earlier point of the round.
@@ -74,7 +109,17 @@ impl Plan {
         }
         let stepped = |fault| if let Fault::StepClock { node, .. } = fault { Some(node) } else { None };
         let skewed = episodes.iter().flat_map(Episode::faults).filter_map(stepped).collect();
-        Plan { layout: Layout { nodes, disks, skewed, encrypted: rng.bool() }, simultaneous_start: rng.bool(), episodes }
+        let cut = |fault| if let Fault::PowerCut(node) = fault { Some(node) } else { None };
+        let on_ext4 = episodes.iter().flat_map(Episode::faults).filter_map(cut).collect();
+        let ring_crash = Some(["move", "move", "hold"][rng.usize(..3)]).filter(|_| selection.workloads.contains(&Feature::Ring));
+        let layout = Layout { nodes, disks, skewed, on_ext4, encrypted: rng.bool(), ring_crash };
+        Plan { layout, simultaneous_start: rng.bool(), episodes }
+    }
+
+    /// Adapts the plan to a machine without loop devices. The other episodes stay as they are.
+    pub(crate) fn remove_power_cuts(&mut self) {
+        self.episodes.retain(|episode| episode.name != POWER_CUT);
+        self.layout.on_ext4 = NodeSet::EMPTY;
     }
 }
 
@@ -101,7 +146,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn plan(seed: u64) -> Plan {
-        Plan::generate(&mut Rng::with_seed(seed))
+        Plan::generate(&mut Rng::with_seed(seed), &Selection::all())
     }
 
     #[test]
@@ -115,7 +160,25 @@ mod tests {
         let episodes: Vec<Episode> = (1..=20).flat_map(|seed| plan(seed).episodes).collect();
         assert!(SCENARIOS.iter().all(|scenario| episodes.iter().any(|episode| episode.name == scenario.name)));
         let kinds: BTreeSet<_> = episodes.iter().flat_map(Episode::faults).filter_map(Fault::kind).collect();
-        assert_eq!(kinds.len(), 13, "{kinds:?}");
+        assert_eq!(kinds.len(), 16, "{kinds:?}");
+    }
+
+    #[test]
+    fn a_selected_episode_runs_with_every_seed() {
+        for (name, seed) in episode_names().flat_map(|name| (0..20).map(move |seed| (name, seed))) {
+            let plan = Plan::generate(&mut Rng::with_seed(seed), &Selection { episodes: vec![name], ..Selection::all() });
+            let names: Vec<_> = plan.episodes.iter().map(|episode| episode.name).filter(|name| *name != "backup").collect();
+            assert_eq!(names, [name], "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_plan_without_power_cuts_needs_no_loop_device() {
+        for mut plan in (0..50).map(plan) {
+            plan.remove_power_cuts();
+            assert!(plan.layout.on_ext4.is_empty());
+            assert!(!plan.episodes.iter().flat_map(Episode::faults).any(|fault| matches!(fault, Fault::PowerCut(_))));
+        }
     }
 
     /// Follows each plan with a model of the cluster.
@@ -158,6 +221,10 @@ mod tests {
                     Step::Inject(Fault::Throttle { .. }) => is_throttled = true,
                     Step::Inject(Fault::Heal) => (is_cut, is_throttled) = (false, false),
                     Step::Inject(Fault::StepClock { node, .. }) => require(layout.skewed == NodeSet::of(node)),
+                    Step::Inject(Fault::BlockUdp(_) | Fault::BlockTcp(_)) => is_cut = true,
+                    Step::Inject(Fault::PowerCut(node)) => require(has_idle_disk(node) && layout.on_ext4.contains(node)),
+                    Step::Publish(node) | Step::Flood(node) => require(!stopped.union(paused).contains(node)),
+                    Step::AwaitReception(_) => require(stopped.union(paused).union(full).union(empty).is_empty()),
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());

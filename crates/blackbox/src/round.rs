@@ -8,18 +8,13 @@ use crate::history::Recorder;
 use crate::options::Options;
 use crate::plan::Plan;
 use crate::report::Report;
-use crate::workload::{self, Context, Workload};
+use crate::workload::{self, Context, Load, Workload};
 use anyhow::{Context as _, Result};
 use fastrand::Rng;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, SystemTime};
-
-/// Concurrent clients of each workload at each node. With two, reads continue while a write waits for acknowledgements.
-const CLIENTS_PER_NODE: usize = 2;
-/// The longest pause between two operations of a client. It keeps the load low enough for unoptimised agents.
-const MAX_THINK_TIME_MS: u64 = 300;
 
 pub(crate) fn artifact_dir(options: &Options, seed: u64) -> PathBuf {
     options.out.join(format!("seed-{seed}"))
@@ -28,29 +23,33 @@ pub(crate) fn artifact_dir(options: &Options, seed: u64) -> PathBuf {
 /// Runs the round of `options.seed`. Call it only inside a sandbox.
 pub(crate) fn run(options: &Options) -> Result<Report> {
     let mut rng = Rng::with_seed(options.seed);
-    let plan = Plan::generate(&mut rng);
+    let mut plan = Plan::generate(&mut rng, &options.selection);
+    if options.skip_power_cuts {
+        plan.remove_power_cuts();
+    }
     let cluster = Cluster::create(&options.bruit, plan.layout)?;
     let began = SystemTime::now();
     let cx = Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
-    let workloads = workload::all(&plan.layout);
+    let workloads = workload::create(&options.selection.workloads, &plan.layout)?;
     let mut nemesis = Nemesis::new(cluster, &cx, &workloads, rng.fork());
 
     let outcome = thread::scope(|scope| {
         let _stop_clients = StopOnDrop(&cx);
-        nemesis.form_cluster(plan.simultaneous_start)?;
         for workload in &workloads {
             for node in plan.layout.nodes.iter() {
                 let (cx, workload): (_, &dyn Workload) = (&cx, workload.as_ref());
                 scope.spawn(move || workload.follow(cx, node));
-                for mut rng in [(); CLIENTS_PER_NODE].map(|()| rng.fork()) {
+                let Load { clients_per_node, max_think_time_ms } = workload.load();
+                for mut rng in (0..clients_per_node).map(|_| rng.fork()) {
                     scope.spawn(move || {
                         while cx.run_operation(|| workload.operate(cx, node, &mut rng)) {
-                            thread::sleep(Duration::from_millis(rng.u64(..MAX_THINK_TIME_MS)));
+                            thread::sleep(Duration::from_millis(rng.u64(..max_think_time_ms)));
                         }
                     });
                 }
             }
         }
+        nemesis.form_cluster(plan.simultaneous_start)?;
         nemesis.prepare()?;
         let is_time_up = || options.duration.is_some_and(|limit| cx.history.now() >= limit);
         for (index, episode) in plan.episodes.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Private network, mount and PID namespaces for one round.
 //!
 //! The sandboxed process is PID 1, and all its files are on a tmpfs. When it exits, the kernel kills the agents and frees the
-//! links and mounts. It exits when its standard input closes, so nothing outlives the campaign, however that ends.
+//! links, mounts and loop devices. It exits when its standard input closes, so nothing outlives the campaign, however that ends.
 
 use crate::cluster::faketime_library;
 use crate::options::Options;
@@ -27,6 +27,9 @@ const TOOLS: [(&str, &str); 6] = [
     ("nft", "nftables"),
 ];
 
+const POWER_CUT_TOOLS: [(&str, &str); 4] =
+    [("losetup", "mount"), ("umount", "mount"), ("mkfs.ext4", "e2fsprogs"), ("xfs_io", "xfsprogs")];
+
 /// A command that runs this program in a new sandbox. Keep its standard input open for as long as it should run.
 pub(crate) fn launcher(options: &Options, mode: &str) -> Result<Command> {
     let mut launcher = command("unshare");
@@ -35,7 +38,8 @@ pub(crate) fn launcher(options: &Options, mode: &str) -> Result<Command> {
     }
     launcher.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     launcher.arg(std::env::current_exe().context("cannot locate this program")?).args(["--sandboxed", mode]);
-    launcher.arg("--bruit").arg(&options.bruit).arg("--out").arg(&options.out);
+    launcher.arg("--bruit").arg(&options.bruit).arg("--out").arg(&options.out).args(options.selection.arguments());
+    launcher.args(options.skip_power_cuts.then_some("--skip-power-cuts"));
     // In its own process group, so that Ctrl-C does not reach the agents, whose exits would be reported as crashes.
     launcher.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
     Ok(launcher)
@@ -58,21 +62,39 @@ pub(crate) fn enter() -> Result<()> {
 
 /// Lists what this machine lacks to run rounds.
 pub(crate) fn missing_requirements(options: &Options) -> Result<Vec<String>> {
-    let is_installed = |tool: &str| std::env::split_paths(&search_path()).any(|dir| dir.join(tool).is_file());
-    let tools = TOOLS.iter().filter(|(tool, _)| !is_installed(tool));
-    let mut missing: Vec<String> = tools.map(|(tool, package)| format!("`{tool}` (Debian package {package})")).collect();
+    let mut missing = missing_tools(&TOOLS);
     if faketime_library().is_none() {
         missing.push("libfaketime (Debian package libfaketime)".into());
     }
-    if missing.is_empty() {
-        let mut probe = launcher(options, "probe")?.stderr(Stdio::piped()).spawn().context("cannot run unshare")?;
-        let _keep_alive = probe.stdin.take();
-        let output = probe.wait_with_output()?;
-        if !output.status.success() {
-            let reason = String::from_utf8_lossy(&output.stderr);
-            missing
-                .push(format!("root or user namespaces, and a kernel with veth, bridge, tbf and nf_tables: {}", reason.trim()));
-        }
+    if missing.is_empty()
+        && let Some(reason) = probe(options, "probe")?
+    {
+        missing.push(format!("root or user namespaces, and a kernel with veth, bridge, tbf and nf_tables: {reason}"));
     }
     Ok(missing)
+}
+
+/// Lists what else this machine lacks to simulate power cuts.
+pub(crate) fn missing_for_power_cuts(options: &Options) -> Result<Vec<String>> {
+    let mut missing = missing_tools(&POWER_CUT_TOOLS);
+    if missing.is_empty()
+        && let Some(reason) = probe(options, "probe-power-cut")?
+    {
+        missing.push(format!("root, loop devices and ext4: {reason}"));
+    }
+    Ok(missing)
+}
+
+fn missing_tools(tools: &[(&str, &str)]) -> Vec<String> {
+    let is_installed = |tool: &str| std::env::split_paths(&search_path()).any(|dir| dir.join(tool).is_file());
+    let missing = tools.iter().filter(|(tool, _)| !is_installed(tool));
+    missing.map(|(tool, package)| format!("`{tool}` (Debian package {package})")).collect()
+}
+
+/// Runs a probe in a sandbox, and returns the reason if it fails.
+fn probe(options: &Options, mode: &str) -> Result<Option<String>> {
+    let mut probe = launcher(options, mode)?.stderr(Stdio::piped()).spawn().context("cannot run unshare")?;
+    let _keep_alive = probe.stdin.take();
+    let output = probe.wait_with_output()?;
+    Ok((!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }

@@ -1,36 +1,87 @@
 //! What clients do while the faults happen.
 
+mod aggregates;
+mod events;
 mod kv;
+pub(crate) mod reception;
+mod ring;
+mod state;
 
 use crate::client::Client;
 use crate::history::Recorder;
+use crate::history::reception::Publication;
 use crate::node::Node;
 use crate::plan::Layout;
+use crate::process::{DEADLINE, poll};
+use crate::selection::Feature;
+use anyhow::Result;
 use fastrand::Rng;
 use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::Duration;
+
+/// The pause between two attempts to observe a settled state.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How hard a workload drives each node. The rates are low enough for unoptimised agents.
+pub(crate) struct Load {
+    pub(crate) clients_per_node: usize,
+    /// The longest pause between two operations of a client.
+    pub(crate) max_think_time_ms: u64,
+}
 
 /// The clients of one feature. A workload only records what it sees; the checker judges it.
 pub(crate) trait Workload: Sync {
+    fn load(&self) -> Load {
+        Load { clients_per_node: 1, max_think_time_ms: 1200 }
+    }
+
     /// Loads the initial data into the new cluster.
     fn prepare(&self, _cx: &Context) {}
 
-    /// Performs one operation at a node, which may be down, paused or cut off. Several threads call this for each node.
+    /// Performs one operation at a node, which may be down, paused or cut off. Each client is a thread.
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng);
 
-    /// Follows a node's streams, on a thread of its own, until [`Context::is_stopped`].
+    /// Follows a node's streams or serves its requests, on a thread of its own, until [`Context::is_stopped`].
     fn follow(&self, _cx: &Context, _node: Node) {}
 
     /// Called as soon as a restarted node passes `/readyz`.
     fn on_ready(&self, _cx: &Context, _node: Node) {}
+
+    /// Publishes something that every node should receive, and returns what the node accepted. Clients do not overwrite it.
+    fn publish(&self, _cx: &Context, _node: Node) -> Vec<Publication> {
+        Vec::new()
+    }
+
+    /// Whether a node has something that [`publish`](Workload::publish) returned.
+    fn has_received(&self, _cx: &Context, _node: Node, _publication: Publication) -> bool {
+        false
+    }
+
+    /// Publishes more at a node than its peers retain for a member that is away.
+    fn flood(&self, _cx: &Context, _node: Node) {}
 
     /// Waits, up to the deadline, for the nodes to converge, and records their state. The faults have ended, and no call of
     /// [`operate`](Workload::operate) is in progress. `is_last` is set at the end of the round.
     fn settle(&self, cx: &Context, is_last: bool);
 }
 
-/// The workloads that run in every round.
-pub(crate) fn all(layout: &Layout) -> Vec<Box<dyn Workload>> {
-    vec![Box::new(kv::KvWorkload::new(layout))]
+pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dyn Workload>>> {
+    let create = |feature: &Feature| -> Result<Box<dyn Workload>> {
+        Ok(match feature {
+            Feature::Kv => Box::new(kv::KvWorkload::new(layout)),
+            Feature::Events => Box::new(events::EventsWorkload::new(layout)),
+            Feature::State => Box::new(state::StateWorkload::default()),
+            Feature::Ring => Box::new(ring::RingWorkload::new(layout)?),
+            Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
+        })
+    };
+    features.iter().map(create).collect()
+}
+
+/// Repeats an observation until it `is_settled` or the deadline has passed. Returns the last one and the time of its start.
+fn observe_until<T>(cx: &Context, observe: impl Fn() -> T, mut is_settled: impl FnMut(&T) -> bool) -> (Duration, T) {
+    let attempt = || (cx.history.now(), observe());
+    poll(DEADLINE, RETRY_INTERVAL, || Some(attempt()).filter(|(_, observation)| is_settled(observation))).unwrap_or_else(attempt)
 }
 
 /// What the workloads and the nemesis share.

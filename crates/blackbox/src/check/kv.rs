@@ -7,7 +7,7 @@ mod tests;
 pub(crate) use snapshot::{disagreements, watch_mismatch};
 
 use super::copies::{Change, Copies};
-use super::{Rule, Verdict, evidence};
+use super::{Rule, Timeline, Verdict, evidence};
 use crate::faults::Fault;
 use crate::history::kv::{
     Event, Interface, Listing, Mutation, Read, ReadOutcome, Scope, Snapshot, Stored, ValueId, Version, WriteOutcome,
@@ -25,8 +25,6 @@ const ORDER_MARGIN: Duration = Duration::from_secs(3);
 const EARLY_EXPIRY: Duration = Duration::from_secs(1);
 /// A value may outlive its TTL by this much, because the TTL does not run while the value is in transit.
 const LATE_EXPIRY: Duration = Duration::from_secs(60);
-/// How many of the most recent faults the evidence shows.
-const FAULTS_SHOWN: usize = 6;
 
 /// A change to one key that was not refused.
 struct Update<'a> {
@@ -50,14 +48,15 @@ struct Observation<'a> {
 
 struct Checker<'a> {
     history: &'a History,
+    timeline: &'a Timeline<'a>,
     /// By key, the greatest version first.
     updates: BTreeMap<&'a str, Vec<Update<'a>>>,
     /// Nodes whose clocks were stepped at some time.
     skewed: NodeSet,
 }
 
-pub(super) fn check(history: &History, verdict: &mut Verdict) {
-    let checker = Checker::new(history);
+pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
+    let checker = Checker::new(history, timeline);
     for (entry, event) in history.kv_events() {
         match event {
             Event::Read(read) => checker.check_read(entry, read, verdict),
@@ -72,7 +71,7 @@ pub(super) fn check(history: &History, verdict: &mut Verdict) {
 }
 
 impl<'a> Checker<'a> {
-    fn new(history: &'a History) -> Checker<'a> {
+    fn new(history: &'a History, timeline: &'a Timeline<'a>) -> Checker<'a> {
         let (observed, changes) = (observed_versions(history), changes(history));
         let mut updates = BTreeMap::<&str, Vec<Update<'_>>>::new();
         for (entry, event) in history.kv_events() {
@@ -105,13 +104,16 @@ impl<'a> Checker<'a> {
             ClusterEvent::Fault(Fault::StepClock { node, .. }) => Some(*node),
             _ => None,
         };
-        Checker { history, updates, skewed: history.cluster_events().filter_map(stepped).collect() }
+        Checker { history, timeline, updates, skewed: history.cluster_events().filter_map(stepped).collect() }
     }
 
     fn check_read(&self, entry: &Entry, read: &Read, verdict: &mut Verdict) {
         if read.interface == Interface::AfterReady {
             verdict.require(Rule::Readiness, entry, !matches!(read.outcome, ReadOutcome::Unavailable), || {
-                evidence(format!("{} passed /readyz before it was synced", read.node), self.recent_faults(entry).chain([entry]))
+                evidence(
+                    format!("{} passed /readyz before it was synced", read.node),
+                    self.timeline.recent_faults(entry).chain([entry]),
+                )
             });
         }
         let ReadOutcome::Answered(keys) = &read.outcome else { return };
@@ -172,7 +174,7 @@ impl<'a> Checker<'a> {
                 None => format!("{node} did not have {key}"),
             };
             let writes = source.into_iter().chain([required]).map(|update| update.entry);
-            evidence(finding, writes.chain(self.recent_faults(entry)).chain([entry]))
+            evidence(finding, writes.chain(self.timeline.recent_faults(entry)).chain([entry]))
         });
     }
 
@@ -188,7 +190,7 @@ impl<'a> Checker<'a> {
             if let Some(earlier) = updates.iter().find(must_supersede) {
                 verdict.require(Rule::WriteOrder, update.entry, update.version > earlier.version, || {
                     let finding = format!("a write to {key} got a lower version than an earlier one");
-                    evidence(finding, self.recent_faults(update.entry).chain([earlier.entry, update.entry]))
+                    evidence(finding, self.timeline.recent_faults(update.entry).chain([earlier.entry, update.entry]))
                 });
             }
         }
@@ -236,12 +238,6 @@ impl<'a> Checker<'a> {
         };
         earlier.iter().rev().find_map(decide).unwrap_or(false)
     }
-
-    fn recent_faults(&self, before: &Entry) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let entries = self.history.cluster_events().map(|(entry, _)| entry);
-        let earlier: Vec<&Entry> = entries.take_while(|entry| entry.span.end < before.span.end).collect();
-        earlier.into_iter().rev().take(FAULTS_SHOWN)
-    }
 }
 
 /// The first version with which each value was returned.
@@ -272,7 +268,7 @@ fn changes(history: &History) -> Vec<(Duration, Change, Option<&Listing>)> {
                 let state = snapshot::converged_state(entry, snapshot);
                 changes.extend(state.map(|keys| (entry.span.end, Change::Converged { seen: false }, Some(keys))));
             }
-            history::Event::Kv(_) => {}
+            _ => {}
         }
     }
     changes

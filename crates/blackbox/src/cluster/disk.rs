@@ -1,5 +1,6 @@
-//! A node's disk: a small tmpfs that contains its data directory.
+//! A node's disk: a small file system that contains its data directory. It is a tmpfs unless the node's power may be cut.
 
+use super::ext4::Volume;
 use super::node_file;
 use crate::node::Node;
 use crate::process::{command, run};
@@ -17,17 +18,26 @@ const HEADER_BYTES: usize = 64;
 pub(crate) struct Disk {
     mount_point: PathBuf,
     backup_dir: PathBuf,
+    ext4: Option<Volume>,
 }
 
 impl Disk {
-    pub(super) fn of(node: Node) -> Disk {
-        Disk { mount_point: node_file(node, "disk"), backup_dir: node_file(node, "backup") }
+    pub(super) fn of(node: Node, on_ext4: bool) -> Disk {
+        Disk {
+            mount_point: node_file(node, "disk"),
+            backup_dir: node_file(node, "backup"),
+            ext4: on_ext4.then(|| Volume::of(node)),
+        }
     }
 
-    pub(super) fn mount(&self) -> Result<()> {
+    pub(super) fn create(&self) -> Result<()> {
         fs::create_dir(&self.mount_point)?;
-        run(command("mount").args(["-t", "tmpfs", "-o", SIZE, "tmpfs"]).arg(&self.mount_point), "")?;
-        Ok(fs::create_dir(self.data_dir())?)
+        match &self.ext4 {
+            Some(volume) => volume.create()?,
+            None => run(command("mount").args(["-t", "tmpfs", "-o", SIZE, "tmpfs"]).arg(&self.mount_point), "")?,
+        }
+        fs::create_dir(self.data_dir())?;
+        self.sync()
     }
 
     pub(super) fn data_dir(&self) -> PathBuf {
@@ -36,7 +46,8 @@ impl Disk {
 
     pub(crate) fn wipe(&self) -> Result<()> {
         fs::remove_dir_all(self.data_dir())?;
-        Ok(fs::create_dir(self.data_dir())?)
+        fs::create_dir(self.data_dir())?;
+        self.sync()
     }
 
     pub(crate) fn backup(&self) -> Result<()> {
@@ -44,7 +55,8 @@ impl Disk {
     }
 
     pub(crate) fn restore(&self) -> Result<()> {
-        copy_dir(&self.backup_dir, &self.data_dir())
+        copy_dir(&self.backup_dir, &self.data_dir())?;
+        self.sync()
     }
 
     /// Flips one to three bits in the first half of the `kv` log. Damage to the last record would look like a write that a
@@ -57,7 +69,8 @@ impl Disk {
         for _ in 0..rng.u8(1..=3) {
             log[rng.usize(HEADER_BYTES..half)] ^= 1 << rng.u8(..8);
         }
-        Ok(fs::write(path, log)?)
+        fs::write(path, log)?;
+        self.sync()
     }
 
     /// Takes all free space with a file beside the data directory.
@@ -72,7 +85,21 @@ impl Disk {
     }
 
     pub(crate) fn free(&self) -> Result<()> {
-        Ok(fs::remove_file(self.ballast())?)
+        fs::remove_file(self.ballast())?;
+        self.sync()
+    }
+
+    /// Discards everything that has not been synced.
+    pub(crate) fn cut_power(&self) -> Result<()> {
+        self.ext4
+            .as_ref()
+            .with_context(|| format!("cannot cut the power of {}: it is a tmpfs", self.mount_point.display()))?
+            .cut_power()
+    }
+
+    /// Makes a change by the harness durable, so that a later power cut does not undo it.
+    fn sync(&self) -> Result<()> {
+        Ok(rustix::fs::syncfs(File::open(&self.mount_point)?)?)
     }
 
     fn ballast(&self) -> PathBuf {

@@ -1,8 +1,10 @@
 //! One network namespace for each node, all connected to a bridge in the sandbox.
 
+use super::PORT;
 use crate::node::{Node, NodeSet};
 use crate::process::{command, run};
 use anyhow::Result;
+use std::net::Ipv4Addr;
 use std::process::Command;
 
 pub(crate) struct Network {
@@ -13,9 +15,12 @@ pub(crate) struct Network {
 }
 
 /// A node's address, from the documentation range of RFC 5737. The sandbox has no route to any other network.
-pub(super) fn address(node: Node) -> String {
-    format!("192.0.2.{}", node.0 + 1)
+pub(super) fn address(node: Node) -> Ipv4Addr {
+    Ipv4Addr::new(192, 0, 2, node.0 as u8 + 1)
 }
+
+/// The address of the bridge, at which the nodes reach the harness.
+pub(super) const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 254);
 
 /// A command that runs in a node's network namespace.
 pub(super) fn command_at(node: Node, program: &str) -> Command {
@@ -26,7 +31,8 @@ pub(super) fn command_at(node: Node, program: &str) -> Command {
 
 impl Network {
     pub(super) fn create(nodes: NodeSet) -> Result<Network> {
-        run(command("ip").args(["-batch", "-"]), "link add hub up type bridge\n")?;
+        let hub = format!("link add hub up type bridge\naddress add {HARNESS_ADDRESS}/24 dev hub\n");
+        run(command("ip").args(["-batch", "-"]), &hub)?;
         for node in nodes.iter() {
             let outside = format!("netns add {node}\nlink add {node} up master hub type veth peer name eth0 netns {node}\n");
             let inside = format!("address add {}/24 dev eth0\nlink set eth0 up\nlink set lo up\n", address(node));
@@ -44,6 +50,15 @@ impl Network {
 
     pub(crate) fn block_probes(&mut self, node: Node) -> Result<()> {
         self.add_rules(node, "ip protocol udp drop\ntcp flags & syn == syn drop\n")
+    }
+
+    pub(crate) fn block_udp(&mut self, node: Node) -> Result<()> {
+        self.add_rules(node, &format!("udp dport {PORT} drop\n"))
+    }
+
+    /// Stops the gossip connections that a node accepts and those that it opens.
+    pub(crate) fn block_tcp(&mut self, node: Node) -> Result<()> {
+        self.add_rules(node, &format!("tcp dport {PORT} drop\ntcp sport {PORT} drop\n"))
     }
 
     pub(crate) fn throttle(&mut self, node: Node, kbit: u32) -> Result<()> {

@@ -6,6 +6,7 @@
 use super::Step;
 use crate::faults::Fault::{self, *};
 use crate::node::{Node, NodeSet};
+use crate::selection::Feature;
 use fastrand::Rng;
 use std::ops::Range;
 use std::time::Duration;
@@ -21,20 +22,30 @@ const CONGESTED_KBIT: Range<u32> = 100..500;
 pub(super) struct Scenario {
     pub(super) name: &'static str,
     pub(super) needs_disk: bool,
+    /// The workload without which the scenario cannot run.
+    pub(super) workload: Option<Feature>,
     pub(super) script: fn(&mut Script<'_>),
 }
 
-pub(super) const SCENARIOS: [Scenario; 10] = [
-    Scenario { name: "crash", needs_disk: false, script: crash },
-    Scenario { name: "pause", needs_disk: false, script: pause },
-    Scenario { name: "partition", needs_disk: false, script: partition },
-    Scenario { name: "replacement", needs_disk: false, script: replacement },
-    Scenario { name: "graceful leave", needs_disk: false, script: graceful_leave },
-    Scenario { name: "rolling restart", needs_disk: false, script: rolling_restart },
-    Scenario { name: "clock step", needs_disk: false, script: clock_step },
-    Scenario { name: "restore", needs_disk: true, script: restore },
-    Scenario { name: "corruption", needs_disk: true, script: corruption },
-    Scenario { name: "full disk", needs_disk: true, script: full_disk },
+pub(crate) const POWER_CUT: &str = "power-cut";
+pub(super) const EVENT_FLOOD: &str = "event-flood";
+
+pub(super) static SCENARIOS: [Scenario; 15] = [
+    Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
+    Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
+    Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
+    Scenario { name: "blocked-udp", needs_disk: false, workload: None, script: |script| firewall(script, BlockUdp) },
+    Scenario { name: "blocked-tcp", needs_disk: false, workload: None, script: |script| firewall(script, BlockTcp) },
+    Scenario { name: "replacement", needs_disk: false, workload: None, script: replacement },
+    Scenario { name: "graceful-leave", needs_disk: false, workload: None, script: graceful_leave },
+    Scenario { name: "rolling-restart", needs_disk: false, workload: None, script: rolling_restart },
+    Scenario { name: "instant-restart", needs_disk: false, workload: None, script: instant_restart },
+    Scenario { name: "clock-step", needs_disk: false, workload: None, script: clock_step },
+    Scenario { name: "restore", needs_disk: true, workload: None, script: restore },
+    Scenario { name: "corruption", needs_disk: true, workload: Some(Feature::Kv), script: corruption },
+    Scenario { name: "full-disk", needs_disk: true, workload: None, script: full_disk },
+    Scenario { name: POWER_CUT, needs_disk: true, workload: None, script: power_cut },
+    Scenario { name: EVENT_FLOOD, needs_disk: false, workload: Some(Feature::Events), script: event_flood },
 ];
 
 /// Kills one, some or all of the nodes with disks, and at most one other. A preceding partition leaves writes with one copy.
@@ -79,6 +90,14 @@ fn partition(script: &mut Script<'_>) {
         script.inject(fault);
         script.wait(2000..5000);
     }
+}
+
+/// Blocks one transport at one node, while the other transport works.
+fn firewall(script: &mut Script<'_>, block: fn(Node) -> Fault) {
+    let node = script.pick(script.nodes);
+    script.inject(block(node));
+    script.wait(1000..6000);
+    script.steps.push(Step::AwaitReception(node));
 }
 
 /// Replaces a node with an empty one, and interferes with its bootstrap.
@@ -160,6 +179,28 @@ fn rolling_restart(script: &mut Script<'_>) {
     }
 }
 
+/// Restarts a node twice in quick succession, mostly without its data, so that two processes publish within one second. The
+/// second one publishes more, sometimes before it can learn from its peers what the first one did.
+fn instant_restart(script: &mut Script<'_>) {
+    let volatile = script.nodes.difference(script.disks);
+    let node = script.pick(if volatile.is_empty() { script.nodes } else { volatile });
+    let keep_disk = script.rng.u8(..3) == 0;
+    for is_second in [false, true] {
+        if keep_disk {
+            script.inject(Kill(node));
+        } else {
+            script.destroy(node);
+        }
+        if is_second && script.rng.bool() {
+            script.isolate(node);
+        }
+        script.inject(Start(node));
+        script.steps.push(Step::Publish(node));
+    }
+    script.steps.push(Step::Publish(node));
+    script.wait(500..1500);
+}
+
 /// Steps one clock, lets its timestamps spread, and then separates the nodes so that they write concurrently.
 fn clock_step(script: &mut Script<'_>) {
     let node = script.pick(script.nodes);
@@ -238,6 +279,39 @@ fn full_disk(script: &mut Script<'_>) {
     script.wait(500..2500);
     if script.rng.bool() {
         script.restart(node);
+    }
+}
+
+/// Cuts the power of some or all nodes with disks. A preceding partition leaves writes with one copy, and a preceding crash
+/// leaves data that the next process finds only in the page cache.
+fn power_cut(script: &mut Script<'_>) {
+    let some = script.subset().intersection(script.disks);
+    let victims = if some.is_empty() || script.rng.bool() { script.disks } else { some };
+    if script.rng.u8(..3) > 0 {
+        script.split();
+    }
+    script.wait(1500..4000);
+    if script.rng.bool() {
+        victims.iter().for_each(|node| script.restart(node));
+        script.wait(300..1500);
+    }
+    script.each(victims, Kill);
+    script.each(victims, PowerCut);
+    script.wait(100..2000);
+    script.each(victims, Start);
+    script.wait(500..2000);
+}
+
+/// Sends so many events while a node is down or cut off that it cannot get all of them afterwards.
+fn event_flood(script: &mut Script<'_>) {
+    let node = script.pick(script.nodes);
+    let sender = script.pick(script.nodes.without(node));
+    if script.disks.contains(node) && script.rng.u8(..3) > 0 {
+        script.inject(Kill(node));
+        script.steps.extend([Step::Flood(sender), Step::Inject(Start(node))]);
+    } else {
+        script.isolate(node);
+        script.steps.push(Step::Flood(sender));
     }
 }
 

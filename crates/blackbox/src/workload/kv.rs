@@ -12,10 +12,11 @@ mod api;
 mod value;
 mod watch;
 
-use super::{Context, Workload};
+use super::{Context, Load, RETRY_INTERVAL, Workload};
 use crate::check::kv::{disagreements, watch_mismatch};
 use crate::history;
 use crate::history::kv::{Event, Interface, Mutation, ReadOutcome, Replica, Scope, Snapshot};
+use crate::history::reception::Publication;
 use crate::node::Node;
 use crate::plan::Layout;
 use crate::process::{DEADLINE, poll};
@@ -35,7 +36,8 @@ const BULK_BATCH_KEYS: usize = 15;
 const CONTENDED_KEYS: usize = 3;
 const BRIEF_TTL_MS: std::ops::Range<u64> = 500..4000;
 const LEASE_TTL: Duration = Duration::from_secs(24 * 3600);
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The kinds of publication and their sizes. A large value does not fit into a datagram.
+const PUBLICATIONS: [(&str, Size); 2] = [("small kv value", Size::Small), ("large kv value", Size::Large)];
 
 pub(super) struct KvWorkload {
     next_serial: AtomicU64,
@@ -128,6 +130,11 @@ impl KvWorkload {
 }
 
 impl Workload for KvWorkload {
+    /// With two clients, reads continue while a write waits for acknowledgements.
+    fn load(&self) -> Load {
+        Load { clients_per_node: 2, max_think_time_ms: 300 }
+    }
+
     fn prepare(&self, cx: &Context) {
         // The nodes of a new cluster first have to agree on one database.
         self.settle(cx, false);
@@ -152,6 +159,20 @@ impl Workload for KvWorkload {
         Api::new(cx, node).read(Interface::AfterReady, Scope::Prefix(PREFIX.into()));
     }
 
+    fn publish(&self, cx: &Context, node: Node) -> Vec<Publication> {
+        let publish = |(kind, size)| {
+            let publication = Publication { origin: node, kind, serial: self.serial() };
+            let text = value::text(value::id(publication.serial, size));
+            let response = cx.client.request(node, "PUT", &publication_path(publication), text.as_bytes());
+            response.is_ok_and(|response| response.status == 200).then_some(publication)
+        };
+        PUBLICATIONS.into_iter().filter_map(publish).collect()
+    }
+
+    fn has_received(&self, cx: &Context, node: Node, publication: Publication) -> bool {
+        cx.client.get(node, &publication_path(publication)).is_ok_and(|response| response.status == 200)
+    }
+
     fn settle(&self, cx: &Context, is_last: bool) {
         let attempt = || (cx.history.now(), self.snapshot(cx, is_last));
         let settled = poll(DEADLINE, RETRY_INTERVAL, || {
@@ -163,6 +184,11 @@ impl Workload for KvWorkload {
         let (start, (snapshot, _)) = settled.unwrap_or_else(attempt);
         cx.history.record(start, history::Event::Kv(Event::Snapshot(snapshot)));
     }
+}
+
+/// Publications are outside [`PREFIX`], so the rules of the key-value store do not see them.
+fn publication_path(publication: Publication) -> String {
+    format!("/v1/kv/published/{}", publication.serial)
 }
 
 fn bulk_key(batch: usize, index: usize) -> String {

@@ -102,7 +102,7 @@ impl<'a> Api<'a> {
         if ack > 1 {
             (body["ack"], body["wait"]) = (ack.into(), ACK_WAIT.into());
         }
-        request("POST", "/v1/kv", &body.to_string())
+        self.cx.client.send_json(self.node, "POST", "/v1/kv", &body)
     }
 
     fn write_cli(&self, mutation: &Mutation, ack: usize) -> WriteOutcome {

@@ -1,0 +1,143 @@
+use super::*;
+use crate::check::builder::*;
+use crate::faults::Fault::*;
+
+impl Builder {
+    fn send_as(self, send: Send) -> Self {
+        self.push(history::Event::Events(Event::Send(send)))
+    }
+
+    /// Sends an event from n1 to all nodes.
+    fn send(self, serial: Serial) -> Self {
+        self.send_as(to_all(serial))
+    }
+
+    fn deliver_as(self, delivery: Delivery) -> Self {
+        self.push(history::Event::Events(Event::Delivery(delivery)))
+    }
+
+    fn deliver(self, node: Node, process: u8, serial: Serial) -> Self {
+        self.deliver_as(delivery(node, process, serial))
+    }
+
+    /// Sends event 1, which n1 and n2 deliver.
+    fn spread(self) -> Self {
+        self.send(1).deliver(N1, 1, 1).deliver(N2, 1, 1)
+    }
+
+    /// Ends with a snapshot in which n1 retains these events, and n3 has these counts.
+    fn accounts(self, retained: &[Serial], missed: u64, unobserved: u64) -> Vec<Rule> {
+        let mut accounts = NODES.map(|node| Account { node, retained: [].into(), missed: 0, unobserved: 0 });
+        accounts[0].retained.extend(retained);
+        (accounts[2].missed, accounts[2].unobserved) = (missed, unobserved);
+        self.push(history::Event::Events(Event::Snapshot(accounts.into()))).violations()
+    }
+}
+
+fn to_all(serial: Serial) -> Send {
+    Send { node: N1, serial, to: None, outcome: Outcome::Acknowledged }
+}
+
+/// Event `n` has the Lamport time `n`.
+fn delivery(node: Node, process: u8, serial: Serial) -> Delivery {
+    Delivery { node, session: process.to_string(), serial: Some(serial), from: Some(N1), ltime: serial }
+}
+
+#[test]
+fn an_event_is_delivered_once_also_across_a_restart() {
+    assert_eq!(history().spread().violations(), OK);
+    assert_eq!(history().spread().deliver(N2, 1, 1).violations(), [Rule::EventOnce]);
+    assert_eq!(history().spread().restart(N2).deliver(N2, 2, 1).violations(), [Rule::EventOnce]);
+}
+
+#[test]
+fn a_node_that_lost_its_record_may_deliver_an_event_once_more() {
+    for loss in [ClusterEvent::MemoryLost(N2), ClusterEvent::Fault(Wipe(N2)), ClusterEvent::Fault(Restore(N2))] {
+        let again = history().spread().fault(Kill(N2)).cluster(loss).fault(Start(N2)).deliver(N2, 2, 1);
+        assert_eq!(again.clone().violations(), OK);
+        assert_eq!(again.restart(N2).deliver(N2, 3, 1).violations(), [Rule::EventOnce]);
+    }
+}
+
+#[test]
+fn a_power_cut_may_repeat_only_the_latest_deliveries() {
+    let repeat = |age| history().spread().wait(age).fault(Kill(N2)).fault(PowerCut(N2)).fault(Start(N2)).deliver(N2, 2, 1);
+    assert_eq!(repeat(Duration::ZERO).violations(), OK);
+    assert_eq!(repeat(UNSYNCED_PERIOD).violations(), [Rule::EventOnce]);
+}
+
+#[test]
+fn a_restart_may_repeat_only_what_was_delivered_while_the_disk_was_full() {
+    let full = history().fault(FillDisk(N2));
+    assert_eq!(full.clone().spread().restart(N2).deliver(N2, 2, 1).violations(), OK);
+    assert_eq!(full.clone().spread().deliver(N2, 1, 1).violations(), [Rule::EventOnce]);
+    assert_eq!(
+        full.fault(FreeDisk(N2)).wait(UNSYNCED_PERIOD).spread().restart(N2).deliver(N2, 2, 1).violations(),
+        [Rule::EventOnce]
+    );
+    assert_eq!(history().spread().fault(FillDisk(N2)).restart(N2).deliver(N2, 2, 1).violations(), [Rule::EventOnce]);
+}
+
+#[test]
+fn an_event_that_a_peer_retains_is_delivered() {
+    assert_eq!(history().spread().deliver(N3, 1, 1).accounts(&[1], 0, 0), OK);
+    assert_eq!(history().spread().accounts(&[1], 0, 0), [Rule::EventLoss]);
+    assert_eq!(history().spread().accounts(&[1], 1, 0), [Rule::EventLoss]);
+    assert_eq!(history().spread().accounts(&[1], 0, 1), OK, "the stream reported a gap");
+}
+
+#[test]
+fn an_event_that_left_the_window_is_counted_as_missed_also_across_a_restart() {
+    for history in [history().spread(), history().fault(Kill(N3)).spread().fault(Start(N3))] {
+        assert_eq!(history.clone().accounts(&[], 1, 0), OK);
+        assert_eq!(history.accounts(&[], 0, 0), [Rule::EventLoss]);
+    }
+}
+
+#[test]
+fn an_event_may_vanish_only_with_every_record_of_it() {
+    let restarted = history().spread().fault(Kill(N1)).fault(Wipe(N1)).fault(Kill(N2));
+    assert_eq!(restarted.clone().fault(Wipe(N2)).accounts(&[], 0, 0), OK);
+    assert_eq!(restarted.clone().accounts(&[], 1, 0), OK);
+    assert_eq!(restarted.accounts(&[], 0, 0), [Rule::EventLoss]);
+    assert_eq!(history().send_as(Send { outcome: unknown(), ..to_all(1) }).accounts(&[], 0, 0), OK);
+}
+
+#[test]
+fn a_killed_process_may_have_delivered_what_could_reach_it() {
+    assert_eq!(history().spread().restart(N3).accounts(&[1], 0, 0), OK);
+    let cut_off = history().isolate(N3).spread();
+    assert_eq!(cut_off.clone().restart(N3).fault(Heal).accounts(&[1], 0, 0), [Rule::EventLoss]);
+    assert_eq!(cut_off.fault(Heal).restart(N3).accounts(&[1], 0, 0), OK);
+}
+
+#[test]
+fn a_node_without_data_owes_the_events_since_it_became_ready() {
+    let new = history().fault(Kill(N3)).cluster(ClusterEvent::MemoryLost(N3)).fault(Start(N3));
+    assert_eq!(new.clone().spread().cluster(ClusterEvent::Ready(N3)).accounts(&[1], 0, 0), OK);
+    assert_eq!(new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0), [Rule::EventLoss]);
+}
+
+#[test]
+fn an_event_is_delivered_only_as_it_was_sent() {
+    let to_n2 = history().send_as(Send { to: Some(N2), ..to_all(1) });
+    assert_eq!(to_n2.clone().deliver(N2, 1, 1).accounts(&[1], 0, 0), OK);
+    assert_eq!(to_n2.deliver(N3, 1, 1).violations(), [Rule::EventIntegrity]);
+    assert_eq!(
+        history().send_as(Send { outcome: refused(), ..to_all(1) }).deliver(N2, 1, 1).violations(),
+        [Rule::EventIntegrity]
+    );
+    for altered in [Delivery { serial: None, ..delivery(N2, 1, 1) }, Delivery { from: Some(N3), ..delivery(N2, 1, 1) }] {
+        assert_eq!(history().send(1).deliver_as(altered).violations(), [Rule::EventIntegrity]);
+    }
+}
+
+#[test]
+fn the_lamport_clock_goes_back_only_with_the_data() {
+    let seen = history().send(5).deliver(N1, 1, 5);
+    assert_eq!(seen.clone().send(6).deliver(N2, 1, 6).violations(), OK);
+    assert_eq!(seen.clone().send(4).deliver(N2, 1, 4).violations(), [Rule::EventOrder]);
+    assert_eq!(seen.clone().send(4).overlapping(1).deliver(N2, 1, 4).violations(), OK);
+    assert_eq!(seen.clone().restart(N1).send(4).deliver(N2, 1, 4).violations(), [Rule::EventOrder]);
+    assert_eq!(seen.fault(Kill(N1)).fault(Wipe(N1)).fault(Start(N1)).send(4).deliver(N2, 1, 4).violations(), OK);
+}

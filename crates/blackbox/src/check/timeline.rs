@@ -1,0 +1,56 @@
+//! Queries about the faults in a history.
+
+use crate::faults::Fault;
+use crate::history::{ClusterEvent, Entry, History, Span};
+use crate::node::{Node, NodeSet};
+
+/// How many of the most recent faults the evidence shows.
+const FAULTS_SHOWN: usize = 6;
+
+/// The cluster events of a history. They do not overlap each other.
+pub(super) struct Timeline<'a> {
+    nodes: NodeSet,
+    events: Vec<(&'a Entry, &'a ClusterEvent)>,
+}
+
+impl<'a> Timeline<'a> {
+    pub(super) fn new(history: &'a History) -> Timeline<'a> {
+        Timeline { nodes: history.nodes, events: history.cluster_events().collect() }
+    }
+
+    /// The spans of the events that match, in order.
+    pub(super) fn spans(&self, matches: impl Fn(&ClusterEvent) -> bool) -> impl Iterator<Item = Span> {
+        self.events.iter().filter(move |(_, event)| matches(event)).map(|(entry, _)| entry.span)
+    }
+
+    pub(super) fn faults(&self, fault: Fault) -> impl Iterator<Item = Span> {
+        self.spans(move |event| matches!(event, ClusterEvent::Fault(other) if *other == fault))
+    }
+
+    /// The spans within which a process of the node ended.
+    pub(super) fn stops(&self, node: Node) -> impl Iterator<Item = Span> {
+        let stops = [Fault::Kill(node), Fault::Terminate(node), Fault::Leave(node)];
+        self.spans(move |event| matches!(event, ClusterEvent::Fault(fault) if stops.contains(fault)))
+    }
+
+    /// The times, between two of its processes, at which a node lost all its data.
+    pub(super) fn erasures(&self, node: Node) -> impl Iterator<Item = Span> {
+        self.spans(move |event| matches!(event, ClusterEvent::Fault(Fault::Wipe(n)) | ClusterEvent::MemoryLost(n) if *n == node))
+    }
+
+    /// Whether no packet can have passed between two nodes within `span`, not even through a third node.
+    pub(super) fn are_separated(&self, a: Node, b: Node, span: Span) -> bool {
+        self.events.iter().any(|(entry, event)| {
+            let ClusterEvent::Fault(Fault::Partition(left, right)) = event else { return false };
+            let healed = self.faults(Fault::Heal).find(|heal| heal.end > entry.span.end);
+            let lasts = entry.span.end < span.start && healed.is_none_or(|heal| heal.start > span.end);
+            lasts && left.union(*right) == self.nodes && left.contains(a) != left.contains(b)
+        })
+    }
+
+    pub(super) fn recent_faults(&self, before: &Entry) -> impl Iterator<Item = &'a Entry> + use<'a> {
+        let earlier: Vec<&Entry> =
+            self.events.iter().map(|(entry, _)| *entry).take_while(|entry| entry.span.end < before.span.end).collect();
+        earlier.into_iter().rev().take(FAULTS_SHOWN)
+    }
+}

@@ -1,0 +1,154 @@
+//! The workload of user events. Clients send events at every node, and one reader for each node records its deliveries.
+
+use super::{Context, Workload, observe_until};
+use crate::check::events::is_accounted_for;
+use crate::client;
+use crate::history::events::{Account, Delivery, Event, Send, Serial};
+use crate::history::reception::Publication;
+use crate::history::{self, Outcome};
+use crate::node::Node;
+use crate::plan::Layout;
+use fastrand::Rng;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::thread;
+use std::time::Duration;
+
+const SMALL_PAYLOAD: usize = 16;
+const MAX_PAYLOAD: usize = 512;
+/// With the largest payload, so many events exceed the window of 1 MiB.
+const FLOOD_EVENTS: usize = 2200;
+/// The pause between two events of a flood.
+const FLOOD_INTERVAL: Duration = Duration::from_millis(2);
+/// A cursor of no process. It makes an agent replay its stream from its start.
+const FROM_START: &str = "0.0";
+/// It is short, so that the deliveries of a short-lived process are seen too.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(30);
+
+pub(super) struct EventsWorkload {
+    next_serial: AtomicU64,
+    readers: Vec<Mutex<Reader>>,
+}
+
+/// What the stream of a node's latest process has shown.
+#[derive(Default)]
+struct Reader {
+    session: String,
+    delivered: BTreeSet<Serial>,
+    /// The number of messages, of any kind, that the stream reported as dropped.
+    dropped: u64,
+}
+
+impl EventsWorkload {
+    pub(super) fn new(layout: &Layout) -> EventsWorkload {
+        EventsWorkload { next_serial: AtomicU64::new(1), readers: layout.nodes.iter().map(|_| Mutex::default()).collect() }
+    }
+
+    fn reader(&self, node: Node) -> MutexGuard<'_, Reader> {
+        self.readers[node.0].lock().expect("no thread panics with the lock")
+    }
+
+    /// Sends and records an event, and returns its serial if the agent accepted it.
+    fn send(&self, cx: &Context, node: Node, to: Option<Node>, size: usize) -> Option<Serial> {
+        let (start, serial) = (cx.history.now(), self.next_serial.fetch_add(1, Ordering::Relaxed));
+        let mut body = json!({ "name": format!("e{serial}"), "payload": payload(serial, size) });
+        if let Some(to) = to {
+            body["node"] = to.to_string().into();
+        }
+        let outcome = client::outcome(&cx.client.send_json(node, "POST", "/v1/events", &body));
+        let is_accepted = outcome == Outcome::Acknowledged;
+        cx.history.record(start, history::Event::Events(Event::Send(Send { node, serial, to, outcome })));
+        is_accepted.then_some(serial)
+    }
+
+    fn follow_connection(&self, cx: &Context, node: Node, cursor: &mut String) {
+        let connected = cx.history.now();
+        let Some(mut stream) = cx.client.events(node, "/v1/stream", cursor) else { return };
+        while !cx.is_stopped()
+            && let Some(message) = stream.next()
+        {
+            let Some(id) = message.id else { continue };
+            let session = id.split('.').next().unwrap_or_default().to_owned();
+            *cursor = id;
+            if self.reader(node).session != session {
+                *self.reader(node) = Reader { session: session.clone(), ..Reader::default() };
+            }
+            let data = message.data;
+            if data["kind"] == "lagged" {
+                self.reader(node).dropped += data["missed"].as_u64().unwrap_or(0);
+            } else if data["kind"] == "event" {
+                let is_intact =
+                    |serial: &Serial| [SMALL_PAYLOAD, MAX_PAYLOAD].iter().any(|size| data["payload"] == payload(*serial, *size));
+                let (serial, from) = (serial(&data).filter(is_intact), data["from"].as_str().and_then(Node::parse));
+                let delivery = Delivery { node, session, serial, from, ltime: data["ltime"].as_u64().unwrap_or(0) };
+                cx.history.record(connected, history::Event::Events(Event::Delivery(delivery)));
+                self.reader(node).delivered.extend(serial);
+            }
+        }
+    }
+
+    fn account(&self, cx: &Context, node: Node) -> Account {
+        let window = client::body(cx.client.get(node, "/v1/events")).unwrap_or_default();
+        let metrics = cx.client.get(node, "/metrics").map(|response| response.text()).unwrap_or_default();
+        let counter = |kind: &str| -> u64 {
+            let name = format!("bruit_events_total{{kind=\"{kind}\"}} ");
+            metrics.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).unwrap_or(0)
+        };
+        let reader = self.reader(node);
+        Account {
+            node,
+            retained: window.as_array().into_iter().flatten().filter_map(serial).collect(),
+            missed: counter("missed"),
+            unobserved: counter("delivered").saturating_sub(reader.delivered.len() as u64).min(reader.dropped),
+        }
+    }
+}
+
+impl Workload for EventsWorkload {
+    fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
+        let to = (rng.u8(..8) == 0).then(|| Node(rng.usize(..cx.layout.nodes.len())));
+        self.send(cx, node, to, if rng.u8(..8) == 0 { MAX_PAYLOAD } else { SMALL_PAYLOAD });
+    }
+
+    fn follow(&self, cx: &Context, node: Node) {
+        let mut cursor = FROM_START.to_owned();
+        while !cx.is_stopped() {
+            self.follow_connection(cx, node, &mut cursor);
+            thread::sleep(RECONNECT_INTERVAL);
+        }
+    }
+
+    fn publish(&self, cx: &Context, node: Node) -> Vec<Publication> {
+        Vec::from_iter(self.send(cx, node, None, SMALL_PAYLOAD).map(|serial| Publication { origin: node, kind: "event", serial }))
+    }
+
+    fn has_received(&self, _cx: &Context, node: Node, publication: Publication) -> bool {
+        self.reader(node).delivered.contains(&publication.serial)
+    }
+
+    fn flood(&self, cx: &Context, node: Node) {
+        // An agent that refuses one event would make each further one wait for seconds.
+        for _ in (0..FLOOD_EVENTS).map_while(|_| self.send(cx, node, None, MAX_PAYLOAD)) {
+            thread::sleep(FLOOD_INTERVAL);
+        }
+    }
+
+    fn settle(&self, cx: &Context, _is_last: bool) {
+        let (start, accounts) = observe_until(
+            cx,
+            || cx.layout.nodes.iter().map(|node| self.account(cx, node)).collect::<Vec<_>>(),
+            |accounts| cx.history.inspect(|history| is_accounted_for(history, accounts)),
+        );
+        cx.history.record(start, history::Event::Events(Event::Snapshot(accounts)));
+    }
+}
+
+fn payload(serial: Serial, size: usize) -> String {
+    format!("{serial:0>size$}")
+}
+
+fn serial(event: &Value) -> Option<Serial> {
+    event["name"].as_str()?.strip_prefix('e')?.parse().ok()
+}
