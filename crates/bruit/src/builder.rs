@@ -36,6 +36,8 @@ pub struct Builder {
     memory_limit: u64,
     #[cfg(feature = "ring")]
     ring: Option<crate::ring::Config>,
+    #[cfg(feature = "ring")]
+    ring_standing: Option<crate::ring::Standing>,
     membership: Membership,
     seeds: Vec<String>,
     own: Option<own::Factory>,
@@ -57,6 +59,8 @@ impl Builder {
             memory_limit: u64::MAX,
             #[cfg(feature = "ring")]
             ring: None,
+            #[cfg(feature = "ring")]
+            ring_standing: None,
             membership: Membership::Full,
             seeds: Vec::new(),
             own: None,
@@ -145,6 +149,17 @@ impl Builder {
     #[cfg(feature = "ring")]
     pub fn ring(mut self, config: crate::ring::Config) -> Builder {
         self.ring = Some(config);
+        self
+    }
+
+    /// The standing that a member of the [ring](Builder::ring) takes without a command. It owns slots only once it has discovered
+    /// the cluster.
+    ///
+    /// With this set, the last [`stand`](crate::ring::Sharing::stand) or [`drain`](crate::ring::Sharing::drain) is stored in the
+    /// data directory. It overrides `standing` after a restart, until the node is started with another one.
+    #[cfg(feature = "ring")]
+    pub fn ring_standing(mut self, standing: crate::ring::Standing) -> Builder {
+        self.ring_standing = Some(standing);
         self
     }
 
@@ -300,6 +315,8 @@ impl Builder {
         });
         #[cfg(feature = "ring")]
         ring.iter().try_for_each(|ring| ring.check(&driver.tags()))?;
+        #[cfg(feature = "ring")]
+        let ring = ring.map(|config| crate::ring::Setup::new(config, self.ring_standing, &seeds));
         let first = seeds.iter().find_map(|s| s.parse().ok());
         let by_route = driver.goes_by_route();
         let bound = driver.towards(first).open().await?;
@@ -325,6 +342,11 @@ impl Builder {
                 let full = match state {
                     Some(state) => full.with_state(state, &local.restored),
                     None => full,
+                };
+                #[cfg(feature = "ring")]
+                let full = match &ring {
+                    Some(ring) => ring.add_to(full, &local.restored),
+                    None => full.without_ring(&local.restored),
                 };
                 #[cfg(feature = "aggregate")]
                 let full = match self.aggregate.zip(adding.clone()) {

@@ -14,9 +14,6 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The port of a node's user.
 const PROGRAM: u8 = 0;
-/// The port at which a member of the ring is told to give up its slots.
-#[cfg(feature = "ring")]
-pub(crate) const RING: u8 = 1;
 /// Messages that wait in an inbox: 256 of the largest are 8 MiB.
 const KEPT: usize = 256;
 

@@ -87,8 +87,8 @@ impl Node {
     }
 
     #[cfg(feature = "ring")]
-    pub(crate) fn sharing(self, config: Option<crate::ring::Config>) -> Node {
-        Node { part: config.map(|config| crate::ring::Part::start(&self, config)), ..self }
+    pub(crate) fn sharing(self, setup: Option<crate::ring::Setup>) -> Node {
+        Node { part: setup.map(|setup| setup.start(&self)), ..self }
     }
 
     /// A node for `host:port`. UDP and TCP are bound to the same port; port 0 takes one that is free for both.

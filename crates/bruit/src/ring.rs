@@ -1,33 +1,33 @@
-//! Who owns a key: the library's face of the ring.
+//! A hash ring that assigns keys to the members of the cluster.
 
 #[cfg(feature = "forward")]
 pub mod forward;
 mod part;
 
 pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
+pub use bruit_stacks::ring::control::{Health, Role};
 pub use bruit_stacks::ring::{EVEN, Move, Ring, SLOTS, TooMany, slot};
 pub use bruit_stacks::sharing::{Config, Hop, LongZone, MAX_FORWARDS, MAX_ZONE, Route, Sharer, Shares, Standing, Unowned};
-pub(crate) use part::Part;
+pub(crate) use part::{Part, Setup};
 
 use crate::error::{CallError, Stopped};
-use crate::inbox::RING;
 use crate::node::Node;
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
+use bruit_stacks::sharing::{DRAIN_PORT, drain_message};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// What a member says of itself is in this node's ring within this.
-const SEEN: Duration = Duration::from_secs(5);
-/// Members that are asked for their versions in a millisecond: a socket's buffer holds 256 answers.
-const AT_ONCE: usize = 64;
-/// How long their answers are waited for, each time that they are asked, in milliseconds.
-const ANSWERS: [u64; 4] = [5, 50, 250, 700];
+/// How long a command waits for its effect to show in this node's ring.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of members asked for their versions per millisecond. A socket's buffer holds 256 replies.
+const QUERY_BATCH: usize = 64;
+/// How long to wait for replies after each round of queries, in milliseconds.
+const REPLY_TIMEOUTS: [u64; 4] = [5, 50, 250, 700];
 
-/// Who owns which key: [`Node::ring`](crate::Node::ring).
+/// A node's access to the ring, from [`Node::ring`](crate::Node::ring).
 #[derive(Clone, Copy, Debug)]
 pub struct Sharing<'a> {
     pub(crate) node: &'a Node,
@@ -39,98 +39,111 @@ impl Sharing<'_> {
         self.part.ok_or(CallError::NoRing)
     }
 
-    /// Waits until the ring is so, but not for ever: another call may have said something else meanwhile.
-    async fn see(&self, what: impl Fn(&Shares) -> bool) -> Result<(), CallError> {
+    /// Waits until the ring satisfies `condition`. A timeout is no error, since a later command may have overridden this one.
+    async fn wait_for(&self, condition: impl Fn(&Shares) -> bool) -> Result<(), CallError> {
         let mut shares = self.part()?.shares.clone();
-        let seen = timeout(SEEN, shares.wait_for(|shares| what(shares))).await;
-        Ok(seen.map_or(Ok(()), |seen| seen.map(drop)).map_err(|_| Stopped)?)
+        let outcome = timeout(EFFECT_TIMEOUT, shares.wait_for(|shares| condition(shares))).await;
+        Ok(outcome.map_or(Ok(()), |seen| seen.map(drop)).map_err(|_| Stopped)?)
     }
 
-    /// The ring as this node knows it now.
+    async fn command(&self, standing: Standing, drain: Option<Duration>) -> Result<Standing, CallError> {
+        self.part()?;
+        Ok(self.node.handle().command(move |full, cx| full.command_ring(cx, standing, drain)).await??)
+    }
+
+    /// The ring as this node knows it now. It is empty once the node has left the cluster or stopped.
     ///
     /// # Errors
     /// [`CallError::NoRing`].
     pub fn shares(&self) -> Result<Arc<Shares>, CallError> {
-        Ok(Arc::clone(&self.part()?.shares.borrow()))
+        Ok(self.part()?.current())
     }
 
-    /// Who is to handle a request for this key, as far as this node knows. While a change is on its way, for some milliseconds, and
-    /// while the cluster is cut in two, two nodes may think so of themselves: this is no lock.
+    /// The member that should handle a request for `key`, as far as this node knows. This is no lock: for some milliseconds during
+    /// a change, and throughout a partition, two nodes may both route a key to themselves.
     ///
     /// # Errors
-    /// [`CallError`] if nobody owns anything, or the node takes no part in the ring.
+    /// [`CallError`] if no member is ready, or if this node is not a member of the ring, has left the cluster or has stopped.
     pub fn route(&self, key: impl AsRef<[u8]>) -> Result<Route, CallError> {
+        if self.part()?.has_departed() {
+            return Err(Stopped.into());
+        }
         Ok(self.shares()?.route(key)?)
     }
 
-    /// What changes from now on.
+    /// Follows the changes of the ring.
     ///
     /// # Errors
     /// [`CallError::NoRing`].
     pub fn watch(&self) -> Result<Watch, CallError> {
-        let mut shares = self.part()?.shares.clone();
-        shares.mark_changed();
-        Ok(Watch(shares))
+        let mut part = self.part()?.clone();
+        part.shares.mark_changed();
+        Ok(Watch(part))
     }
 
-    /// How this node stands from now on. From its start it is [`Joining`](Standing::Joining): [`Shares::moves`] says what will be its own,
-    /// and from whom. It owns its slots once it says that it is [`Ready`](Standing::Ready).
+    /// Sets this node's standing. A node starts as [`Joining`](Standing::Joining), when [`Shares::moves`] lists the slots that it
+    /// will receive, and owns them once it is [`Ready`](Standing::Ready).
+    ///
+    /// A node that has not reached its seeds stays `Joining`, and becomes ready when it does. This waits five seconds for that;
+    /// [`role`](Sharing::role) shows whether it has happened.
     ///
     /// # Errors
-    /// [`CallError`] if the node takes no part in the ring, or has stopped.
+    /// [`CallError`] if the node is not a member of the ring, or has stopped.
     ///
-    /// Cancellation: it is said, or not.
+    /// Cancellation: the standing is set, or not.
     pub async fn stand(&self, standing: Standing) -> Result<(), CallError> {
-        let standing = self.part()?.stand(standing).await?;
+        let standing = self.command(standing, None).await?;
         let me = self.node.handle().record().id();
-        self.see(|shares| shares.get(me).is_some_and(|me| me.standing == standing)).await
+        self.wait_for(|shares| shares.get(me).is_some_and(|me| me.standing == standing && me.is_live())).await
     }
 
-    /// Tells a member, maybe this node, to give up its slots after this long; it is [`Leaving`](Standing::Leaving) meanwhile, unless it
-    /// says something else. Slots that are [held](Sharer::held) for it go at once. How it stands now.
+    /// Makes a member, possibly this node, give up its slots after `within`, and returns its standing. It is
+    /// [`Leaving`](Standing::Leaving) until then, unless another command follows. Slots that are [held](Sharer::held) for it move
+    /// at once.
     ///
     /// # Errors
-    /// [`CallError`] if this node or that one takes no part in the ring, or if that one does not answer.
+    /// [`CallError`] if either node is not a member of the ring, or if the member does not reply.
     ///
-    /// Cancellation: it is told, or not.
+    /// Cancellation: the member is drained, or not.
     pub async fn drain(&self, member: &str, within: Duration) -> Result<Standing, CallError> {
-        let (id, shares) = (PeerId::named(member), self.shares()?);
-        let sharer = shares.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?;
-        if sharer.is_live() {
-            self.node.send(id, RING, &part::drain(within)).await?;
+        let id = PeerId::named(member);
+        if id == self.node.handle().record().id() {
+            self.command(Standing::Leaving, Some(within)).await?;
+        } else if self.shares()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
+            self.node.send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
             self.release(id).await?;
         }
         let standing = |shares: &Shares| shares.get(id).map_or(Standing::Left, |sharer| sharer.standing);
         let least = if within.is_zero() { Standing::Left } else { Standing::Leaving };
-        self.see(|shares| standing(shares) >= least).await?;
+        self.wait_for(|shares| standing(shares) >= least).await?;
         Ok(standing(&*self.shares()?))
     }
 
-    /// No slots are held for this member any more, whether this node takes part or not.
+    /// Releases the slots that are held for `member`. This node need not be a member of the ring.
     pub(crate) async fn release(&self, member: PeerId) -> Result<(), CallError> {
         Ok(self.node.handle().command(move |full, cx| full.release(cx, member)).await??)
     }
 
-    /// Asks the other live members which ring they have; the reports of those that answer within a second.
+    /// Asks the other live members for the version of their ring, and returns the reports that arrive within a second.
     ///
     /// # Errors
-    /// [`CallError`] if the node takes no part in the ring, or has stopped.
+    /// [`CallError`] if the node is not a member of the ring, or has stopped.
     ///
     /// Cancellation: nothing is changed.
     pub async fn versions(&self) -> Result<BTreeMap<PeerId, Report>, CallError> {
-        let (handle, shares, begun) = (self.node.handle(), self.shares()?, self.node.now());
+        let (handle, shares, begun) = (self.node.handle(), Arc::clone(&self.part()?.shares.borrow()), self.node.now());
         let fresh =
             move |full: &Full| full.agreement().iter().flat_map(|all| all.reports()).filter(|x| x.1.at >= begun).collect();
         let mut reports = BTreeMap::new();
-        for wait in ANSWERS {
+        for wait in REPLY_TIMEOUTS {
             let live = shares.sharers().iter().filter(|sharer| sharer.is_live()).map(|sharer| sharer.record.id());
             let silent: Vec<PeerId> = live.filter(|id| *id != handle.record().id() && !reports.contains_key(id)).collect();
             if silent.is_empty() {
                 break;
             }
-            for some in silent.chunks(AT_ONCE).map(<[PeerId]>::to_vec) {
-                handle.command(move |full, cx| some.into_iter().for_each(|peer| full.ask_for_ring(cx, peer))).await?;
+            for batch in silent.chunks(QUERY_BATCH).map(<[PeerId]>::to_vec) {
+                handle.command(move |full, cx| batch.into_iter().for_each(|peer| full.ask_for_ring(cx, peer))).await?;
                 sleep(Duration::from_millis(1)).await;
             }
             sleep(Duration::from_millis(wait)).await;
@@ -139,66 +152,61 @@ impl Sharing<'_> {
         Ok(reports)
     }
 
-    /// What has been wrong for five seconds or more, as [`Event::Ring`](crate::Event::Ring) has told it last.
+    /// The fault that has lasted five seconds or more, as last reported by [`Event::Ring`](crate::Event::Ring).
     ///
     /// # Errors
     /// [`CallError::NoRing`].
     pub fn health(&self) -> Result<Health, CallError> {
-        Ok(self.part()?.health.borrow().clone())
+        Ok(self.role()?.health)
     }
 
-    /// This node gives up its slots, and goes on as a member. It owns them until `hand_over` has ended, and at most for this long:
-    /// [`Shares::moves`] says which go to whom. Whether it ended in time.
+    /// This node's own role: the standing that it was given, and the one that it has published.
     ///
     /// # Errors
-    /// [`CallError`] if the node takes no part in the ring, or has stopped.
+    /// [`CallError::NoRing`].
+    pub fn role(&self) -> Result<Role, CallError> {
+        Ok(self.part()?.role.borrow().clone())
+    }
+
+    /// Gives up this node's slots, while it stays a member of the cluster. It owns them until `hand_over` completes, and for
+    /// `within` at most; [`Shares::moves`] lists where they go. Returns whether `hand_over` completed in time.
     ///
-    /// Cancellation: the node goes on leaving, and owns its slots until somebody calls this again.
+    /// # Errors
+    /// [`CallError`] if the node is not a member of the ring, or has stopped.
+    ///
+    /// Cancellation: the node gives up its slots five seconds after `within`.
     pub async fn leave<F: Future<Output = ()>>(
         &self,
         within: Duration,
         hand_over: impl FnOnce(Arc<Shares>) -> F,
     ) -> Result<bool, CallError> {
-        self.stand(Standing::Leaving).await?;
-        let in_time = timeout(within, hand_over(self.shares()?)).await.is_ok();
+        // The deadline only matters if this future is dropped, so it lies after the timeouts below.
+        let standing = self.command(Standing::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
+        let me = self.node.handle().record().id();
+        self.wait_for(|shares| shares.get(me).is_some_and(|me| me.standing == standing)).await?;
+        let is_in_time = timeout(within, hand_over(self.shares()?)).await.is_ok();
         self.stand(Standing::Left).await?;
-        Ok(in_time)
+        Ok(is_in_time)
     }
 }
 
-/// The ring, each time that it changes.
+/// A stream of the ring's changes.
 #[derive(Debug)]
-pub struct Watch(watch::Receiver<Arc<Shares>>);
+pub struct Watch(Part);
 
 impl Watch {
-    /// The ring as it is now, whether it was told or not.
+    /// The current ring, as [`Sharing::shares`] returns it.
     pub fn now(&self) -> Arc<Shares> {
-        Arc::clone(&self.0.borrow())
+        self.0.current()
     }
 
-    /// The ring as it is now, the first time at once, then after each change. Changes that come faster than they are taken are one.
-    /// `None` when the node has stopped.
+    /// Returns the current ring: at once on the first call, and then after each change. Changes that occur between two calls are
+    /// merged. Returns `None` once the node has left the cluster or stopped.
     ///
     /// Cancellation: nothing is lost.
     pub async fn next(&mut self) -> Option<Arc<Shares>> {
-        self.0.changed().await.ok()?;
-        Some(Arc::clone(&self.0.borrow_and_update()))
+        self.0.shares.changed().await.ok()?;
+        let shares = Arc::clone(&self.0.shares.borrow_and_update());
+        (!self.0.has_departed()).then_some(shares)
     }
-}
-
-/// How a node's ring has been for five seconds or more.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Health {
-    /// Nothing is wrong.
-    Well,
-    /// This node serves all keys: it is the first, the last, or cut off.
-    Alone,
-    /// Another member has another ring; there may be more.
-    Differs {
-        /// Its name.
-        member: Arc<str>,
-        /// How, and what to do.
-        why: Difference,
-    },
 }

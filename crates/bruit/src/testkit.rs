@@ -84,6 +84,26 @@ impl Cluster<Full> {
         self
     }
 
+    /// Makes each node a member of the ring, as [`Builder::ring`](crate::Builder::ring) and
+    /// [`Builder::ring_standing`](crate::Builder::ring_standing) do. [`Full::command_ring`] changes a node's standing.
+    ///
+    /// # Panics
+    /// If the cluster is already running.
+    #[cfg(feature = "ring")]
+    #[must_use]
+    pub fn ring(mut self, config: crate::ring::Config, standing: crate::ring::Standing) -> Cluster<Full> {
+        let (mut full, config) = (self.make.take().expect("set the ring before the cluster runs"), Arc::new(config));
+        self.make = Some(Box::new(move |local| {
+            let full = full(local).with_state(Arc::default(), &local.restored);
+            full.with_ring(Arc::clone(&config), Some(standing), &local.restored, Box::new(|_| {}))
+        }));
+        self.join = |full, cx, seeds| {
+            full.set_ring_awaiting_seeds(true);
+            full.join(cx, seeds);
+        };
+        self
+    }
+
     /// The protocol of yours at node `i`.
     ///
     /// # Panics

@@ -26,11 +26,9 @@ mod startup;
 mod supervisor;
 
 pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
-pub use ring::become_ready;
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
-use bruit::ring::Standing;
 use bruit::{CallError, CoreConfig, Membership, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
 use futures_util::future::join_all;
@@ -159,8 +157,8 @@ async fn serve(
     }
     info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent runs");
     agent.kept.set(&agent.node, &agent.loaded().settings.aggregate.keep);
-    if agent.settings().ring == Some(Standing::Ready) {
-        tokio::spawn(become_ready(agent.node.clone()));
+    if let Some(configured) = agent.settings().ring {
+        tokio::spawn(ring::log_role(agent.node.clone(), configured));
     }
     tokio::spawn(Arc::clone(&agent).keep_journal());
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
@@ -277,8 +275,9 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
         .membership(settings.membership)
         .aggregate(settings.aggregate.config(settings.profile))
         .seeds(&settings.join);
-    if settings.ring.is_some() {
+    if let Some(standing) = settings.ring {
         node = node.ring(bruit::ring::Config { serves, on_crash: settings.ring_crash, ..Default::default() });
+        node = node.ring_standing(standing);
     }
     if settings.membership != Membership::Partial {
         node = node.state(settings.state.clone()).kv(settings.kv.clone());

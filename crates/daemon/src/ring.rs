@@ -1,32 +1,30 @@
-//! How an agent enters the ring.
+//! Explains in the log why an agent does not have the standing that its settings name.
 
+use crate::LOG;
 use bruit::ring::Standing;
-use bruit::{CallError, Member, Node, PeerId};
+use bruit::{CallError, Node};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
+use tracing::{info, warn};
 
-/// An agent that starts looks for so long for others, and for what they say of themselves, before it takes itself for the first.
-const ALONE: Duration = Duration::from_secs(2);
-const AGAIN: Duration = Duration::from_millis(20);
+/// The interval between checks. An agent that reaches its seeds is ready sooner.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Says that the node is ready once the others are known: who knows nobody would own everything.
-pub async fn become_ready(node: Node) -> Result<(), CallError> {
-    let _ = timeout(ALONE, async {
-        while !knows_others(&node).await.unwrap_or(true) {
-            sleep(AGAIN).await
-        }
-    })
-    .await;
-    // An operator may have drained it meanwhile.
-    if node.ring().shares()?.get(PeerId::named(node.name())).is_none_or(|me| me.standing == Standing::Joining) {
-        node.ring().stand(Standing::Ready).await?;
+/// Runs until the agent owns slots, or stops.
+pub(crate) async fn log_role(node: Node, configured: Standing) -> Result<(), CallError> {
+    let role = async || node.handle().look(|full| full.ring_control().map(|control| control.role().clone())).await;
+    if let Some(role) = role().await?.filter(|role| role.wanted != configured) {
+        info!(
+            target: LOG, standing = %role.wanted, setting = %configured,
+            "a stored ring command overrides the setting `ring`; `bruit ring ready` or `bruit ring drain` replaces it"
+        );
     }
-    Ok(())
-}
-
-/// Whether other members are known, and what they say.
-async fn knows_others(node: &Node) -> Result<bool, CallError> {
-    let said = node.state().nodes().await?;
-    let live: Vec<Member> = node.members().await?.into_iter().filter(Member::is_live).collect();
-    Ok(live.len() > 1 && live.iter().all(|member| said.contains_key(&member.id())))
+    let mut was_withheld = false;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let Some(role) = role().await?.filter(|role| !role.published.owns()) else { return Ok(()) };
+        if role.wanted.owns() && !std::mem::replace(&mut was_withheld, true) {
+            warn!(target: LOG, "this agent owns no ring keys until it reaches the cluster; check `join` and the network");
+        }
+    }
 }

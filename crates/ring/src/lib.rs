@@ -22,9 +22,12 @@
 
 pub mod agreement;
 mod assign;
+pub mod control;
 mod heavy;
 mod moves;
 mod ring;
+mod standing;
 
 pub use moves::Move;
 pub use ring::{EVEN, Ring, SLOTS, TooMany, slot};
+pub use standing::{Standing, Unknown};

@@ -1,6 +1,7 @@
 //! Everything that a node may run, as one table: Core's parts, a protocol or two beside them, and a user's own.
 
 mod outlook;
+mod ring;
 pub(crate) mod shared;
 
 use crate::carrier::{self, Carrier};
@@ -14,8 +15,10 @@ use bruit_kv::{self as kv, Kv};
 use bruit_proto::guest::Guest;
 use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring, compose};
 use bruit_ring::agreement::Agreement;
+use bruit_ring::control::Control;
 use bruit_swim::Swim;
 use bruit_unicast::{self as unicast, Letter, Undelivered, Unicast};
+pub(crate) use ring::RingHost;
 use shared::Shared;
 use std::marker::PhantomData;
 
@@ -45,6 +48,8 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     watcher: Option<Watcher>,
     /// Whether others have the same ring.
     pub(crate) agreement: Option<Agreement>,
+    pub(crate) ring_control: Option<Control>,
+    pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
     unicast: Option<Unicast>,
     mailbox: Option<Box<dyn Mailbox>>,
     board: Option<Board<R>>,
@@ -134,6 +139,8 @@ compose! {
     Ring: Agreement  = lend_ring,    [agreement],    [dice.ring],   [core.swim], [116..=117],           10, optional;
     /// Messages to one member.
     Unicast: Unicast = lend_unicast, [unicast],      [dice.unicast], [core.swim], [118..=119],          11, optional;
+    /// The node's standing in the ring. It has no messages, so it decodes none of its tags.
+    RingControl: Control = lend_control, [ring_control], [dice.ring], [core.swim], [116..=117],         12, optional;
 }
 
 /// Core's place, for commands that are given to it as a whole: its parts are in the table by themselves.
@@ -210,6 +217,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             next_outlook: Time::ZERO,
             watcher: None,
             agreement: None,
+            ring_control: None,
+            ring_host: None,
             unicast: None,
             mailbox: None,
             board: None,
@@ -380,10 +389,11 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
+        let ring_outcome = self.offer_to_ring(cx, &event);
         let Some(mailbox) = &mut self.mailbox else { return };
         match event {
             unicast::Event::Came(stream, from, letter) => {
-                let taken = mailbox.take(from, letter);
+                let taken = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
                 self.lend_unicast(cx, |unicast, cx| unicast.answer(cx, stream, taken));
             }
             unicast::Event::Done(id, outcome) => mailbox.done(id, outcome),
@@ -404,6 +414,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         if self.refresh_outlook(cx) {
             self.dispatch(cx);
         }
+        self.advance_ring(cx);
     }
 
     /// Passes the events of the parts on, to each other and to the user.
@@ -424,7 +435,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 Said::Own(event) => Event::Own(event),
                 Said::Also(event) => Event::Also(event),
                 Said::Guest(event) => match event {},
-                Said::Ring(event) => match event {},
+                Said::Ring(event) | Said::RingControl(event) => match event {},
                 Said::Unicast(event) => {
                     self.on_unicast(cx, event);
                     continue;

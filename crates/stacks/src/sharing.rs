@@ -4,9 +4,12 @@
 //! know, and nothing is voted on. A member that says nothing, as one of an earlier version, owns nothing.
 
 mod claim;
+mod control;
 mod shares;
 
+pub use bruit_ring::{Standing, Unknown};
 pub use claim::CLAIMS;
+pub use control::{DRAIN_PORT, RoleListener, drain_message};
 pub use shares::{Hop, MAX_FORWARDS, Route, Shares, Unowned};
 
 use crate::Full;
@@ -17,7 +20,6 @@ use bruit_state::Refused;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::str::FromStr;
 use std::sync::Arc;
 
 /// The key of endpoint state under which a node says how it stands and, after a space, where it takes requests.
@@ -71,61 +73,6 @@ impl Config {
     }
 }
 
-/// How a member takes part in the ring.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
-    /// It prepares: it owns nothing yet, and others may bring it what will be its own.
-    Joining,
-    /// It owns its slots.
-    Ready,
-    /// It owns its slots until it has handed them over.
-    Leaving,
-    /// It has handed them over, and owns nothing.
-    Left,
-}
-
-impl Standing {
-    const ALL: [Standing; 4] = [Standing::Joining, Standing::Ready, Standing::Leaving, Standing::Left];
-
-    /// As it is said.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Standing::Joining => "joining",
-            Standing::Ready => "ready",
-            Standing::Leaving => "leaving",
-            Standing::Left => "left",
-        }
-    }
-
-    /// Whether it has its slots now.
-    pub fn owns(self) -> bool {
-        matches!(self, Standing::Ready | Standing::Leaving)
-    }
-
-    /// Whether it has slots once all have done what they say.
-    pub fn stays(self) -> bool {
-        matches!(self, Standing::Joining | Standing::Ready)
-    }
-}
-
-impl fmt::Display for Standing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// No standing has this name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unknown;
-
-impl FromStr for Standing {
-    type Err = Unknown;
-
-    fn from_str(text: &str) -> Result<Standing, Unknown> {
-        Standing::ALL.into_iter().find(|standing| standing.name() == text).ok_or(Unknown)
-    }
-}
-
 /// A member that takes part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sharer {
@@ -165,7 +112,8 @@ impl Sharer {
 }
 
 impl Full {
-    /// Says how this node stands from now on. One that is to leave and serves nothing has left.
+    /// Publishes this node's standing; `Leaving` becomes `Left` if it owns nothing. A node that was built
+    /// [with a ring](Full::with_ring) uses [`command_ring`](Full::command_ring) instead.
     ///
     /// # Errors
     /// [`Refused`] if the node has left the cluster, or its endpoint state has no room; it stands as before.
@@ -175,10 +123,15 @@ impl Full {
     pub fn stand(&mut self, cx: &mut Context<'_, Self>, standing: Standing, config: &Config) -> Result<Standing, Refused> {
         let owns = self.sharer(self.swim().me().id()).is_some_and(|me| me.standing.owns());
         let standing = if standing == Standing::Leaving && !owns { Standing::Left } else { standing };
-        self.claim(cx, standing, config)?;
-        let said = config.serves.map_or_else(|| standing.to_string(), |at| format!("{standing} {at}"));
-        self.in_also(cx, |state, cx| state.announce(cx, KEY, &said)).expect("a ring stands on endpoint state")?;
+        self.publish_standing(cx, standing, config)?;
         Ok(standing)
+    }
+
+    fn publish_standing(&mut self, cx: &mut Context<'_, Self>, standing: Standing, config: &Config) -> Result<(), Refused> {
+        self.claim(cx, standing, config)?;
+        let value = config.serves.map_or_else(|| standing.to_string(), |at| format!("{standing} {at}"));
+        self.in_also(cx, |state, cx| state.announce(cx, KEY, &value)).expect("the ring needs endpoint state")?;
+        Ok(())
     }
 
     /// What a member says of its part in the ring; nothing if it takes none.

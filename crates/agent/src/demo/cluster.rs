@@ -2,9 +2,9 @@
 
 use super::faults::{Direction, Islands};
 use anyhow::{Context, Result, bail};
+use bruit::ring::Standing;
 use bruit::stacks::state::Detector;
 use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StartError, StateConfig};
-use bruit_daemon::become_ready;
 use bruit_observer::{Observer, Runs, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,11 +87,8 @@ impl Cluster {
         let node = Node::bind(slot.at.to_string()).name(&slot.name).config(self.core.clone());
         let node = node.membership(self.membership).aggregate(Arc::clone(&self.aggregate));
         let node = if self.membership == Membership::Partial { node } else { node.state(Arc::clone(&self.state)) };
-        let node = if self.ring { node.ring(Default::default()) } else { node };
+        let node = if self.ring { node.ring(Default::default()).ring_standing(Standing::Ready) } else { node };
         let node = node.start().await.with_context(|| format!("cannot start {}", slot.name))?;
-        if self.ring {
-            tokio::spawn(become_ready(node.clone()));
-        }
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
         let mut average = node.aggregate().watch(Question::of(LOAD)?).await?;

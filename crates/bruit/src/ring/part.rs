@@ -1,162 +1,161 @@
-//! The tasks of a node that takes part in the ring. None of them keeps the node running, and all end with it.
+//! The tokio side of a ring member: it computes the ring off the node's task, resolves seeds and relays events. Decisions are made
+//! by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
 
-use super::{Config, Health, Shares, Standing};
-use crate::error::{CallError, Stopped};
+use super::{Config, Role, Shares, Standing};
 use crate::event::Event;
 use crate::handle::Orders;
-use crate::inbox::{Inbox, RING};
 use crate::live::concerns;
 use crate::node::Node;
+use crate::seeds::{OwnAddresses, resolve_all};
 use crate::subscribers::{Events, Subscribers};
-use bruit_proto::PeerId;
+use bruit_proto::{PeerId, Restored};
 use bruit_stacks::Full;
 use bruit_stacks::sharing::{CLAIMS, KEY};
+use bruit_stacks::swim::{Member, Status};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
-/// What is wrong for this long is told: a crash is known to all sooner.
-const LASTING: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between lookups of the seeds, until the node has discovered the cluster.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How the node is to stand, and who waits for how it does.
-type Request = (Standing, oneshot::Sender<Result<Standing, CallError>>);
-
-/// A node's part in the ring.
-#[derive(Clone, Debug)]
-pub(crate) struct Part {
-    pub(crate) config: Arc<Config>,
-    pub(super) shares: watch::Receiver<Arc<Shares>>,
-    pub(super) health: watch::Receiver<Health>,
-    requests: mpsc::Sender<Request>,
+/// A ring member whose node has not started yet.
+pub(crate) struct Setup {
+    config: Arc<Config>,
+    configured: Option<Standing>,
+    seeds: Vec<String>,
+    role: watch::Sender<Role>,
 }
 
-/// The letter that tells a member to give up its slots: after how many milliseconds.
-pub(super) fn drain(within: Duration) -> [u8; 8] {
-    u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
+impl Setup {
+    pub(crate) fn new(config: Config, configured: Option<Standing>, seeds: &[String]) -> Setup {
+        Setup { config: Arc::new(config), configured, seeds: seeds.to_vec(), role: watch::Sender::default() }
+    }
+
+    /// Adds ring control to the node's stack.
+    pub(crate) fn add_to(&self, full: Full, restored: &Restored) -> Full {
+        let role = self.role.clone();
+        let listener = Box::new(move |new: &Role| _ = role.send_replace(new.clone()));
+        let mut full = full.with_ring(Arc::clone(&self.config), self.configured, restored, listener);
+        full.set_ring_awaiting_seeds(!self.seeds.is_empty());
+        full
+    }
+
+    /// Starts the tasks of a running node.
+    pub(crate) fn start(self, node: &Node) -> Part {
+        let (handle, Setup { config, seeds, role, .. }) = (node.handle(), self);
+        let (me, orders) = (handle.record().id(), handle.orders().clone());
+        let (shares_sender, shares) = watch::channel(Arc::new(Shares::of_nobody(me)));
+        let (failed_sender, failed) = watch::channel(BTreeSet::new());
+        tokio::spawn(compute(orders.clone(), Arc::clone(&config), node.events(), shares_sender, failed_sender));
+        tokio::spawn(relay_health(role.subscribe(), Arc::clone(handle.subscribers())));
+        if !seeds.is_empty() {
+            tokio::spawn(check_seeds(orders, OwnAddresses::of(node), seeds));
+        }
+        Part { me, config, shares, failed, role: role.subscribe() }
+    }
+}
+
+/// A node's view of the ring. It does not keep the node running.
+#[derive(Clone, Debug)]
+pub(crate) struct Part {
+    me: PeerId,
+    pub(crate) config: Arc<Config>,
+    /// The last ring that was computed, also after the node has stopped.
+    pub(super) shares: watch::Receiver<Arc<Shares>>,
+    /// The members that are declared dead. A member that left gracefully is not among them.
+    #[cfg_attr(not(feature = "forward"), allow(dead_code))]
+    pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
+    /// Its sender lives in the node's stack, so it closes when the node stops.
+    pub(super) role: watch::Receiver<Role>,
 }
 
 impl Part {
-    pub(crate) fn start(node: &Node, config: Config) -> Part {
-        let (handle, config) = (node.handle(), Arc::new(config));
-        let task = RingTask { me: handle.record().id(), orders: handle.orders().clone(), config: config.clone() };
-        let (computed, shares) = watch::channel(Arc::new(Shares::of_nobody(task.me)));
-        let (judged, health) = watch::channel(Health::Well);
-        let (requests, requested) = mpsc::channel(1);
-        tokio::spawn(task.clone().compute(node.events(), computed));
-        tokio::spawn(task.clone().obey(requested, node.post().open(RING)));
-        tokio::spawn(task.judge(shares.clone(), judged, Arc::clone(handle.subscribers())));
-        Part { config, shares, health, requests }
+    /// Whether the node has stopped, or is leaving the cluster. Other members then take over its keys.
+    pub(super) fn has_departed(&self) -> bool {
+        self.role.has_changed().is_err() || self.role.borrow().has_departed
     }
 
-    pub(super) async fn stand(&self, standing: Standing) -> Result<Standing, CallError> {
-        let (done, stands) = oneshot::channel();
-        self.requests.send((standing, done)).await.map_err(|_| Stopped)?;
-        stands.await.map_err(|_| Stopped)?
+    /// The current ring, which is empty once the node has departed.
+    pub(super) fn current(&self) -> Arc<Shares> {
+        if self.has_departed() { Arc::new(Shares::of_nobody(self.me)) } else { Arc::clone(&self.shares.borrow()) }
     }
 }
 
-#[derive(Clone)]
-struct RingTask {
-    me: PeerId,
+/// Computes the ring again whenever its inputs change.
+async fn compute(
     orders: Orders<Full>,
     config: Arc<Config>,
-}
-
-impl RingTask {
-    /// Keeps the ring current.
-    async fn compute(self, mut events: Events<Event>, computed: watch::Sender<Arc<Shares>>) -> Option<()> {
-        loop {
-            let config = self.config.clone();
-            let sharers = self.orders.order(move |node, _| node.protocol().sharers(&config)).await.ok()?;
-            let before = Arc::clone(&computed.borrow());
-            if before.sharers() != sharers {
-                // Some milliseconds of work, for which nobody else in this thread is to wait.
-                let config = self.config.clone();
-                let shares = Arc::new(tokio::task::spawn_blocking(move || before.next(sharers, &config)).await.ok()?);
-                let (config, own) = (self.config.clone(), shares.clone());
-                self.orders.order(move |node, now| node.command(now, |full, _| full.compare_ring(&own, &config))).await.ok()?;
-                computed.send(shares).ok()?;
-            }
-            while !is_of_the_ring(&events.next().await?) {}
-            // Whatever else has happened is seen with it.
-            while events.try_next().is_some() {}
-        }
-    }
-
-    /// Says how the node stands: as its user asks, or a member that drains it. The last word holds.
-    async fn obey(self, mut requests: mpsc::Receiver<Request>, mut drains: Inbox) -> Option<()> {
-        let (mut standing, mut done, mut end) = (Standing::Joining, None::<oneshot::Sender<_>>, None);
-        loop {
-            let stands = self.stand(standing).await;
-            if let Some(done) = done {
-                _ = done.send(stands);
-            }
-            (standing, done, end) = tokio::select! {
-                request = requests.recv() => request.map(|(standing, done)| (standing, Some(done), None))?,
-                within = next_drain(&mut drains) => match within? {
-                    Duration::ZERO => (Standing::Left, None, None),
-                    within => (Standing::Leaving, None, Instant::now().checked_add(within)),
-                },
-                () = sleep_until(end.unwrap_or_else(Instant::now)), if end.is_some() => (Standing::Left, None, None),
-            };
-        }
-    }
-
-    async fn stand(&self, standing: Standing) -> Result<Standing, CallError> {
-        let config = self.config.clone();
-        Ok(self.orders.order(move |node, now| node.command(now, |full, cx| full.stand(cx, standing, &config))).await??)
-    }
-
-    /// Mends the node's claim, and tells what has been wrong for long.
-    async fn judge(
-        self,
-        shares: watch::Receiver<Arc<Shares>>,
-        judged: watch::Sender<Health>,
-        subscribers: Arc<Subscribers<Event>>,
-    ) -> Option<()> {
-        let mut alone_since = None;
-        loop {
-            sleep(LOOK).await;
-            let config = self.config.clone();
-            let differing = self.orders.order(move |node, now| {
-                // Refused, it is tried again at the next look.
-                _ = node.command(now, |full, cx| full.renew_claim(cx, &config));
-                node.protocol().agreement()?.differing(LASTING)
-            });
-            let differing = differing.await.ok()?;
-            let shares = Arc::clone(&shares.borrow());
-            let serving = shares.sharers().iter().filter(|sharer| sharer.owns() && !sharer.held);
-            alone_since =
-                serving.map(|sharer| sharer.record.id()).eq([self.me]).then(|| alone_since.unwrap_or_else(Instant::now));
-            let health = match differing.and_then(|(peer, why)| Some((shares.get(peer)?, why))) {
-                Some((other, why)) => Health::Differs { member: other.record.name().into(), why },
-                None if alone_since.is_some_and(|since| since.elapsed() >= LASTING) => Health::Alone,
-                None => Health::Well,
-            };
-            if discriminant(&judged.send_replace(health.clone())) != discriminant(&health) {
-                subscribers.tell(&Event::Ring(health));
-            }
-        }
-    }
-}
-
-async fn next_drain(drains: &mut Inbox) -> Option<Duration> {
+    mut events: Events<Event>,
+    shares: watch::Sender<Arc<Shares>>,
+    failed: watch::Sender<BTreeSet<PeerId>>,
+) -> Option<()> {
     loop {
-        if let Ok(ms) = drains.next().await?.payload.try_into() {
-            return Some(Duration::from_millis(u64::from_be_bytes(ms)));
+        let inputs = orders.order({
+            let config = Arc::clone(&config);
+            move |node, _| {
+                let dead = node.protocol().swim().members().filter(|member| member.status == Status::Dead);
+                (node.protocol().sharers(&config), dead.map(Member::id).collect::<BTreeSet<_>>())
+            }
+        });
+        let (sharers, dead) = inputs.await.ok()?;
+        if *failed.borrow() != dead {
+            failed.send_replace(dead);
         }
+        let before = Arc::clone(&shares.borrow());
+        if before.sharers() != sharers {
+            // This takes some milliseconds, which would delay the other tasks of this thread.
+            let config = Arc::clone(&config);
+            let (next, config) =
+                tokio::task::spawn_blocking(move || (Arc::new(before.next(sharers, &config)), config)).await.ok()?;
+            let compared = Arc::clone(&next);
+            orders.order(move |node, now| node.command(now, |full, _| full.compare_ring(&compared, &config))).await.ok()?;
+            shares.send(next).ok()?;
+        }
+        while !affects_ring(&events.next().await?) {}
+        // The next pass also covers the events that are already queued.
+        while events.try_next().is_some() {}
     }
 }
 
-/// Whether the ring may have changed.
-fn is_of_the_ring(event: &Event) -> bool {
+fn affects_ring(event: &Event) -> bool {
     match event {
         Event::State { key, .. } | Event::StateRemoved { key, .. } => {
             &*key.namespace == CLAIMS || (!key.is_shared() && &*key.name == KEY)
         }
         _ => concerns(event),
+    }
+}
+
+/// Emits [`Event::Ring`] when the kind of health changes.
+async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscribers<Event>>) {
+    let mut reported = discriminant(&Role::default().health);
+    while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health.clone()) {
+        reported = discriminant(&health);
+        subscribers.tell(&Event::Ring(health));
+    }
+}
+
+/// Reports whether the seeds may lead to another node, until the node has discovered the cluster.
+async fn check_seeds(orders: Orders<Full>, own: OwnAddresses, seeds: Vec<String>) {
+    loop {
+        let is_awaiting = resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await.iter().any(|lookup| match lookup {
+            Ok(addresses) => addresses.iter().any(|address| !own.contains(*address)),
+            // Only the answer that a name does not exist rules out a node behind it.
+            Err(error) => error.kind() != ErrorKind::NotFound,
+        });
+        let is_discovered = orders.order(move |node, now| {
+            node.command(now, |full, _| full.set_ring_awaiting_seeds(is_awaiting));
+            node.protocol().ring_control().is_none_or(|control| control.is_discovered())
+        });
+        if is_discovered.await != Ok(false) {
+            return;
+        }
+        sleep(LOOKUP_INTERVAL).await;
     }
 }

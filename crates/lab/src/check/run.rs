@@ -108,7 +108,10 @@ impl<'a> Run<'a> {
                 if partial {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }
-                let full = if ring.is_some() { full.with_state(Arc::default(), &birth.disk.restored()) } else { full };
+                let full = match ring {
+                    Some(slots) => ring::add(full, slots, &birth.disk.restored()),
+                    None => full,
+                };
                 let full = with_number(full, number, listener);
                 let watcher = Box::new(move |event| _ = watch.send((host, event)));
                 if keeps { with_copy(full, birth.disk, watcher) } else { full }
@@ -334,7 +337,6 @@ impl<'a> Run<'a> {
         self.world.start(node);
         self.begins(node);
         self.check_seeds_of(node);
-        self.step_in_ring(node);
         self.left.retain(|left| *left != id(named));
         self.facts.forget(id(named));
         // Who claims a name asks everybody else: the holder itself takes a namesake's packets for its own.

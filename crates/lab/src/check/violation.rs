@@ -46,6 +46,7 @@ invariants! {
     R1: "nodes that know the same owners have the same ring",
     R2: "after the faults all have one ring, and exactly one running owner acts for each slot",
     R3: "while nodes join and leave the ring by plan, an owner serves each request after two forwards at most",
+    R4: "after the faults each node has the standing in the ring that it was last commanded to take",
     P1: "nothing panics",
 }
 

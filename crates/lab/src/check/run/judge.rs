@@ -296,6 +296,7 @@ impl Run<'_> {
         self.agree().map_err(|(node, what)| self.violation(agreement, Some(node), what))?;
         self.all_know_the_sum()?;
         self.one_acts_for_each_slot()?;
+        self.commands_have_taken_effect()?;
         let members = self.members().filter_map(|(i, known)| Some((self.process(i), known.member_since?)));
         let members: Vec<_> = members.collect();
         let histories = members.iter().map(|m| (m.0.0, self.world.protocol(m.0.0).history()));

@@ -1,14 +1,16 @@
-//! Nodes that share the ring: R1, R2 and R3.
+//! Nodes that share the ring: R1 to R4.
 
 use super::Run;
 use crate::case::Slots;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use bruit_proto::PeerId;
+use bruit_proto::{PeerId, Restored};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::OnCrash;
+use bruit_stacks::Full;
 use bruit_stacks::sharing::{Config, Hop, Route, Sharer, Shares, Standing};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// For so long after it has left the ring a node may still get requests.
@@ -25,12 +27,21 @@ pub(super) struct Rings {
     stepped: BTreeMap<u32, Duration>,
 }
 
+fn config(slots: Slots) -> Config {
+    let on_crash = if slots == Slots::Hold { OnCrash::Hold } else { OnCrash::Move };
+    // Scripts change the tag `value`.
+    Config { zone: "value".into(), on_crash, serves: None }
+}
+
+/// Makes a node a member of the ring, as an agent with `ring = "joining"`.
+pub(super) fn add(full: Full, slots: Slots, restored: &Restored) -> Full {
+    let full = full.with_state(Arc::default(), restored);
+    full.with_ring(Arc::new(config(slots)), Some(Standing::Joining), restored, Box::new(|_| {}))
+}
+
 impl Rings {
     pub(super) fn new(slots: Slots) -> Rings {
-        let on_crash = if slots == Slots::Hold { OnCrash::Hold } else { OnCrash::Move };
-        // The tag that scripts change.
-        let config = Config { zone: "value".into(), on_crash, serves: None };
-        Rings { config, shares: BTreeMap::new(), versions: BTreeMap::new(), stepped: BTreeMap::new() }
+        Rings { config: config(slots), shares: BTreeMap::new(), versions: BTreeMap::new(), stepped: BTreeMap::new() }
     }
 }
 
@@ -40,8 +51,22 @@ impl Run<'_> {
         self.world.is_up(node).then(|| self.world.protocol(node).sharer(id(node))).flatten().map(|me| me.standing)
     }
 
+    /// The standing that the process on a host was last commanded to take.
+    fn wanted(&self, node: u32) -> Option<Standing> {
+        self.world.is_up(node).then(|| self.world.protocol(node).ring_control()).flatten().map(|control| control.role().wanted)
+    }
+
+    /// R4.
+    pub(super) fn commands_have_taken_effect(&mut self) -> Result<(), Violation> {
+        let Some(node) = self.members().map(|member| member.0).find(|node| self.standing(*node) != self.wanted(*node)) else {
+            return Ok(());
+        };
+        let text = format!("has the standing {:?} instead of {:?}", self.standing(node), self.wanted(node));
+        Err(self.violation(Invariant::R4, Some(node), text))
+    }
+
     pub(super) fn step_in_ring(&mut self, node: u32) {
-        let (can_act, standing) = (self.can_act(node), self.standing(node));
+        let (can_act, standing) = (self.can_act(node), self.wanted(node));
         let Some(rings) = self.rings.as_mut().filter(|_| can_act) else { return };
         let next = match standing {
             None | Some(Standing::Left) => Standing::Joining,
@@ -50,8 +75,8 @@ impl Run<'_> {
             Some(Standing::Leaving) => Standing::Left,
         };
         rings.stepped.insert(node, self.world.now());
-        // A node that has said goodbye refuses, rightly.
-        _ = self.world.command(node, |full, cx| full.stand(cx, next, &rings.config));
+        // A node that is leaving the cluster refuses the command.
+        _ = self.world.command(node, |full, cx| full.command_ring(cx, next, None));
     }
 
     /// The ring of a node that runs. R1.

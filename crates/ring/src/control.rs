@@ -1,0 +1,340 @@
+//! The state machine that decides a node's [`Standing`].
+//!
+//! It takes commands, observations of the cluster and timers, and yields the standing to publish. Three rules hold:
+//!
+//! * A node owns no slots before it has discovered the cluster. Otherwise it would own all of them.
+//! * A node with a configured standing stores a command before it acts on it. The command survives restarts until the configured
+//!   standing changes, or another command returns to it.
+//! * A drain ends at its deadline, also across a restart.
+
+use crate::agreement::Difference;
+use crate::standing::Standing;
+use bruit_proto::{
+    Context, Duration, Lost, Malformed, Notation, Origin, PeerId, Protocol, Reader, Receipt, Restored, Time, Wall, Wire,
+};
+use std::convert::Infallible;
+use std::sync::Arc;
+
+/// A fault is reported once it has lasted this long. A crash is known to all members sooner.
+pub const FAULT_DURATION: Duration = Duration::from_secs(5);
+/// The interval between health checks, and between retries of a refused write.
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a node without seeds waits to be contacted, and how long any node waits for the state of members that publish none.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A command takes effect after this long even if the disk has not answered.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer drains are shortened to this, a century, so that clocks do not overflow.
+const MAX_DRAIN: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// The storage key of the last command.
+const COMMAND_KEY: &[u8] = b"command";
+
+/// The condition of a node's ring over the last five seconds or more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Health {
+    /// No fault has lasted that long.
+    Well,
+    /// This node serves all keys: it is the first, the last, or cut off.
+    Alone,
+    /// At least one member has a different ring.
+    Differs {
+        /// The member's name.
+        member: Arc<str>,
+        /// The difference and its remedy.
+        why: Difference,
+    },
+}
+
+/// A node's own role in the ring.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Role {
+    /// The standing that was configured or last commanded.
+    pub wanted: Standing,
+    /// The standing that other members see. It stays `Joining` until the node has discovered the cluster.
+    pub published: Standing,
+    /// Whether the node has left the cluster, or is leaving it.
+    pub has_departed: bool,
+    /// The condition of its ring.
+    pub health: Health,
+}
+
+impl Default for Role {
+    fn default() -> Role {
+        Role { wanted: Standing::Joining, published: Standing::Joining, has_departed: false, health: Health::Well }
+    }
+}
+
+/// What a node knows of the other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Discovery {
+    /// It is alone, and is not in its first attempts to join.
+    Alone,
+    /// It is alone, and is in its first attempts to join.
+    Joining,
+    /// It knows live members, but lacks the endpoint state of some.
+    Partial,
+    /// It knows live members and their endpoint state.
+    Complete,
+}
+
+/// The timers of [`Control`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timer {
+    /// Periodic checks are due.
+    Tick,
+    /// A drain has reached its deadline.
+    Drained,
+    /// The disk has not confirmed a command in time.
+    StoreTimeout,
+}
+
+/// [`Control`] sends no messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoMessage {}
+
+impl Wire for NoMessage {
+    fn encode(&self, _: &mut Vec<u8>) {
+        match *self {}
+    }
+
+    fn decode(_: &mut Reader<'_>) -> Result<NoMessage, Malformed> {
+        Err(Malformed::UNKNOWN)
+    }
+}
+
+impl Notation for NoMessage {
+    fn kind(&self) -> &'static str {
+        match *self {}
+    }
+
+    fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
+        match *self {}
+    }
+}
+
+/// A command as it is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Command {
+    /// The configured standing that it overrides.
+    configured: Standing,
+    standing: Standing,
+    /// When a drain began, and its duration.
+    drain: Option<(Wall, Duration)>,
+}
+
+impl Command {
+    /// One byte for each standing. A drain adds its start in milliseconds and its duration in microseconds, 64 bits each.
+    fn encode(&self) -> Vec<u8> {
+        let mut out = vec![self.configured as u8, self.standing as u8];
+        if let Some((start, duration)) = self.drain {
+            out.extend(start.0.to_be_bytes());
+            out.extend((duration.as_micros() as u64).to_be_bytes());
+        }
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Command> {
+        let standing = |at: usize| Standing::ALL.get(usize::from(*bytes.get(at)?)).copied();
+        let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
+        let drain = number(2).zip(number(10)).map(|(start, micros)| (Wall(start), Duration::from_micros(micros).min(MAX_DRAIN)));
+        Some(Command { configured: standing(0)?, standing: standing(1)?, drain })
+    }
+}
+
+/// Decides a node's standing. Its host [observes](Control::observe) the cluster for it, and publishes the
+/// [next standing](Control::next_standing).
+#[derive(Debug)]
+pub struct Control {
+    configured: Option<Standing>,
+    role: Role,
+    /// When the current drain began, and its duration.
+    drain: Option<(Wall, Duration)>,
+    /// Whether this process has received a command.
+    is_commanded: bool,
+    /// Whether the disk holds something other than the last command.
+    needs_store: bool,
+    storing: Option<Receipt>,
+    /// Whether the last command waits for the disk before it takes effect.
+    is_blocked: bool,
+    has_published: bool,
+    /// Whether publishing failed since the last tick.
+    was_refused: bool,
+    is_awaiting_seeds: bool,
+    is_discovered: bool,
+    is_tick_due: bool,
+    started: Time,
+    first_contact: Option<Time>,
+    alone_since: Option<Time>,
+}
+
+impl Control {
+    /// Creates the state machine from what earlier processes stored. Without a `configured` standing the node starts as
+    /// `Joining`, and commands are neither stored nor restored.
+    pub fn new(configured: Option<Standing>, restored: &Restored) -> Control {
+        let stored = restored.get(COMMAND_KEY);
+        let command = stored.and_then(Command::decode).filter(|command| Some(command.configured) == configured);
+        let wanted = command.map(|command| command.standing).or(configured).unwrap_or(Standing::Joining);
+        Control {
+            configured,
+            role: Role { wanted, ..Role::default() },
+            drain: command.and_then(|command| command.drain),
+            is_commanded: false,
+            needs_store: stored.is_some() && command.is_none(),
+            storing: None,
+            is_blocked: false,
+            has_published: false,
+            was_refused: false,
+            is_awaiting_seeds: false,
+            is_discovered: false,
+            is_tick_due: false,
+            started: Time::ZERO,
+            first_contact: None,
+            alone_since: None,
+        }
+    }
+
+    /// The node's current role.
+    pub fn role(&self) -> &Role {
+        &self.role
+    }
+
+    /// Sets whether the seeds may lead to another node. While they may, a node that is alone owns nothing.
+    pub fn set_awaiting_seeds(&mut self, is_awaiting: bool) {
+        self.is_awaiting_seeds = is_awaiting;
+    }
+
+    /// Replaces the wanted standing, and returns it. `Leaving` becomes `Left` after `drain`, or at once if the node owns nothing.
+    pub fn command(&mut self, cx: &mut Context<'_, Self>, standing: Standing, drain: Option<Duration>) -> Standing {
+        let owns = self.role.published.owns() || self.role.wanted == Standing::Leaving;
+        let standing = match standing {
+            Standing::Leaving if !owns || drain == Some(Duration::ZERO) => Standing::Left,
+            standing => standing,
+        };
+        let drain = drain.filter(|_| standing == Standing::Leaving).map(|duration| duration.min(MAX_DRAIN));
+        match drain {
+            Some(duration) => cx.set(Timer::Drained, duration),
+            None => cx.cancel(Timer::Drained),
+        }
+        (self.role.wanted, self.drain) = (standing, drain.map(|duration| (cx.wall, duration)));
+        (self.is_commanded, self.was_refused) = (true, false);
+        if self.configured.is_some() {
+            self.store(cx);
+            self.is_blocked = true;
+            cx.set(Timer::StoreTimeout, STORE_TIMEOUT);
+        }
+        standing
+    }
+
+    fn store(&mut self, cx: &mut Context<'_, Self>) {
+        let overridden = self.configured.filter(|configured| *configured != self.role.wanted);
+        let command = overridden.map(|configured| Command { configured, standing: self.role.wanted, drain: self.drain });
+        self.storing = Some(cx.persist(vec![(COMMAND_KEY.to_vec(), command.as_ref().map(Command::encode))]));
+        self.needs_store = false;
+    }
+
+    /// Whether the node has discovered the cluster, or that there is none. It is then free to own slots.
+    pub fn is_discovered(&self) -> bool {
+        self.is_discovered
+    }
+
+    /// Takes what the node knows of other members. Only needed until it [is discovered](Control::is_discovered).
+    pub fn observe(&mut self, now: Time, discovery: Discovery) {
+        let has_no_seeds = !self.is_awaiting_seeds && self.role.wanted.owns();
+        self.is_discovered |= (has_no_seeds && self.is_commanded)
+            || match discovery {
+                Discovery::Complete => true,
+                Discovery::Partial => now.since(*self.first_contact.get_or_insert(now)) >= DISCOVERY_TIMEOUT,
+                Discovery::Joining => false,
+                Discovery::Alone => has_no_seeds && now.since(self.started) >= DISCOVERY_TIMEOUT,
+            };
+    }
+
+    /// The standing to publish now, if any. The host reports the outcome to [`on_published`](Control::on_published).
+    pub fn next_standing(&self) -> Option<Standing> {
+        let is_withheld = self.role.wanted.owns() && !self.is_discovered;
+        let standing = if is_withheld { Standing::Joining } else { self.role.wanted };
+        let is_new = !self.has_published || standing != self.role.published;
+        (is_new && !self.is_blocked && !self.was_refused && !self.role.has_departed).then_some(standing)
+    }
+
+    /// Records that `standing` was published. `None` means that it was refused, and it is retried on the next tick.
+    pub fn on_published(&mut self, standing: Option<Standing>) {
+        match standing {
+            Some(standing) => (self.role.published, self.has_published) = (standing, true),
+            None => self.was_refused = true,
+        }
+    }
+
+    /// Withdraws a command that was refused.
+    pub fn withdraw(&mut self, cx: &mut Context<'_, Self>) {
+        self.command(cx, self.role.published, None);
+    }
+
+    /// Records that the node is leaving the cluster. Its standing no longer changes.
+    pub fn on_departure(&mut self) {
+        self.role.has_departed = true;
+    }
+
+    /// Whether the periodic checks are due. Returns `true` once per tick.
+    pub fn take_tick(&mut self) -> bool {
+        std::mem::take(&mut self.is_tick_due)
+    }
+
+    /// Updates the health. `differing` is a member whose ring has differed for [`FAULT_DURATION`].
+    pub fn check_health(&mut self, now: Time, is_sole_owner: bool, differing: Option<(Arc<str>, Difference)>) {
+        self.alone_since = is_sole_owner.then(|| self.alone_since.unwrap_or(now));
+        self.role.health = match differing {
+            Some((member, why)) => Health::Differs { member, why },
+            None if self.alone_since.is_some_and(|since| now.since(since) >= FAULT_DURATION) => Health::Alone,
+            None => Health::Well,
+        };
+    }
+}
+
+impl Protocol for Control {
+    type Message = NoMessage;
+    type Timer = Timer;
+    type Event = Infallible;
+
+    fn on_start(&mut self, cx: &mut Context<'_, Self>) {
+        self.started = cx.now;
+        cx.set(Timer::Tick, TICK_INTERVAL);
+        if let Some((start, duration)) = self.drain {
+            // A clock that was set back extends the drain by its duration at most.
+            match duration.saturating_sub(Duration::from_millis(cx.wall.0.saturating_sub(start.0))) {
+                Duration::ZERO => (self.role.wanted, self.drain, self.needs_store) = (Standing::Left, None, true),
+                remaining => cx.set(Timer::Drained, remaining),
+            }
+        }
+        if self.needs_store {
+            self.store(cx);
+        }
+    }
+
+    fn on_message(&mut self, _: &mut Context<'_, Self>, _: Origin, message: NoMessage) {
+        match message {}
+    }
+
+    fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
+        match timer {
+            Timer::Tick => {
+                (self.is_tick_due, self.was_refused) = (true, false);
+                if self.needs_store {
+                    self.store(cx);
+                }
+                cx.set(Timer::Tick, TICK_INTERVAL);
+            }
+            Timer::Drained => _ = self.command(cx, Standing::Left, None),
+            Timer::StoreTimeout => self.is_blocked = false,
+        }
+    }
+
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+        if self.storing.take_if(|storing| *storing == receipt).is_some() {
+            // A failing disk must not keep an operator from draining the node. The write is retried on each tick.
+            (self.is_blocked, self.needs_store) = (false, outcome.is_err());
+            cx.cancel(Timer::StoreTimeout);
+        }
+    }
+}

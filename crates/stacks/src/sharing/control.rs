@@ -1,0 +1,154 @@
+//! Runs the ring's [`Control`] in a node: feeds it what membership and endpoint state know, and publishes its decisions.
+
+use super::Config;
+use crate::Full;
+use crate::beside::{RingHost, at};
+use bruit_proto::{Context, Duration, PeerId, Peers, Restored};
+use bruit_ring::Standing;
+use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
+use bruit_state::Refused;
+use bruit_swim::Member;
+use bruit_unicast::Letter;
+use std::sync::Arc;
+
+/// The port of direct messages that drain their receiver. The payload is the duration in milliseconds, in 64 bits.
+pub const DRAIN_PORT: u8 = 1;
+
+/// Receives the node's role whenever it changes, within the turn.
+pub type RoleListener = Box<dyn FnMut(&Role) + Send>;
+
+/// The payload of a message to [`DRAIN_PORT`].
+pub fn drain_message(within: Duration) -> [u8; 8] {
+    u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
+}
+
+struct Host {
+    config: Arc<Config>,
+    listener: RoleListener,
+    reported: Role,
+}
+
+impl RingHost<Full> for Host {
+    fn on_letter(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &Letter) -> Option<bool> {
+        (letter.port == DRAIN_PORT).then(|| {
+            let Ok(millis) = letter.payload[..].try_into() else { return false };
+            let within = Duration::from_millis(u64::from_be_bytes(millis));
+            full.lend_ring_control(cx, |control, cx| control.command(cx, Standing::Leaving, Some(within))).is_some()
+        })
+    }
+
+    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> bool {
+        let is_tick = full.control_mut().take_tick();
+        if full.swim().is_leaving() {
+            full.control_mut().on_departure();
+        }
+        if !full.control_mut().is_discovered() {
+            let discovery = full.discovery();
+            full.control_mut().observe(cx.now, discovery);
+        }
+        let mut is_accepted = true;
+        if let Some(standing) = full.control_mut().next_standing() {
+            is_accepted = full.publish_standing(cx, standing, &self.config).is_ok();
+            full.control_mut().on_published(is_accepted.then_some(standing));
+        }
+        if is_tick && !full.control_mut().role().has_departed {
+            // A refused claim is retried on the next tick.
+            _ = full.renew_claim(cx, &self.config);
+            full.check_ring_health(cx);
+        }
+        let role = full.control_mut().role();
+        if *role != self.reported {
+            self.reported = role.clone();
+            (self.listener)(role);
+        }
+        is_accepted
+    }
+}
+
+impl Full {
+    /// Makes the node a member of the ring. Call it before the start and after [`with_state`](Full::with_state); `restored` is all
+    /// of the node's rows. [`Control::new`] describes `configured`.
+    #[must_use]
+    pub fn with_ring(
+        mut self,
+        config: Arc<Config>,
+        configured: Option<Standing>,
+        restored: &Restored,
+        listener: RoleListener,
+    ) -> Full {
+        self.ring_control = Some(Control::new(configured, &restored.part::<at::RingControl<Full>>()));
+        self.ring_host = Some(Box::new(Host { config, listener, reported: Role::default() }));
+        self
+    }
+
+    /// For a node that is not a member of the ring, before the start: deletes the command that an earlier process stored, if any.
+    #[must_use]
+    pub fn without_ring(mut self, restored: &Restored) -> Full {
+        let restored = restored.part::<at::RingControl<Full>>();
+        self.ring_control = (!restored.is_empty()).then(|| Control::new(None, &restored));
+        self
+    }
+
+    /// The node's ring control, if it is a member of the ring.
+    pub fn ring_control(&self) -> Option<&Control> {
+        self.ring_control.as_ref().filter(|_| self.ring_host.is_some())
+    }
+
+    /// As [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
+    pub fn set_ring_awaiting_seeds(&mut self, is_awaiting: bool) {
+        if let Some(control) = &mut self.ring_control {
+            control.set_awaiting_seeds(is_awaiting);
+        }
+    }
+
+    /// As [`Control::command`].
+    ///
+    /// # Errors
+    /// [`Refused`] if the node has left the cluster, or its endpoint state has no room. Its standing is unchanged.
+    ///
+    /// # Panics
+    /// If the node was not built [with a ring](Full::with_ring).
+    pub fn command_ring(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        standing: Standing,
+        drain: Option<Duration>,
+    ) -> Result<Standing, Refused> {
+        if self.swim().is_leaving() {
+            return Err(Refused::Stopped);
+        }
+        let wanted =
+            self.lend_ring_control(cx, |control, cx| control.command(cx, standing, drain)).expect("a member of the ring");
+        if self.advance_ring(cx) {
+            return Ok(wanted);
+        }
+        self.lend_ring_control(cx, Control::withdraw);
+        self.advance_ring(cx);
+        Err(if self.state().is_some_and(|state| state.is_running()) { Refused::Full } else { Refused::Stopped })
+    }
+
+    fn control_mut(&mut self) -> &mut Control {
+        self.ring_control.as_mut().expect("the host is added together with the control")
+    }
+
+    fn live_others(&self) -> impl Iterator<Item = PeerId> {
+        let me = self.swim().me().id();
+        self.swim().members().filter(|member| member.is_live()).map(Member::id).filter(move |peer| *peer != me)
+    }
+
+    fn discovery(&self) -> Discovery {
+        if self.swim().is_empty() {
+            return if self.swim().is_joining() { Discovery::Joining } else { Discovery::Alone };
+        }
+        let is_known = |peer| self.state().and_then(|state| state.endpoint(peer)).is_some_and(|endpoint| !endpoint.is_blank());
+        if self.live_others().all(is_known) { Discovery::Complete } else { Discovery::Partial }
+    }
+
+    fn check_ring_health(&mut self, cx: &Context<'_, Self>) {
+        let owns = |peer| self.sharer(peer).is_some_and(|sharer| sharer.standing.owns());
+        let is_sole_owner = owns(self.swim().me().id()) && !self.live_others().any(owns);
+        let differing = self.agreement().and_then(|agreement| agreement.differing(FAULT_DURATION));
+        let differing = differing.and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));
+        self.control_mut().check_health(cx.now, is_sole_owner, differing);
+    }
+}
