@@ -242,6 +242,11 @@ impl<P: Stack, E: Told> Handle<P, E> {
         self.0.storage.turns(failing).await
     }
 
+    #[cfg(feature = "forward")]
+    pub(crate) fn cluster_label(&self) -> &str {
+        &self.0.label
+    }
+
     pub(crate) fn subscribers(&self) -> &Arc<Subscribers<E>> {
         &self.0.subscribers
     }

@@ -3,6 +3,7 @@
 use super::log::Log;
 use super::seed_lookup::SeedLookup;
 use super::standing_queries::StandingQueries;
+use crate::forward::{Upstream, forwarder};
 use crate::settings::{AgentOptions, Loaded, Settings};
 use bruit::ring::forward::Forward;
 use bruit::{CallError, Event, Events, Node};
@@ -48,6 +49,8 @@ pub struct Agent {
     pub(super) kept: StandingQueries,
     /// What forwards requests to the owners of their keys.
     pub(super) forward: Option<Forward>,
+    /// The program that serves this agent's keys.
+    pub(super) upstream: Option<Arc<Upstream>>,
     /// Who asked it to leave, if not a signal.
     pub(super) leave_asked_by: OnceLock<String>,
     /// The operator has asked it to leave without handing its data over.
@@ -72,9 +75,10 @@ impl Agent {
         connections: usize,
     ) -> Agent {
         let settings = &loaded.settings;
-        let forward = Forward::new(&node).ok().filter(|_| settings.forward.is_some());
+        let forward = forwarder(&node, settings);
         Agent {
-            forward: forward.zip(settings.key_header.clone()).map(|(forward, header)| forward.key_header(header)),
+            upstream: settings.upstream.clone().zip(forward.clone()).map(|(at, forward)| Upstream::monitor(at, forward)),
+            forward,
             // At most half of the connections are streams of events, so that there is room for questions.
             observer: Observer::of(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
             source: Mutex::new(Some(node.events())),

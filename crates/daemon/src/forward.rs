@@ -1,31 +1,64 @@
-//! `--forward`: brings each request to the program of the member that owns its key.
+//! `--forward`: a reverse proxy that sends each request to the program of the member that owns its key.
 
+mod upstream;
+
+pub(crate) use upstream::Upstream;
+
+use crate::LOG;
+use crate::settings::Settings;
 use axum::extract::Request;
-use axum::http::header::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::Version;
+use axum::http::header::{HOST, HeaderMap, HeaderName, HeaderValue};
 use axum::{Extension, Router};
+use bruit::Node;
 use bruit::ring::forward::Forward;
 use bruit_http::{Caller, Problem};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+use tracing::warn;
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+/// At most one failed request is logged in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Takes every request; those for the agent's own keys go to `upstream`.
+/// The agent's forwarder, if its settings ask for one.
+pub(super) fn forwarder(node: &Node, settings: &Settings) -> Option<Forward> {
+    settings.forward.as_ref()?;
+    let forward = Forward::new(node).ok()?.key_header(settings.key_header.clone()?).serve_while_draining();
+    let forward = forward.timeout(settings.forward_timeout).stream_timeout(settings.forward_stream_timeout);
+    Some(forward.upstream_keepalive(settings.upstream_keepalive))
+}
+
+/// Accepts every request. Those for the agent's own keys go to `upstream`.
 pub(super) fn router(forward: Forward, upstream: String) -> Router {
+    let last_logged = Arc::new(Mutex::new(None::<Instant>));
     Router::new().fallback(move |Extension(caller), mut request: Request| async move {
-        name_caller(request.headers_mut(), caller);
+        // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
+        let headers = request.headers();
+        if request.version() == Version::HTTP_11 && !headers.contains_key(HOST) && !headers.contains_key("ring-passed") {
+            return Err(Problem::bad("an HTTP/1.1 request must have a Host field"));
+        }
+        append_caller(request.headers_mut(), caller);
         forward.proxy(&upstream, request).await.map_err(|error| {
             let (status, code) = error.code();
+            let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+            if status.is_server_error() && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                *last_logged = Some(Instant::now());
+                warn!(target: LOG, %error, "cannot forward a request");
+            }
             Problem::new(status, code, error.to_string())
         })
     })
 }
 
-fn name_caller(headers: &mut HeaderMap, caller: Caller) {
-    if let Caller::Network { at, .. } = caller {
-        let before = headers.get(FORWARDED_FOR).and_then(|before| before.to_str().ok());
-        let all = before.map_or_else(|| at.ip().to_string(), |before| format!("{before}, {}", at.ip()));
-        if let Ok(all) = HeaderValue::from_str(&all) {
-            headers.insert(FORWARDED_FOR, all);
-        }
+/// Joins all `X-Forwarded-For` lines and the caller's address into one line.
+fn append_caller(headers: &mut HeaderMap, caller: Caller) {
+    let Caller::Network { at, .. } = caller else { return };
+    let address = at.ip().to_canonical().to_string();
+    let all: Vec<&[u8]> = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes).chain([address.as_bytes()]).collect();
+    if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
+        headers.insert(FORWARDED_FOR, all);
     }
 }
 
@@ -34,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn callers_are_named_in_their_order() {
+    fn callers_are_listed_in_order() {
         let mut headers = HeaderMap::new();
         for last in [7, 8] {
-            name_caller(&mut headers, Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false });
+            append_caller(&mut headers, Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false });
         }
         assert_eq!(headers[FORWARDED_FOR], "10.0.0.7, 10.0.0.8");
     }

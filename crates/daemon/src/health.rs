@@ -27,8 +27,8 @@ impl Health {
         let disk = agent.node.handle().storage().failing;
         let database =
             [&kv.sync, &kv.space, &kv.apart, &kv.clock].into_iter().flatten().cloned().reduce(|all, next| all + ". " + &next);
-        let ready = running && !network.is_at_fault && kv.sync.is_none();
-        let checks = BTreeMap::from([
+        let mut ready = running && !network.is_at_fault && kv.sync.is_none();
+        let mut checks = BTreeMap::from([
             ("connected", network.connected),
             ("joined", network.joined),
             ("punctual", network.punctual),
@@ -39,6 +39,11 @@ impl Health {
             ("united", kv.apart),
             ("whole", kv.sync),
         ]);
+        if let Some(upstream) = &agent.upstream {
+            let problem = upstream.problem().await;
+            ready &= problem.is_none();
+            checks.insert("upstream", problem);
+        }
         Ok(Health { checks, ready, score: network.score, disk, database })
     }
 

@@ -149,8 +149,9 @@ async fn serve(
         (listening.forward.take(), agent.forward.clone(), agent.settings().upstream)
     {
         let router = forward::router(forward, upstream);
-        let limit = ConnectionLimit::new(connections());
-        listening.servers.push(Server::start(Listener::Tcp(at), limit, router, agent.settings().leave_within));
+        let settings = agent.settings();
+        let limit = ConnectionLimit::new(settings.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
+        listening.servers.push(Server::proxy(at, limit, router, settings.leave_within, settings.forward_timeout));
     }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "what the data directory held is damaged");

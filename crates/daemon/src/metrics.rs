@@ -62,7 +62,7 @@ pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     state::write(&mut page, agent).await?;
     aggregate::write(&mut page, agent);
     kv::write(&mut page, agent).await?;
-    ring::write(&mut page, agent)?;
+    ring::write(&mut page, agent).await?;
     traffic(&mut page, agent).await?;
     page.gauge("control_streams", "Open streams of events.", agent.observer.open_streams());
     outside(&mut page, agent);

@@ -87,6 +87,10 @@ pub(crate) struct Settings {
     pub(crate) forward: Option<String>,
     /// The program beside the agent, which serves its own keys.
     pub(crate) upstream: Option<String>,
+    pub(crate) forward_timeout: Duration,
+    pub(crate) forward_stream_timeout: Duration,
+    pub(crate) forward_connections: usize,
+    pub(crate) upstream_keepalive: Duration,
     /// The header that names a request's key.
     pub(crate) key_header: Option<HeaderName>,
     /// How events travel.

@@ -2,7 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+/// Under overload, a connection is closed for a new one only after this much idle time. Its request may be in transit.
+const MIN_IDLE: Duration = Duration::from_secs(1);
 
 /// How many connections may be open at once.
 pub struct ConnectionLimit {
@@ -14,7 +19,7 @@ pub struct ConnectionLimit {
 #[derive(Default)]
 struct Idle {
     next: u64,
-    connections: BTreeMap<u64, Arc<Notify>>,
+    connections: BTreeMap<u64, (Instant, Arc<Notify>)>,
 }
 
 /// One connection's place; idle until it is told otherwise.
@@ -46,8 +51,14 @@ impl ConnectionLimit {
         Arc::new(permit)
     }
 
+    /// As [`take`](Self::take), but returns `None` instead of waiting for a busy connection.
+    pub(super) async fn try_take(self: &Arc<Self>) -> Option<Arc<Permit>> {
+        let has_idle = lock(&self.idle).connections.values().next().is_some_and(|(since, _)| since.elapsed() >= MIN_IDLE);
+        if has_idle || self.free.available_permits() > 0 { timeout(MIN_IDLE, self.take()).await.ok() } else { None }
+    }
+
     fn dismiss(&self) {
-        if let Some((_, dismissed)) = lock(&self.idle).connections.pop_first() {
+        if let Some((_, (_, dismissed))) = lock(&self.idle).connections.pop_first() {
             dismissed.notify_one();
         }
     }
@@ -66,7 +77,7 @@ impl Permit {
         let mut idle = lock(&self.limit.idle);
         let turn = idle.next;
         idle.next += 1;
-        idle.connections.insert(turn, Arc::clone(&self.dismissed));
+        idle.connections.insert(turn, (Instant::now(), Arc::clone(&self.dismissed)));
         *lock(&self.turn) = Some(turn);
     }
 

@@ -6,6 +6,7 @@ mod connection_limit;
 mod descriptors;
 mod extract;
 mod files;
+mod overload;
 mod problem;
 mod router;
 mod server;

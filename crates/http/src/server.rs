@@ -3,6 +3,7 @@
 use super::caller::Caller;
 use super::connection_limit::{ConnectionLimit, Permit, Work};
 use super::descriptors::connections;
+use super::overload::Refusals;
 use super::router::guarded;
 use axum::Router;
 use axum::body::Body;
@@ -43,6 +44,16 @@ pub const FINISH: Duration = Duration::from_secs(1);
 /// Connections that the system lets wait for a listener: no more are taken at the end, however many go on coming.
 const BACKLOG: usize = 1024;
 
+/// The same as [`BUFFER`] for a proxy, whose kernel buffers are left to grow with the path.
+const PROXY_BUFFER: usize = 64 << 10;
+
+/// What a server is used for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Api,
+    Proxy { write_timeout: Duration },
+}
+
 /// Where connections come from.
 pub enum Listener {
     /// With its file, which says who may use it.
@@ -52,11 +63,11 @@ pub enum Listener {
 }
 
 /// A connection's bytes, whatever carries them.
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Listener {
-    async fn accept(&self) -> io::Result<(Box<dyn Io>, Caller)> {
+    async fn accept(&self, purpose: Purpose) -> io::Result<(Box<dyn Io>, Caller)> {
         Ok(match self {
             Listener::Unix(listener, file) => {
                 let (stream, _) = listener.accept().await?;
@@ -66,7 +77,9 @@ impl Listener {
             }
             Listener::Tcp(listener) => {
                 let (stream, at) = listener.accept().await?;
-                let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                if purpose == Purpose::Api {
+                    let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
                 (Box::new(stream), Caller::Network { at, loopback })
@@ -85,7 +98,20 @@ impl Server {
     /// Serves at `listener`. At its end, answers that are on their way may take `finish`.
     pub fn start(listener: Listener, limit: Arc<ConnectionLimit>, router: Router, finish: Duration) -> Server {
         let (running, gone) = oneshot::channel();
-        Server { running, task: tokio::spawn(serve(listener, limit, router, gone, finish)) }
+        Server { running, task: tokio::spawn(serve(listener, limit, router, gone, finish, Purpose::Api)) }
+    }
+
+    /// As [`start`](Server::start), for a reverse proxy: bodies may be large, and a request beyond the `limit` gets 503.
+    pub fn proxy(
+        listener: TcpListener,
+        limit: Arc<ConnectionLimit>,
+        router: Router,
+        finish: Duration,
+        write_timeout: Duration,
+    ) -> Server {
+        let (running, gone) = oneshot::channel();
+        let purpose = Purpose::Proxy { write_timeout };
+        Server { running, task: tokio::spawn(serve(Listener::Tcp(listener), limit, router, gone, finish, purpose)) }
     }
 
     /// Serves [guarded] routes at `host:port`; the address that it got.
@@ -111,7 +137,9 @@ async fn serve(
     router: Router,
     mut gone: oneshot::Receiver<()>,
     finish: Duration,
+    purpose: Purpose,
 ) {
+    let refusals = Refusals::new();
     // Each connection holds a receiver.
     let ending = watch::Sender::new(());
     let (mut last, mut backlog) = (false, 0..BACKLOG);
@@ -121,7 +149,7 @@ async fn serve(
             if backlog.next().is_none() {
                 break;
             }
-            let Ok(accepted) = timeout(Duration::ZERO, listener.accept()).await else { break };
+            let Ok(accepted) = timeout(Duration::ZERO, listener.accept(purpose)).await else { break };
             accepted
         } else {
             tokio::select! {
@@ -129,7 +157,7 @@ async fn serve(
                     last = true;
                     continue;
                 }
-                accepted = listener.accept() => accepted,
+                accepted = listener.accept(purpose) => accepted,
             }
         };
         let (stream, caller) = match accepted {
@@ -143,11 +171,14 @@ async fn serve(
         };
         let permit = tokio::select! {
             biased;
-            permit = limit.take() => permit,
+            permit = async { if purpose == Purpose::Api { Some(limit.take().await) } else { limit.try_take().await } } => permit,
             () = sleep(FINISH), if last => break,
             _ = &mut gone, if !last => break,
         };
-        tokio::spawn(attend(stream, caller, permit, router.clone(), ending.subscribe()));
+        match permit {
+            Some(permit) => _ = tokio::spawn(attend(stream, caller, permit, router.clone(), ending.subscribe(), purpose)),
+            None => refusals.refuse(stream).await,
+        }
     }
     drop(listener);
     ending.send_replace(());
@@ -155,21 +186,34 @@ async fn serve(
 }
 
 /// One connection, until it ends, breaks, or its permit is needed.
-async fn attend(stream: Box<dyn Io>, caller: Caller, permit: Arc<Permit>, router: Router, mut ending: watch::Receiver<()>) {
+async fn attend(
+    stream: Box<dyn Io>,
+    caller: Caller,
+    permit: Arc<Permit>,
+    router: Router,
+    mut ending: watch::Receiver<()>,
+    purpose: Purpose,
+) {
+    let (write_timeout, buffer) = match purpose {
+        Purpose::Api => (WRITE, BUFFER),
+        Purpose::Proxy { write_timeout } => (write_timeout, PROXY_BUFFER),
+    };
     let mut stream = TimeoutStream::new(stream);
-    stream.set_write_timeout(Some(WRITE));
+    stream.set_write_timeout(Some(write_timeout));
     let router = TowerToHyperService::new(router);
     let asked = Notify::new();
     let service = service_fn(|mut request: Request<Incoming>| {
-        let work = permit.work();
+        let work = Arc::new(permit.work());
+        // A tunnel keeps its request's extensions, and so the connection's permit.
+        request.extensions_mut().insert(Arc::clone(&work));
         asked.notify_one();
         request.extensions_mut().insert(caller);
         let answer = router.call(request);
         async move { answer.await.map(|answer: Response<Body>| answer.map(|body| AtWork { body, _work: work })) }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADERS).max_buf_size(BUFFER);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service));
+    http.timer(TokioTimer::new()).header_read_timeout(HEADERS).max_buf_size(buffer);
+    let mut connection = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
     let end = async {
         let _ = ending.changed().await;
         // hyper would close a connection whose first request it has not read yet.
@@ -187,7 +231,7 @@ async fn attend(stream: Box<dyn Io>, caller: Caller, permit: Arc<Permit>, router
 /// An answer's body, which keeps its connection at work until it is sent.
 struct AtWork {
     body: Body,
-    _work: Work,
+    _work: Arc<Work>,
 }
 
 impl hyper::body::Body for AtWork {

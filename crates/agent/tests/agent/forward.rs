@@ -105,7 +105,7 @@ fn three(machine: &Machine) -> Vec<Sidecar> {
 }
 
 /// Waits until each of these agents sees all of them ready.
-fn all_ready(machine: &Machine, names: &[&str]) {
+pub(crate) fn all_ready(machine: &Machine, names: &[&str]) {
     let ready = |ring: &Value| {
         let members = ring["members"].as_array().into_iter().flatten();
         members.filter(|member| member["standing"] == "ready").count() == names.len()

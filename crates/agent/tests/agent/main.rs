@@ -13,6 +13,7 @@ mod demo;
 mod disk;
 mod events;
 mod forward;
+mod forward_http;
 mod house;
 mod http;
 mod interface;

@@ -1,4 +1,4 @@
-//! Handle or forward: a layer for HTTP servers that brings each request to the member that owns its key.
+//! A layer for HTTP servers that forwards each request to the member that owns its key.
 //!
 //! ```no_run
 //! use bruit::ring::{Config, Standing, forward::Forward};
@@ -12,58 +12,79 @@
 //! # Ok(()) }
 //! ```
 //!
-//! The key is in a header. Whom a node tries for it, [`Shares::hops`] says; the receiver decides by its own ring. Requests travel as
-//! HTTP/1.1, in the open, and bodies are passed on as they come. Put the layer outside of whatever rewrites paths, as a nested router.
+//! The key is in a header. [`Shares::hops`](super::Shares::hops) lists the owners that are tried, and the receiver decides by its
+//! own ring. Requests travel as plaintext HTTP/1.1, and bodies are streamed. Put the layer outside anything that rewrites paths,
+//! such as a nested router. An upgraded request's extensions are kept until its tunnel closes.
 
-mod connections;
+mod error;
+mod exchange;
 mod layer;
+mod message;
+mod stream;
+mod upload;
 
+pub use error::ForwardError;
 pub use layer::Forwarding;
 
-use super::{Hop, Route, Shares, Unowned};
+use super::{Hop, MAX_FORWARDS, Part, Route, Sharer};
 use crate::{CallError, Node};
 use axum_core::body::Body;
-use connections::{Connections, Failed};
-use hyper::header::{CONNECTION, HeaderMap, HeaderName, TE, TRAILER, TRANSFER_ENCODING, UPGRADE};
-use hyper::{Request, Response, StatusCode, Version};
-use std::sync::Arc;
+use bruit_proto::PeerId;
+use exchange::{Clients, Destination};
+use hyper::header::{HeaderName, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Request, Response, StatusCode};
+use message::{FORWARDS, REFUSED, TARGET};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
+use upload::Upload;
 
-/// The header that names a request's key, unless another is set.
+/// The default header that names a request's key.
 pub const KEY_HEADER: HeaderName = HeaderName::from_static("ring-key");
-/// The header that says how often a request was forwarded.
-const FORWARDS: HeaderName = HeaderName::from_static("ring-passed");
-/// A node that starts has found the others within this.
-const STARTS: Duration = Duration::from_secs(5);
-/// Headers that are of one connection alone (RFC 9110, section 7.6.1).
-const OF_CONNECTION: [HeaderName; 7] = [
-    CONNECTION,
-    HeaderName::from_static("keep-alive"),
-    HeaderName::from_static("proxy-connection"),
-    TE,
-    TRAILER,
-    TRANSFER_ENCODING,
-    UPGRADE,
-];
+/// For this long after the start, a request waits for the node to find an owner.
+const STARTUP_GRACE: Duration = Duration::from_secs(5);
+/// Longer timeouts are shortened to this, ten years, so that clocks do not overflow.
+const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// What forwards requests: a tower `Layer`, or a [proxy](Forward::proxy) before another program. Clones share connections and counts.
+/// Forwards requests, as a tower `Layer` or as a [proxy](Forward::proxy) in front of another program. Clones share their
+/// connections and counts.
 #[derive(Clone, Debug)]
 pub struct Forward {
     key: HeaderName,
-    patience: Duration,
-    shared: Arc<Inner>,
+    timeout: Duration,
+    stream_timeout: Duration,
+    upstream_keepalive: Duration,
+    serves_while_draining: bool,
+    clients: Arc<OnceLock<Clients>>,
+    shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct Shared {
     name: String,
-    shares: watch::Receiver<Arc<Shares>>,
+    /// The hash of the cluster's label.
+    cluster: PeerId,
+    addresses: Vec<IpAddr>,
+    part: Part,
     started: Instant,
-    connections: Connections,
     counts: [AtomicU64; 4],
+}
+
+impl Shared {
+    /// The value of the header `Ring-Target` for a member of this cluster.
+    fn target(&self, member: PeerId) -> HeaderValue {
+        format!("{:016x}/{:016x}", self.cluster.0, member.0).try_into().expect("hexadecimal digits")
+    }
+
+    /// Whether a member accepts requests on loopback although it appears to run on another host.
+    fn is_remote_loopback(&self, member: &Sharer) -> bool {
+        let is_remote = |ip: IpAddr| !ip.to_canonical().is_loopback() && !self.addresses.contains(&ip);
+        member.serves.is_some_and(|at| at.ip().to_canonical().is_loopback())
+            && member.record.addresses().iter().all(|at| is_remote(at.ip()))
+    }
 }
 
 /// What became of a request, in the order of [`Forward::counts`].
@@ -75,68 +96,68 @@ enum Outcome {
     Failed,
 }
 
-/// Why a request has no answer.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ForwardError {
-    /// It lacks this header.
-    #[error("name the key of this request in its header `{0}`")]
-    NoKey(HeaderName),
-    /// Nobody owns any key.
-    #[error(transparent)]
-    Unowned(#[from] Unowned),
-    /// Nobody took it: who was tried, where, and what became of that.
-    #[error("no owner of this key can be reached: {}", .0.join("; "))]
-    Unreachable(Vec<String>),
-    /// The connection to this owner broke; it may have acted on the request.
-    #[error("{0} had the request and has not answered: {1}")]
-    Broken(String, hyper::Error),
-    /// This owner is too slow; it may act on the request.
-    #[error("{0} has not answered within {1:?}")]
-    Late(String, Duration),
-}
-
-impl ForwardError {
-    /// What the client is answered, and a name for programs that never changes its meaning.
-    pub fn code(&self) -> (StatusCode, &'static str) {
-        match self {
-            ForwardError::NoKey(_) => (StatusCode::BAD_REQUEST, "no-key"),
-            ForwardError::Unowned(_) => (StatusCode::SERVICE_UNAVAILABLE, "no-owner"),
-            ForwardError::Unreachable(_) => (StatusCode::BAD_GATEWAY, "owners-unreachable"),
-            ForwardError::Broken(..) => (StatusCode::BAD_GATEWAY, "broken-off"),
-            ForwardError::Late(..) => (StatusCode::GATEWAY_TIMEOUT, "timeout"),
-        }
-    }
-}
-
-/// What came of trying one owner.
+/// The result of trying one owner.
 enum Attempt {
     Answered(Response<Body>),
-    /// The request, for the next owner, and why.
-    Skipped(Request<Body>, String),
+    /// The next owner may be tried. Holds the reason.
+    Skipped(String),
 }
 
 impl Forward {
-    /// By this node's ring. It does not keep the node running.
+    /// Creates a forwarder that routes by this node's ring. It does not keep the node running.
     ///
     /// # Errors
     /// [`CallError::NoRing`].
     pub fn new(node: &Node) -> Result<Forward, CallError> {
-        let (name, shares, started) = (node.name().into(), node.ring().watch()?.0, Instant::now());
-        let shared = Inner { name, shares, started, connections: Connections::default(), counts: Default::default() };
-        Ok(Forward { key: KEY_HEADER, patience: Duration::from_secs(60), shared: Arc::new(shared) })
+        let shared = Shared {
+            name: node.name().into(),
+            cluster: PeerId::named(node.handle().cluster_label()),
+            addresses: node.advertised().iter().map(|at| at.ip()).collect(),
+            part: node.ring().watch()?.0,
+            started: Instant::now(),
+            counts: Default::default(),
+        };
+        Ok(Forward {
+            key: KEY_HEADER,
+            timeout: Duration::from_secs(60),
+            stream_timeout: MAX_TIMEOUT,
+            upstream_keepalive: Duration::from_secs(1),
+            serves_while_draining: false,
+            clients: Arc::default(),
+            shared: Arc::new(shared),
+        })
     }
 
-    /// The header that names a request's key, the same on all nodes; [`KEY_HEADER`] unless set.
+    /// Sets the header that names a request's key, which must be the same on all nodes. The default is [`KEY_HEADER`].
     #[must_use]
     pub fn key_header(self, key: HeaderName) -> Forward {
         Forward { key, ..self }
     }
 
-    /// An owner's answer begins within this, a minute unless set; its body may take any time.
+    /// Sets how long a request may make no progress before its response begins. The default is a minute.
     #[must_use]
-    pub fn timeout(self, patience: Duration) -> Forward {
-        Forward { patience, ..self }
+    pub fn timeout(self, timeout: Duration) -> Forward {
+        Forward { timeout: timeout.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
+    }
+
+    /// Sets how long a response body or an upgraded connection may be idle. By default there is no limit.
+    #[must_use]
+    pub fn stream_timeout(self, timeout: Duration) -> Forward {
+        Forward { stream_timeout: timeout.min(MAX_TIMEOUT), ..self }
+    }
+
+    /// Sets how long an idle connection to the upstream program is reused; zero disables reuse. It must be shorter than the
+    /// program's own keep-alive timeout. The default is a second.
+    #[must_use]
+    pub fn upstream_keepalive(self, keepalive: Duration) -> Forward {
+        Forward { upstream_keepalive: keepalive.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
+    }
+
+    /// For a server that shuts down together with its node. Once the node has left, requests go to other owners; with this, a
+    /// former owner still serves those that no other member accepts.
+    #[must_use]
+    pub fn serve_while_draining(self) -> Forward {
+        Forward { serves_while_draining: true, ..self }
     }
 
     /// How many requests were `served` here, `forwarded` to another member, or have `failed`; and how often an owner was `skipped`.
@@ -145,75 +166,113 @@ impl Forward {
         std::array::from_fn(|i| (names[i], self.shared.counts[i].load(Relaxed)))
     }
 
-    /// Brings a request to its owner; this node's own go to the program at `upstream`, `host:port`.
+    /// Forwards a request to its owner. Those for this node's keys go to the program at `upstream`, given as `host:port`.
     ///
     /// # Errors
     /// [`ForwardError`].
     ///
-    /// Cancellation: the owner may have the request.
+    /// Cancellation: the connection is closed, and the owner may have received the request.
     pub async fn proxy(&self, upstream: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
-        self.serve(request, |request| self.attempt(&self.shared.name, upstream, request)).await
+        let here = |request: Parts, upload: Upload| async move {
+            let to = Destination { name: &self.shared.name, address: upstream, member: None, forwards: None };
+            self.exchange(to, &request, &upload).await
+        };
+        self.serve(request, here).await
     }
 
-    /// Brings a request to `host:port`, whatever its key: to a further owner that keeps a copy, for example.
+    /// Sends a request to `host:port` regardless of its key, for example to a further owner that keeps a copy.
     ///
     /// # Errors
     /// [`ForwardError`].
     ///
-    /// Cancellation: the server may have the request.
-    pub async fn send(&self, to: &str, mut request: Request<Body>) -> Result<Response<Body>, ForwardError> {
-        request.headers_mut().insert(FORWARDS, super::MAX_FORWARDS.into());
-        match self.attempt("the server", to, request).await? {
+    /// Cancellation: the connection is closed, and the server may have received the request.
+    pub async fn send(&self, to: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
+        let (request, body) = request.into_parts();
+        let to = Destination { name: "the server", address: to, member: None, forwards: Some(MAX_FORWARDS) };
+        match self.exchange(to, &request, &Upload::new(body)).await? {
             Attempt::Answered(response) => Ok(response),
-            Attempt::Skipped(_, why) => Err(ForwardError::Unreachable(vec![why])),
+            Attempt::Skipped(reason) => Err(ForwardError::Unreachable(vec![reason])),
         }
     }
 
-    fn count(&self, done: Outcome) {
-        self.shared.counts[done as usize].fetch_add(1, Relaxed);
+    fn count(&self, outcome: Outcome) {
+        self.shared.counts[outcome as usize].fetch_add(1, Relaxed);
     }
 
-    async fn serve<F>(&self, request: Request<Body>, here: impl FnMut(Request<Body>) -> F) -> Result<Response<Body>, ForwardError>
+    /// Routes a request. `here` serves it on this node.
+    async fn serve<F>(&self, request: Request<Body>, here: impl FnMut(Parts, Upload) -> F) -> Result<Response<Body>, ForwardError>
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
-        self.try_owners(request, here).await.inspect_err(|_| self.count(Outcome::Failed))
+        let (mut request, body) = request.into_parts();
+        let (upload, target) = (Upload::new(body), request.headers.remove(TARGET));
+        let forwards = request.headers.remove(FORWARDS).and_then(|count| count.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let me = PeerId::named(&self.shared.name);
+        let (status, reason) = if target.as_ref().is_some_and(|target| target != self.shared.target(me)) {
+            (StatusCode::MISDIRECTED_REQUEST, format!("the request reached {:?}, another node or cluster", self.shared.name))
+        } else {
+            let error = match self.try_owners(&request, forwards, &upload, here).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            // The sending member goes on with the next owner, unless this node has tried the others itself.
+            match error {
+                ForwardError::Unreachable(reasons) if target.is_some() && forwards >= MAX_FORWARDS => {
+                    (StatusCode::BAD_GATEWAY, reasons.join("; "))
+                }
+                ForwardError::Unowned(_) | ForwardError::Stopped if target.is_some() => (error.code().0, error.to_string()),
+                error => {
+                    self.count(Outcome::Failed);
+                    return Err(error);
+                }
+            }
+        };
+        self.count(Outcome::Failed);
+        upload.discard().await;
+        let mut refusal = Response::new(Body::empty());
+        *refusal.status_mut() = status;
+        let reason = HeaderValue::try_from(reason.replace(char::is_control, " ")).expect("it has no control characters");
+        refusal.headers_mut().insert(REFUSED, reason);
+        Ok(refusal)
     }
 
     async fn try_owners<F>(
         &self,
-        mut request: Request<Body>,
-        mut here: impl FnMut(Request<Body>) -> F,
+        request: &Parts,
+        forwards: u16,
+        upload: &Upload,
+        mut here: impl FnMut(Parts, Upload) -> F,
     ) -> Result<Response<Body>, ForwardError>
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
     {
+        let key = request.headers.get(&self.key).ok_or_else(|| ForwardError::NoKey(self.key.clone()))?;
         let mut skipped = Vec::new();
-        for Hop { route, forwards } in self.hops(request.headers_mut()).await? {
-            let (attempt, done) = match route {
-                Route::Here => {
-                    request.headers_mut().remove(FORWARDS);
-                    (here(request).await?, Outcome::Served)
-                }
+        for Hop { route, forwards } in self.hops(key.as_bytes(), forwards).await? {
+            let (attempt, outcome) = match route {
+                Route::Here => (here(request.clone(), upload.clone()).await?, Outcome::Served),
                 Route::To(owner) => {
-                    request.headers_mut().insert(FORWARDS, forwards.into());
-                    let attempt = match owner.serves {
-                        Some(at) => self.attempt(owner.record.name(), &at.to_string(), request).await?,
-                        None => Attempt::Skipped(request, format!("{} takes no requests", owner.record.name())),
+                    let name = owner.record.name();
+                    let attempt = match owner.serves.map(|at| at.to_string()) {
+                        Some(address) => {
+                            let to = Destination { name, address: &address, member: Some(&owner), forwards: Some(forwards) };
+                            self.exchange(to, request, upload).await?
+                        }
+                        None => Attempt::Skipped(format!("{name} accepts no forwarded requests")),
                     };
                     (attempt, Outcome::Forwarded)
                 }
             };
             match attempt {
                 Attempt::Answered(response) => {
-                    self.count(done);
+                    self.count(outcome);
                     return Ok(response);
                 }
-                Attempt::Skipped(back, why) => {
-                    self.count(Outcome::Skipped);
-                    skipped.push(why);
-                    request = back;
-                }
+                Attempt::Skipped(reason) => skipped.push(reason),
+            }
+            self.count(Outcome::Skipped);
+            if !upload.rewind() {
+                break;
             }
         }
         if skipped.is_empty() {
@@ -222,61 +281,22 @@ impl Forward {
         Err(ForwardError::Unreachable(skipped))
     }
 
-    /// Whom to try. A node that has only just started waits until it knows somebody.
-    async fn hops(&self, headers: &HeaderMap) -> Result<Vec<Hop>, ForwardError> {
-        let key = headers.get(&self.key).ok_or_else(|| ForwardError::NoKey(self.key.clone()))?;
-        let forwards = headers.get(FORWARDS).and_then(|n| n.to_str().ok()?.parse().ok()).unwrap_or(0);
-        let mut shares = self.shared.shares.clone();
+    /// The owners to try, in order. A node that has just started waits until it knows one.
+    async fn hops(&self, key: &[u8], forwards: u16) -> Result<Vec<Hop>, ForwardError> {
+        let (part, mut shares) = (&self.shared.part, self.shared.part.shares.clone());
         loop {
             let hops = shares.borrow_and_update().hops(key, forwards);
-            let found = hops.as_ref().is_ok_and(|hops| !hops.is_empty());
-            if found || !matches!(timeout_at(self.shared.started + STARTS, shares.changed()).await, Ok(Ok(()))) {
+            if part.has_departed() {
+                // The ring of another owner may still name this node, so that owner must not forward the request again.
+                let others = hops.into_iter().flatten().map(|hop| hop.route).filter(|route| *route != Route::Here);
+                let here = (self.serves_while_draining && part.role.borrow().published.owns()).then_some(Route::Here);
+                let hops: Vec<Hop> = others.chain(here).map(|route| Hop { route, forwards: MAX_FORWARDS }).collect();
+                return if hops.is_empty() { Err(ForwardError::Stopped) } else { Ok(hops) };
+            }
+            let is_found = hops.as_ref().is_ok_and(|hops| !hops.is_empty());
+            if is_found || !matches!(timeout_at(self.shared.started + STARTUP_GRACE, shares.changed()).await, Ok(Ok(()))) {
                 return Ok(hops?);
             }
         }
-    }
-
-    async fn attempt(&self, name: &str, at: &str, mut request: Request<Body>) -> Result<Attempt, ForwardError> {
-        strip(request.headers_mut());
-        // A caller that speaks 1.0 is no reason to close the connections behind it, nor is such a program.
-        *request.version_mut() = Version::HTTP_11;
-        let who = || format!("{name} at {at}");
-        match timeout(self.patience, self.shared.connections.send(at, request)).await {
-            Ok(Ok(mut response)) => {
-                strip(response.headers_mut());
-                *response.version_mut() = Version::HTTP_11;
-                Ok(Attempt::Answered(response.map(Body::new)))
-            }
-            Ok(Err(Failed::Unreached(request, why))) => Ok(Attempt::Skipped(*request, format!("{}: {why}", who()))),
-            Ok(Err(Failed::Broken(why))) => Err(ForwardError::Broken(who(), why)),
-            Err(_) => Err(ForwardError::Late(who(), self.patience)),
-        }
-    }
-}
-
-/// Removes what is of one connection alone. Its other end may name more such headers, but not those that proxies write.
-fn strip(headers: &mut HeaderMap) {
-    let named = headers.get_all(CONNECTION).iter().filter_map(|names| names.to_str().ok()).flat_map(|names| names.split(','));
-    let named = named.filter_map(|name| name.trim().parse::<HeaderName>().ok());
-    let named: Vec<HeaderName> = named.filter(|name| name != FORWARDS && name != "x-forwarded-for").collect();
-    named.iter().chain(&OF_CONNECTION).for_each(|name| drop(headers.remove(name)));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_of_a_connection_stays_with_it() {
-        let all = [
-            ("connection", "close, X-Mine, ring-passed"),
-            ("x-mine", "1"),
-            ("te", "trailers"),
-            ("ring-passed", "1"),
-            ("accept", "*/*"),
-        ];
-        let mut headers = all.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-        strip(&mut headers);
-        assert!(headers.len() == 2 && headers.contains_key("accept") && headers.contains_key(FORWARDS), "{headers:?}");
     }
 }

@@ -194,3 +194,39 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
     let (status, why) = ask("/slow", &[("ring-key", &theirs)]).await;
     assert!(status == 504 && why.starts_with("b at "), "{status} {why}");
 }
+
+#[tokio::test]
+async fn a_stopped_node_claims_no_keys() {
+    let a = start("a1", None).await;
+    a.ring().stand(Standing::Ready).await.unwrap();
+    a.stop().await;
+    assert!(matches!(a.ring().route("user-17"), Err(CallError::Stopped(_))));
+    assert!(a.ring().shares().unwrap().ring().is_err());
+}
+
+#[cfg(feature = "testkit")]
+#[test]
+fn simulated_nodes_keep_their_role_across_restarts() {
+    for seed in 0..5 {
+        let config = Config { on_crash: OnCrash::Hold, ..Config::default() };
+        let mut cluster = bruit::testkit::Cluster::new(3).seed(seed).ring(config, Standing::Ready);
+        let restart = |cluster: &mut bruit::testkit::Cluster, seconds| {
+            cluster.run(Duration::from_secs(5));
+            cluster.restart(2);
+            cluster.run(Duration::from_secs(seconds));
+            let me = cluster.protocol(2).swim().me().id();
+            cluster.protocol(2).sharer(me).unwrap().standing
+        };
+        assert_eq!(restart(&mut cluster, 5), Standing::Ready);
+        cluster.command(2, |full, cx| full.command_ring(cx, Standing::Leaving, Some(Duration::from_secs(18)))).unwrap();
+        assert_eq!(restart(&mut cluster, 5), Standing::Leaving);
+        assert_eq!(restart(&mut cluster, 5), Standing::Left, "the drain keeps its deadline");
+        assert_eq!(restart(&mut cluster, 5), Standing::Left);
+        cluster.command(2, |full, cx| full.command_ring(cx, Standing::Ready, None)).unwrap();
+        assert_eq!(restart(&mut cluster, 5), Standing::Ready);
+        cluster.partition(&[2]);
+        assert_eq!(restart(&mut cluster, 60), Standing::Joining, "it has not reached its seed");
+        cluster.heal();
+        cluster.run_until(|world| world.protocol(2).ring_control().unwrap().role().published == Standing::Ready).unwrap();
+    }
+}

@@ -8,7 +8,7 @@ use bruit::ring::{Health, Standing};
 /// Bits of a version that a floating-point number shows exactly.
 const VERSION_BITS: u32 = 48;
 
-pub(super) fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     if agent.settings().ring.is_none() {
         return Ok(());
     }
@@ -31,6 +31,10 @@ pub(super) fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem>
             "Equal on all agents that have the same ring.",
             shares.version() >> (u64::BITS - VERSION_BITS),
         );
+    }
+    if let Some(upstream) = &agent.upstream {
+        let help = "1 if the program at `upstream` accepts connections. If not, start it or correct the setting.";
+        page.gauge("upstream_up", help, u8::from(upstream.problem().await.is_none()));
     }
     if let Some(forward) = &agent.forward {
         page.counters("forwards_total", "Requests to the port that forwards, by what became of them.", "what", forward.counts());

@@ -77,6 +77,18 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::new("upstream", Text, |s, v| read::host_port(v).map(|x| s.upstream = Some(x)))
         .flag("--upstream", "HOST:PORT").takes("`host:port`")
         .help("The program beside this agent, which gets the requests for the agent's own keys"),
+    Setting::new("forward_timeout", Text, |s, v| super::ring::timeout(v).map(|x| s.forward_timeout = x))
+        .default("1m").takes("a time above zero")
+        .help("How long a forwarded request may make no progress, and a client may accept no data"),
+    Setting::new("forward_stream_timeout", Text, |s, v| super::ring::timeout(v).map(|x| s.forward_stream_timeout = x))
+        .default("1h").takes("a time above zero")
+        .help("How long a forwarded response body or WebSocket may be idle"),
+    Setting::new("forward_connections", Number, |s, v| number(v, "a whole number above zero").map(|x: std::num::NonZeroU32| s.forward_connections = x.get() as usize))
+        .default("2048").takes("1 or more")
+        .help("The connections that the forwarder serves at once, up to a third of the limit on open files. Others get 503"),
+    Setting::new("upstream_keepalive", Text, |s, v| span(v).map(|x| s.upstream_keepalive = x))
+        .default("1s").takes("a time")
+        .help("How long an idle connection to `upstream` is reused. Keep it below the program's own keep-alive timeout"),
     Setting::new("key_header", Text, |s, v| read::header(v).map(|x| s.key_header = Some(x)))
         .flag("--key-header", "NAME").default("ring-key").takes("the name of a header")
         .help("The header that names a request's key. The same on all agents"),

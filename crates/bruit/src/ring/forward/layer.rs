@@ -1,5 +1,6 @@
 //! [`Forward`] as middleware of tower, on which axum and others build.
 
+use super::upload::Upload;
 use super::{Attempt, Forward};
 use axum_core::body::Body;
 use axum_core::response::{IntoResponse, Response};
@@ -43,7 +44,8 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let (Forwarding { forward, inner }, request) = (self.clone(), request.map(Body::new));
-        let here = move |request| {
+        let here = move |head, upload: Upload| {
+            let request = Request::from_parts(head, upload.reader(false));
             let mut inner = inner.clone();
             async move {
                 let Ok(()) = poll_fn(|cx| inner.poll_ready(cx)).await;
