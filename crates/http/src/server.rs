@@ -248,3 +248,22 @@ impl hyper::body::Body for AtWork {
         self.body.size_hint()
     }
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    /// The bytes that a connection accepts before a write to a client that reads nothing would block.
+    async fn capacity(purpose: Purpose) -> usize {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut stream, _) = Listener::Tcp(listener).accept(purpose).await.unwrap();
+        let data = vec![0; 16 << 20];
+        std::future::poll_fn(|cx| Pin::new(&mut stream).poll_write(cx, &data)).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_proxy_does_not_cap_its_send_buffer() {
+        assert!(capacity(Purpose::Proxy { write_timeout: WRITE }).await > capacity(Purpose::Api).await);
+    }
+}

@@ -9,6 +9,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::thread;
+use std::time::Duration;
 
 /// Reads up to and including `end`, or to the end of the stream.
 fn read_until(stream: &mut TcpStream, end: &str) -> String {
@@ -132,4 +133,26 @@ fn nginx_stores_uploads_that_other_owners_could_not_take() {
         assert!(stored.starts_with("HTTP/1.1 201"), "{stored}");
         assert!(ask(&at, key, &format!("GET /{key} HTTP/1.1\r\nHost: x"), "").ends_with(&format!("\r\n\r\n{body}")));
     }
+}
+
+#[test]
+fn an_upload_times_out_only_when_it_stops_making_progress() {
+    let machine = Machine::new();
+    let config = machine.path("timeout.toml");
+    std::fs::write(&config, "forward_timeout = \"4s\"\n").unwrap();
+    let (_agents, at) = cluster(&machine, &[&echo()], &["-c", &config]);
+    let head = "POST / HTTP/1.1\r\nHost: x\r\nRing-Key: k\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let (mut stalled, mut steady) = (send(&at, head), send(&at, head));
+    // The steady upload lasts until the other one has timed out, and a little longer.
+    stalled.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+    wait::until("the stalled upload times out", || {
+        steady.write_all(b"1\r\nx\r\n").unwrap();
+        stalled.peek(&mut [0]).is_ok()
+    });
+    assert!(read_until(&mut stalled, "\r\n").starts_with("HTTP/1.1 408"));
+    steady.set_read_timeout(Some(Duration::from_millis(300))).unwrap();
+    assert!(steady.peek(&mut [0]).is_err(), "the steady upload was answered early");
+    steady.set_read_timeout(Some(TIMEOUT)).unwrap();
+    steady.write_all(b"0\r\n\r\n").unwrap();
+    assert!(read_until(&mut steady, "\r\n").starts_with("HTTP/1.1 200"));
 }

@@ -7,6 +7,7 @@ mod common;
 mod data;
 mod driver;
 mod examples;
+mod forward;
 mod history;
 mod kv;
 mod kv_api;

@@ -1,5 +1,6 @@
 //! Integration tests of `bruit-ring`.
 
 mod agreement;
+mod control;
 mod rule;
 mod vectors;

@@ -28,6 +28,10 @@ const MEMBER_KEEPALIVE: Duration = Duration::from_secs(5);
 /// TCP keepalive finds the connections to a host that restarted before it was declared dead.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// Linux takes `TCP_USER_TIMEOUT` in 31 bits of milliseconds.
+#[cfg(target_os = "linux")]
+const MAX_USER_TIMEOUT: Duration = Duration::from_secs(86_400);
+
 #[derive(Debug)]
 pub(super) struct Clients {
     members: Client<HttpConnector, Body>,
@@ -42,6 +46,9 @@ impl Clients {
         connector.set_nodelay(true);
         connector.set_keepalive(Some(TCP_KEEPALIVE));
         connector.set_connect_timeout(Some(timeout));
+        // Frees the connection of a cancelled request whose server no longer accepts data.
+        #[cfg(target_os = "linux")]
+        connector.set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
         let client = |keepalive: Duration| {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
@@ -101,7 +108,9 @@ impl Forward {
         let reason = match outcome {
             Ok(response) => match response.headers().get(REFUSED).filter(|_| to.member.is_some()) {
                 None => {
-                    return self.relay(response, &to, request, head, upload).map_err(|why| ForwardError::BadResponse(server, why));
+                    return self
+                        .relay(response, &to, request, head, upload)
+                        .map_err(|why| ForwardError::BadResponse(server, why));
                 }
                 Some(reason) => {
                     let reason = String::from_utf8_lossy(reason.as_bytes()).into_owned();
