@@ -150,3 +150,29 @@ Content-Length: 60000
     ends(&machine.bruit(&["event", "e"]), 0);
     assert!(stream.any(|line| line.expect("a stream is no idle connection").contains("\"e\"")));
 }
+
+/// A mock agent breaks the first stream in the middle of an event, as an agent does when the reader stalls.
+#[test]
+fn monitor_resumes_after_the_last_complete_event() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("agent.sock");
+    let listener = std::os::unix::net::UnixListener::bind(&path).expect("a socket");
+    let agent = std::thread::spawn(move || {
+        let bodies = ["id: 1.1\ndata: {\"n\":1}\n\nid: 1.2\ndata: {", "id: 1.2\ndata: {\"n\":2}\n\n"];
+        bodies.map(|body| {
+            let (mut socket, _) = listener.accept().expect("a client");
+            let mut lines = BufReader::new(socket.try_clone().expect("a socket")).lines().map_while(Result::ok);
+            let mut request = || lines.by_ref().take_while(|line| !line.is_empty()).collect::<Vec<_>>();
+            assert!(request()[0].contains("/livez"));
+            socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").expect("sent");
+            let last_id = request().iter().find_map(|line| line.strip_prefix("last-event-id: ").map(str::to_owned));
+            let head = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
+            write!(socket, "{head}{:x}\r\n{body}\r\n", body.len()).expect("sent");
+            last_id
+        })
+    });
+    let output = Machine::new().bruit(&["monitor", "-o", "jsonl", "--agent", path.to_str().expect("text")]);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "{\"n\":1}\n{\"n\":2}\n");
+    assert_eq!(agent.join().expect("no panic"), [None, Some("1.1".to_owned())]);
+    assert_eq!(output.status.code(), Some(3), "the agent has stopped in the end");
+}
