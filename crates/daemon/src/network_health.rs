@@ -37,6 +37,7 @@ struct Contact {
     is_isolated: bool,
     /// The last failed probe got some response, such as a refused connection, so the network was working.
     peer_was_down: bool,
+    is_partial: bool,
     score: u8,
     slowdown: f64,
 }
@@ -53,6 +54,7 @@ impl Contact {
             has_met: neighbours > 0 || others().any(|member| !member.is_recalled()),
             is_isolated: swim.is_isolated(),
             peer_was_down: swim.last_failure_was_remote(),
+            is_partial: swim.is_partial(),
             score: swim.health(),
             slowdown: swim.slowdown(),
         }
@@ -79,7 +81,9 @@ impl NetworkHealth {
         // If all others are dead, only seed names that lead to nobody prove that they are gone.
         let is_lost = if is_alone { contact.dead > 0 && (!has_no_seed || seeds.is_empty()) } else { contact.is_isolated };
         // With a single silent peer, the peer is as likely at fault as this agent.
-        let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > 1 && !contact.peer_was_down;
+        // Neighbours in a partial view are not probed over TCP, so that evidence is missing and one more must be silent.
+        let tolerated = if contact.is_partial { 2 } else { 1 };
+        let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > tolerated && !contact.peer_was_down;
         let has_joined = has_met || has_no_seed;
 
         let remedy = if has_joined && !is_lost { String::new() } else { remedy(agent, seeds).await? };
@@ -105,6 +109,9 @@ async fn remedy(agent: &Agent, seeds: &[String]) -> Result<String, Stopped> {
         return Ok(problem);
     }
     Ok(match agent.node.last_rejection().await? {
+        Some((address, "packet from myself")) if !agent.node.has_address(address) => {
+            format!("the node at {address} has the same name as this one: give one of them another `node` name")
+        }
         Some((address, reason)) => {
             format!("input from {} is rejected ({reason}): check that all agents have the same keys and label", address.ip())
         }

@@ -72,9 +72,11 @@ impl Failures {
         Some(failure.clone())
     }
 
-    /// The latest rejection that was reported within the last two intervals, and so may still be going on.
+    /// The latest rejection of an unauthenticated sender within the last two intervals. It may still be going on.
     pub(crate) fn last_rejection(&self, now: Time) -> Option<&Failure> {
-        let is_current = |(at, failure): &&(Time, Failure)| failure.exchange == Failure::RECEIVE && now.since(*at) < 2 * INTERVAL;
+        let is_current = |(at, failure): &&(Time, Failure)| {
+            failure.exchange == Failure::RECEIVE && failure.peer.is_none() && now.since(*at) < 2 * INTERVAL
+        };
         self.recent.iter().rfind(is_current).map(|(_, failure)| failure)
     }
 }

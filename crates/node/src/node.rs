@@ -122,7 +122,7 @@ impl<P: Protocol> Node<P> {
         self.effects.diagnostics.as_mut()?.failures.as_mut()?.next()
     }
 
-    /// The latest rejection of a peer's input, if there was one in the last minute.
+    /// The latest rejection of input whose sender could not be verified, if there was one in the last minute.
     pub fn last_rejection(&self, now: Now) -> Option<&Failure> {
         self.effects.diagnostics.as_ref()?.failures.as_ref()?.last_rejection(now.mono)
     }

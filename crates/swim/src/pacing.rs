@@ -95,6 +95,7 @@ impl Swim {
     pub(crate) fn on_late_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
         if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
             let sent = self.active.pacing.overdue.remove(i).sent;
+            self.end_isolation(cx);
             self.on_round_trip(cx, peer, sent);
         }
     }
@@ -113,7 +114,14 @@ impl Swim {
             pacing.samples[1] = pacing.samples[0];
         }
         (pacing.samples[0], pacing.sampled) = (sample, (peer, cx.now));
+        let before = pacing.slowdown;
         self.update_slowdown(cx);
+        // The delay may already be over, as when several peers were paused. Measure again now instead of a long period later.
+        if self.active.pacing.slowdown >= 2 * before && !self.is_leaving() {
+            let seq = self.next_seq();
+            self.send_ping(cx, peer, seq);
+            self.expect_late_ack(peer, seq, cx.now);
+        }
     }
 
     /// Drops an estimate that no peer has confirmed for a long time.
@@ -146,9 +154,7 @@ impl Swim {
             self.active.suspicions.rescale(cx.now, |elapsed| elapsed * new / old);
         }
         self.wait_for_suspicions(cx);
-        if self.probing().is_none() || new > old {
-            cx.set(Timer::Probe, self.probe_period());
-        }
+        cx.set(Timer::Probe, self.probe_period());
     }
 
     /// Whether the limit allows another last call now. If so, the call is counted.

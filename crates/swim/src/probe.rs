@@ -44,8 +44,8 @@ struct Indirect {
     stream: Option<StreamId>,
     /// Neither a datagram nor a stream can reach it any more in this period.
     stream_failed: bool,
-    /// The target's host refused the stream.
-    refused: bool,
+    /// The target's host accepted or refused the connection.
+    host_responded: bool,
     /// What was tried, for whoever asks why.
     steps: Vec<Step>,
 }
@@ -258,13 +258,13 @@ impl Swim {
 
     /// News of the fallback ping's stream.
     pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        if what == StreamNews::Opened {
-            return;
-        }
         let indirect = self.probe.current.as_mut().and_then(|c| c.indirect.as_mut());
         if let Some(indirect) = indirect.filter(|i| i.stream == Some(stream)) {
+            indirect.host_responded |= matches!(what, StreamNews::Opened | StreamNews::Closed(Why::Refused));
+            if what == StreamNews::Opened {
+                return;
+            }
             indirect.stream = None;
-            indirect.refused = what == StreamNews::Closed(Why::Refused);
             indirect.stream_failed = true;
             step(&mut indirect.steps, cx.now, Tried::StreamFailed);
             self.fail_early(cx);
@@ -285,7 +285,8 @@ impl Swim {
         let Some(current) = &mut self.probe.current else { return };
         let target = current.target;
         current.step(cx.now, Tried::Silence);
-        let got_response = current.indirect.as_ref().is_some_and(|indirect| indirect.refused || !indirect.nacks.is_empty());
+        let got_response =
+            current.indirect.as_ref().is_some_and(|indirect| indirect.host_responded || !indirect.nacks.is_empty());
         let (helpers, nacks, steps) =
             current.indirect.take().map_or((0, vec![], vec![]), |i| (i.helpers.len(), i.nacks, i.steps));
         let health = self.health.score();
@@ -356,16 +357,21 @@ impl Swim {
                 self.active.reachability.on_tcp_ack(target);
                 cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
             }
-            self.probe.unanswered = 0;
-            if self.active.isolation.isolated {
-                self.active.isolation.isolated = false;
-                cx.notify(Event::Isolated(false));
-            }
+            self.end_isolation(cx);
             if !second {
                 self.catch_up(cx);
             }
         } else if let Some(peer) = from.peer {
             self.left_word_arrived(cx, peer, seq);
+        }
+    }
+
+    /// A probe was answered, in time or not.
+    pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_, Self>) {
+        self.probe.unanswered = 0;
+        if self.active.isolation.isolated {
+            self.active.isolation.isolated = false;
+            cx.notify(Event::Isolated(false));
         }
     }
 

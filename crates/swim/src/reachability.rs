@@ -37,7 +37,7 @@ pub(crate) struct Reachability {
     accusations: u32,
     /// Acks that arrived by datagram since the first of those accusations.
     acks: u32,
-    /// Whether the last failed probe got a nack or a refused connection.
+    /// Whether the last failed probe got a nack, or a response to its TCP connection.
     pub(crate) got_response: bool,
 }
 
@@ -90,8 +90,8 @@ impl Swim {
         (evidence.accusations >= ACCUSATIONS && evidence.acks >= PROBES && !self.is_empty()).then_some(Unreachable::Address)
     }
 
-    /// Whether the network demonstrably worked during the last failed probe: a helper answered, or the target's host refused the
-    /// connection. A node that has lost all its peers can tell by this whether they crashed or it was cut off.
+    /// Whether the network demonstrably worked during the last failed probe: a helper answered, or the target's host accepted or
+    /// refused the connection. A node that has lost all its peers can tell by this whether they crashed or it was cut off.
     pub fn last_failure_was_remote(&self) -> bool {
         self.active.reachability.got_response
     }

@@ -95,6 +95,19 @@ fn the_cluster_recovers_from_a_starved_link() {
     assert_recovers(&mut world);
 }
 
+/// Their late acks look like slow round trips.
+#[test]
+fn peers_that_were_paused_leave_no_slowdown_behind() {
+    let mut world = agents(3, 6, Links::default());
+    (0..3).for_each(|i| world.start(i));
+    (1..3).for_each(|i| join(&mut world, i, &[0]));
+    world.run(Duration::from_secs(10));
+    (0..2).for_each(|i| world.pause(i, Duration::from_secs(14)));
+    world.run(Duration::from_secs(15));
+    let swim = world.protocol(2).swim();
+    assert_eq!((swim.slowdown(), swim.is_isolated(), swim.last_failure_was_remote()), (1.0, false, true));
+}
+
 /// A round trip of two seconds is twice the probe period.
 #[test]
 fn high_latency_kills_nobody_and_a_crash_is_still_detected() {
