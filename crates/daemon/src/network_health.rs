@@ -104,9 +104,14 @@ impl NetworkHealth {
 
 /// The likeliest remedy for an agent that reaches nobody.
 async fn remedy(agent: &Agent, seeds: &[String]) -> Result<String, Stopped> {
-    let mut addresses = seeds.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok());
-    if let Some(problem) = addresses.find_map(|address| agent.node.loopback_problem(address)) {
-        return Ok(problem);
+    for address in seeds.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok()).filter(|at| !agent.node.has_address(*at)) {
+        let contact = agent.node.handle().contact(address).await?;
+        if let Some(mismatch) = agent.node.handle().mismatch(contact).await? {
+            return Ok(format!("the node at {address} {mismatch}"));
+        }
+        if let Some(problem) = agent.node.loopback_problem(address) {
+            return Ok(problem);
+        }
     }
     Ok(match agent.node.last_rejection().await? {
         Some((address, "packet from myself")) if !agent.node.has_address(address) => {

@@ -50,6 +50,15 @@ impl BlockedDials {
         }
     }
 
+    /// The peer has restarted or moved, so earlier failures say nothing about it.
+    pub(crate) fn forget(&mut self, peer: PeerId) {
+        self.unconfirmed.retain(|(other, _)| *other != peer);
+        self.peers.retain(|other| *other != peer);
+        if self.peers.is_empty() {
+            self.confirmed = 0;
+        }
+    }
+
     /// The running peers that cannot be dialled. Empty unless the fault is established.
     pub(crate) fn peers(&self, now: Time) -> &[PeerId] {
         let holds = self.confirmed >= DIALS && self.last.since(self.first) >= LASTING && now.since(self.last) <= LIFETIME;
@@ -81,6 +90,13 @@ mod tests {
     fn lasting_failures_to_a_running_peer_are_a_fault_until_they_expire() {
         let blocked = after(&[(0, 1), (5, 6), (10, 11)]);
         assert_eq!((blocked.peers(at(12)), blocked.peers(at(72))), (&[PEER][..], &[][..]));
+    }
+
+    #[test]
+    fn a_fault_ends_when_the_peer_is_replaced() {
+        let mut blocked = after(&[(0, 1), (5, 6), (10, 11)]);
+        blocked.forget(PEER);
+        assert!(blocked.peers(at(12)).is_empty());
     }
 
     #[test]

@@ -283,6 +283,11 @@ where
     }
 
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
+        if let Some(diagnostics) = &mut self.diagnostics
+            && self.book.record(peer).map(|old| old.session()) != record.map(|new| new.session())
+        {
+            diagnostics.blocked_dials.forget(peer);
+        }
         self.book.know(peer, record);
         self.envelope.know(peer, record.map(|r| r.session()), self.book.find(peer));
     }

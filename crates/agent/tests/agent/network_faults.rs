@@ -126,6 +126,14 @@ fn a_duplicate_name_is_reported_under_partial_membership() {
 }
 
 #[test]
+fn a_seed_with_the_same_name_is_named_as_the_cause() {
+    let (machine, other) = (Machine::new(), Machine::new());
+    let (_a, seed) = machine.named("a", &[]);
+    let (_twin, _) = other.named("a", &["--join", &seed]);
+    until_health(&other, "a", |health| names(health, "joined", "name"));
+}
+
+#[test]
 fn rejected_packets_are_logged_once_with_their_sender() {
     let machine = Machine::new();
     let (a, address) = machine.named("a", &[]);
