@@ -78,6 +78,14 @@ pub trait Medium {
         Ok(())
     }
 
+    /// Checks that the next process would find this log: that nothing else has deleted or replaced it.
+    ///
+    /// # Errors
+    /// The medium's: it would not.
+    fn verify(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// The size of the reserve, or `None` if [`reserve`](Medium::reserve) was never called on this medium, by any process.
     fn reserved(&mut self) -> Option<usize> {
         None

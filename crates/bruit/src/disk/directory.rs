@@ -10,7 +10,7 @@ const BEGINNING: u64 = 64;
 /// A directory on a disk, this process's alone.
 pub(crate) struct Directory {
     path: PathBuf,
-    _lock: File,
+    lock: File,
     /// Whether there was no lock before.
     made: bool,
 }
@@ -22,6 +22,8 @@ impl Directory {
     /// [`ErrorKind::ResourceBusy`] names the process that has it. [`ErrorKind::Unsupported`] with a text: a later version
     /// wrote there, and nothing was changed.
     pub(crate) fn lock(path: PathBuf) -> io::Result<Directory> {
+        // The process may change its working directory later.
+        let path = std::path::absolute(if path.as_os_str().is_empty() { Path::new(".") } else { &path })?;
         // Before the lock, which leaves a mark.
         check(&path)?;
         make(&path)?;
@@ -40,11 +42,16 @@ impl Directory {
         // For people: a disk that is full is no reason not to start.
         let holder = format!("{}\n", std::process::id());
         let _ = lock.write_all(holder.as_bytes()).and_then(|()| lock.set_len(holder.len() as u64));
-        Ok(Directory { path, _lock: lock, made })
+        Ok(Directory { path, lock, made })
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Fails if the path no longer leads to the directory that was locked.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        verify_identity(&self.lock, &self.path.join(LOCK), None)
     }
 
     /// A later version wrote here after all: the directory is left as it was found. Whoever opens the lock meanwhile leaves
@@ -54,6 +61,32 @@ impl Directory {
             let _ = fs::remove_file(self.path.join(LOCK));
         }
     }
+}
+
+/// Fails unless `path` still leads to the open `file`, and that has the expected length.
+pub(super) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> io::Result<()> {
+    let open = file.metadata()?;
+    let change = match fs::metadata(path) {
+        Ok(named) if !is_same_file(&open, &named) => "replaced",
+        Ok(_) if length.is_some_and(|length| length != open.len()) => "overwritten",
+        Ok(_) => return Ok(()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => "deleted or moved",
+        Err(error) => return Err(error),
+    };
+    let remedy = "move the original back, or restart the node so that its peers restore the data";
+    Err(io::Error::other(format!("{} was {change} while this node was using it; {remedy}", path.display())))
+}
+
+#[cfg(unix)]
+fn is_same_file(a: &fs::Metadata, b: &fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    (a.dev(), a.ino()) == (b.dev(), b.ino())
+}
+
+/// Other systems do not let a directory with a locked file be replaced.
+#[cfg(not(unix))]
+fn is_same_file(_: &fs::Metadata, _: &fs::Metadata) -> bool {
+    true
 }
 
 /// Whether this version may run on the directory: each file there says so by its beginning.

@@ -1,33 +1,44 @@
-use super::directory::{Directory, sync};
+use super::directory::{Directory, sync, verify_identity};
 use super::reserve::Reserve;
 use bruit_store::{Medium, Which};
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-/// Bytes of a log that was replaced that are freed at once: 4 MiB, which takes about 2 ms. A whole one of 1.2 GB took 570 ms, and
-/// its disk wrote nothing else meanwhile.
+/// Bytes of a replaced log that are freed at once: 4 MiB takes metadata 2 ms. Freeing 1.2 GB in one call blocks the disk for 570 ms.
 const RELEASED: u64 = 4 << 20;
+/// An operation that keeps failing in the same way is logged once in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A log in a directory: `NAME`; `NAME.new`, which is being written to take its place; `NAME.damaged`, the last one that had
 /// damaged records; and `NAME.reserve`.
+///
+/// Once the log or its directory has been deleted or replaced, every write fails and the files at these paths are left alone.
 pub(crate) struct Files {
     log: PathBuf,
     new: PathBuf,
     damaged: PathBuf,
     reserve: Reserve,
-    /// Open for appending, once something was.
+    /// The log, held open to recognise it.
+    current: Option<File>,
+    /// The length of the log, unless a failed write has left it unknown.
+    length: Option<u64>,
+    /// Open for appending, after the first append.
     appended: Option<File>,
-    /// Open for reading, once something was.
+    /// Open for reading, after the first read.
     read: Option<(Which, File)>,
     /// The next log, while it is written.
     next: Option<File>,
     /// The log that was replaced, and how much of it is not freed yet.
     old: Option<(File, u64)>,
-    /// Whether the directory may still know the log that was replaced.
-    unsure: bool,
+    /// Whether the rename of the log has not been synchronised yet.
+    is_rename_pending: bool,
+    /// The last logged failure of each operation.
+    failures: BTreeMap<&'static str, (ErrorKind, Instant)>,
     /// Locked as long as its logs are in use.
     dir: Arc<Directory>,
 }
@@ -36,85 +47,139 @@ impl Files {
     /// The log of this name.
     pub(crate) fn new(dir: Arc<Directory>, name: &str) -> Files {
         let path = |end: &str| dir.path().join(format!("{name}{end}"));
-        let (log, new, damaged) = (path(""), path(".new"), path(".damaged"));
-        let reserve = Reserve::new(path(".reserve"));
-        Files { log, new, damaged, reserve, appended: None, read: None, next: None, old: None, unsure: false, dir }
+        // Opened for writing, because an overlay file system replaces a file when it is first written. Other systems than Unix
+        // cannot rename over an open file.
+        let current = if cfg!(unix) { File::options().append(true).open(path("")).ok() } else { None };
+        Files {
+            log: path(""),
+            new: path(".new"),
+            damaged: path(".damaged"),
+            reserve: Reserve::new(path(".reserve")),
+            length: current.as_ref().and_then(length_of),
+            current,
+            appended: None,
+            read: None,
+            next: None,
+            old: None,
+            is_rename_pending: false,
+            failures: BTreeMap::new(),
+            dir,
+        }
     }
 
     fn path(&self, which: Which) -> &Path {
         if which == Which::Log { &self.log } else { &self.damaged }
     }
+
+    fn check_identity(&self) -> io::Result<()> {
+        self.dir.verify()?;
+        self.current.as_ref().map_or(Ok(()), |log| verify_identity(log, &self.log, self.length))
+    }
+
+    fn open_log(&self, options: &OpenOptions) -> io::Result<File> {
+        self.check_identity()?;
+        options.open(&self.log)
+    }
+
+    /// Runs an operation and logs its failure, which the table may handle without reporting it.
+    fn attempt<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Files) -> io::Result<T>) -> io::Result<T> {
+        run(self).inspect_err(|error| {
+            let is_repeat = |(kind, at): &(ErrorKind, Instant)| *kind == error.kind() && at.elapsed() < LOG_INTERVAL;
+            if !self.failures.get(operation).is_some_and(is_repeat) {
+                self.failures.insert(operation, (error.kind(), Instant::now()));
+                tracing::warn!(target: "bruit::disk", operation, file = %self.log.display(), %error, "a disk operation failed");
+            }
+        })
+    }
 }
 
 impl Medium for Files {
     fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
-        match fs::metadata(self.path(which)) {
+        self.attempt("stat", |files| match fs::metadata(files.path(which)) {
             Ok(file) => Ok(Some(usize::try_from(file.len()).map_err(|_| ErrorKind::FileTooLarge)?)),
-            Err(why) if why.kind() == ErrorKind::NotFound => Ok(None),
-            Err(why) => Err(why),
-        }
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        })
     }
 
     fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
-        let mut file = match self.read.take() {
-            Some((open, file)) if open == which => file,
-            _ => File::open(self.path(which))?,
-        };
-        file.seek(SeekFrom::Start(at as u64))?;
-        let read = file.read(into)?;
-        self.read = Some((which, file));
-        Ok(read)
+        self.attempt("read", |files| {
+            let mut file = match files.read.take() {
+                Some((open, file)) if open == which => file,
+                _ => files.check_identity().and_then(|()| File::open(files.path(which)))?,
+            };
+            file.seek(SeekFrom::Start(at as u64))?;
+            let read = file.read(into)?;
+            files.read = Some((which, file));
+            Ok(read)
+        })
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if self.unsure {
-            sync(self.dir.path())?;
-            self.unsure = false;
-        }
-        let mut log = match self.appended.take() {
-            Some(log) => log,
-            None => File::options().append(true).open(&self.log)?,
-        };
-        log.write_all(bytes)?;
-        log.sync_data()?;
-        self.appended = Some(log);
-        Ok(())
+        self.attempt("append", |files| {
+            files.check_identity()?;
+            if files.is_rename_pending {
+                sync(files.dir.path())?;
+                files.is_rename_pending = false;
+            }
+            let mut log = match files.appended.take() {
+                Some(log) => log,
+                None => File::options().append(true).open(&files.log)?,
+            };
+            let before = files.length.take();
+            log.write_all(bytes)?;
+            files.length = before.map(|length| length + bytes.len() as u64);
+            log.sync_data()?;
+            files.appended = Some(log);
+            // Writing to a deleted file succeeds, and the file may have been deleted during the write.
+            files.check_identity()
+        })
     }
 
     fn cut(&mut self, length: usize) -> io::Result<()> {
-        let log = File::options().write(true).open(&self.log)?;
-        log.set_len(length as u64)?;
-        log.sync_all()
+        self.attempt("truncate", |files| {
+            let log = files.open_log(File::options().write(true))?;
+            files.length = None;
+            log.set_len(length as u64)?;
+            files.length = Some(length as u64);
+            log.sync_all()
+        })
     }
 
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let next = match &mut self.next {
-            Some(next) => next,
-            none => none.insert(private(&self.new)?),
-        };
-        next.write_all(bytes)
+        self.attempt("write the new log", |files| {
+            let next = match files.next.take() {
+                Some(next) => next,
+                None => files.check_identity().and_then(|()| private(&files.new))?,
+            };
+            files.next.insert(next).write_all(bytes)
+        })
     }
 
     fn sync_next(&mut self) -> io::Result<()> {
-        self.next.as_ref().map_or(Ok(()), File::sync_all)
+        self.attempt("sync the new log", |files| files.next.as_ref().map_or(Ok(()), File::sync_all))
     }
 
     fn replace(&mut self) -> io::Result<()> {
-        // Elsewhere a file that is open may not be replaced.
-        let old = if cfg!(unix) { File::options().write(true).open(&self.log).ok() } else { None };
-        (self.next, self.appended, self.read) = (None, None, None);
-        fs::rename(&self.new, &self.log)?;
-        self.old = old.and_then(nameless);
-        // From here on it is the log. If this fails, whoever appends tries again.
-        self.unsure = sync(self.dir.path()).is_err();
+        self.attempt("replace", |files| {
+            files.check_identity()?;
+            let next = files.next.take().filter(|_| cfg!(unix));
+            (files.appended, files.read) = (None, None);
+            fs::rename(&files.new, &files.log)?;
+            files.length = next.as_ref().and_then(length_of);
+            files.old = std::mem::replace(&mut files.current, next).and_then(unlinked);
+            Ok(())
+        })?;
+        // The new file is the log from here on. If this fails, the next append tries again.
+        self.is_rename_pending = self.attempt("sync the directory", |files| sync(files.dir.path())).is_err();
         Ok(())
     }
 
     fn release(&mut self) -> bool {
-        if let Some((old, left)) = &mut self.old {
-            *left = left.saturating_sub(RELEASED);
-            if old.set_len(*left).is_err() || *left == 0 {
-                self.old = None;
+        if let Some((old, left)) = self.old.take() {
+            let left = left.saturating_sub(RELEASED);
+            if self.attempt("free the old log", |_| old.set_len(left)).is_ok() && left > 0 {
+                self.old = Some((old, left));
             }
         }
         self.old.is_some()
@@ -122,26 +187,39 @@ impl Medium for Files {
 
     fn discard(&mut self) {
         self.next = None;
-        // Half of it takes room that others need.
-        let _ = fs::remove_file(&self.new);
+        if self.dir.verify().is_ok() {
+            let _ = self.attempt("remove the new log", |files| match fs::remove_file(&files.new) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                removed => removed,
+            });
+        }
     }
 
     fn set_aside(&mut self) -> io::Result<String> {
-        if self.log.try_exists()? {
-            let _ = fs::remove_file(&self.damaged);
-            // A second name needs no room. Where a file has one name alone, it is copied.
-            fs::hard_link(&self.log, &self.damaged).or_else(|_| {
-                fs::copy(&self.log, &self.damaged)?;
-                File::open(&self.damaged)?.sync_all()
-            })?;
-            sync(self.dir.path())?;
-        }
-        Ok(if self.damaged.try_exists()? { self.damaged.display().to_string() } else { String::new() })
+        self.attempt("keep the damaged log", |files| {
+            files.check_identity()?;
+            if files.log.try_exists()? {
+                let _ = fs::remove_file(&files.damaged);
+                // A hard link needs no space, but not every file system has them.
+                fs::hard_link(&files.log, &files.damaged).or_else(|_| {
+                    fs::copy(&files.log, &files.damaged)?;
+                    File::open(&files.damaged)?.sync_all()
+                })?;
+                sync(files.dir.path())?;
+            }
+            Ok(if files.damaged.try_exists()? { files.damaged.display().to_string() } else { String::new() })
+        })
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        File::options().append(true).open(&self.log)?.sync_data()?;
-        sync(self.dir.path())
+        self.attempt("sync", |files| {
+            files.open_log(File::options().append(true))?.sync_data()?;
+            sync(files.dir.path())
+        })
+    }
+
+    fn verify(&mut self) -> io::Result<()> {
+        self.attempt("verify", |files| files.check_identity())
     }
 
     fn reserved(&mut self) -> Option<usize> {
@@ -149,22 +227,33 @@ impl Medium for Files {
     }
 
     fn reserve(&mut self, bytes: usize) -> io::Result<()> {
-        self.reserve.resize(bytes)
+        if self.reserve.size() == Some(bytes) {
+            return Ok(());
+        }
+        self.attempt("resize the reserve", |files| files.check_identity().and_then(|()| files.reserve.resize(bytes)))
     }
 
     fn overwrite(&mut self, at: usize, bytes: &[u8]) -> io::Result<()> {
-        let mut log = File::options().write(true).open(&self.log)?;
-        log.seek(SeekFrom::Start(at as u64))?;
-        log.write_all(bytes)?;
-        log.sync_data()
+        self.attempt("overwrite", |files| {
+            let mut log = files.open_log(File::options().write(true))?;
+            log.seek(SeekFrom::Start(at as u64))?;
+            log.write_all(bytes)?;
+            log.sync_data()
+        })
     }
 
     fn punch_hole(&mut self, range: Range<usize>) -> io::Result<()> {
-        let log = File::options().write(true).open(&self.log)?;
-        punch_hole(&log, range)?;
-        // Some file systems reuse the space only after the change is committed.
-        log.sync_all()
+        self.attempt("punch a hole", |files| {
+            let log = files.open_log(File::options().write(true))?;
+            punch_hole(&log, range)?;
+            // Some file systems reuse the space only after the change is committed.
+            log.sync_all()
+        })
     }
+}
+
+fn length_of(file: &File) -> Option<u64> {
+    file.metadata().ok().map(|metadata| metadata.len())
 }
 
 #[cfg(all(target_os = "linux", feature = "kv"))]
@@ -178,19 +267,19 @@ fn punch_hole(_: &File, _: Range<usize>) -> io::Result<()> {
     Err(ErrorKind::Unsupported.into())
 }
 
-/// This file and its length, if it has no name any more: one that was set aside as well keeps what it has.
+/// The file and its length if it has no name left. A log that was set aside still has one, and must keep its contents.
 #[cfg(unix)]
-fn nameless(file: File) -> Option<(File, u64)> {
-    let about = file.metadata().ok()?;
-    (std::os::unix::fs::MetadataExt::nlink(&about) == 0).then_some((file, about.len()))
+fn unlinked(file: File) -> Option<(File, u64)> {
+    let metadata = file.metadata().ok()?;
+    (std::os::unix::fs::MetadataExt::nlink(&metadata) == 0).then_some((file, metadata.len()))
 }
 
 #[cfg(not(unix))]
-fn nameless(_: File) -> Option<(File, u64)> {
+fn unlinked(_: File) -> Option<(File, u64)> {
     None
 }
 
-/// A new, empty file that only this user may read: who is in a cluster is nobody else's business.
+/// Creates an empty file that only this user can read.
 pub(super) fn private(path: &Path) -> io::Result<File> {
     let _ = fs::remove_file(path);
     let mut options = File::options();

@@ -26,9 +26,6 @@ impl Reserve {
     }
 
     pub(super) fn resize(&mut self, size: usize) -> io::Result<()> {
-        if self.size == Some(size) {
-            return Ok(());
-        }
         let mut file = match File::options().append(true).open(&self.path) {
             Err(why) if why.kind() == ErrorKind::NotFound => private(&self.path)?,
             file => file?,

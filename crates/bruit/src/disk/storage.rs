@@ -4,21 +4,21 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-/// A write that takes longer has failed, for whoever asks: a disk that is merely busy takes a second or two.
-const SLOW: Duration = Duration::from_secs(10);
+/// An operation that takes longer than this counts as a failure. A disk that is merely busy takes a second or two.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What becomes of what a node persists. Without a data directory nothing is lost and nothing fails.
+/// The state of a node's data directory. Without one, nothing is lost and nothing fails.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Storage {
-    /// Batches that were not written, since the node started: its protocols write again what still matters. And how often
-    /// something was damaged that had been written; the log in question was set aside.
+    /// Batches that could not be written since the node started, plus the times that written data was found damaged. Protocols
+    /// write again what still matters.
     pub lost: u64,
-    /// Why nothing can be written now, as the system says it.
+    /// Why nothing can be written now.
     pub failing: Option<String>,
 }
 
-/// What the threads of the disk do.
+/// The state that the disk threads share with the node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Work {
     pub(crate) lost: u64,
@@ -26,39 +26,44 @@ pub(crate) struct Work {
     pub(crate) markers: u64,
     /// The latest damage that was found since the start, with the value of `lost` that identifies it.
     pub(crate) damage: Option<(u64, Damage)>,
-    /// One for each log that there may be.
+    /// One for each possible log.
     pub(crate) logs: [Writing; 2],
 }
 
-/// What one of them does.
-#[derive(Clone, Debug, Default, PartialEq)]
+/// The state of one log's thread.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Writing {
-    /// Why its log cannot be written.
+    /// Why the log cannot be written.
     pub(crate) failing: Option<String>,
-    /// Since when it writes.
-    pub(crate) since: Option<Instant>,
+    /// The running operation and its start. Watchers are not woken when it changes, unless it had stalled.
+    pub(crate) running: Option<(&'static str, Instant)>,
 }
 
 impl Work {
-    fn storage(&self) -> Storage {
-        let slow = |log: &Writing| log.since.is_some_and(|since| since.elapsed() >= SLOW);
-        let why = |log: &Writing| if slow(log) { Some("the disk does not answer".into()) } else { log.failing.clone() };
-        Storage { lost: self.lost, failing: self.logs.iter().find_map(why) }
+    pub(super) fn storage(&self, now: Instant) -> Storage {
+        let failure = |log: &Writing| match log.running {
+            Some((operation, since)) if now >= since + STALL_TIMEOUT => {
+                Some(format!("the disk does not answer: {operation} has been blocked for more than {STALL_TIMEOUT:?}"))
+            }
+            _ => log.failing.clone(),
+        };
+        Storage { lost: self.lost, failing: self.logs.iter().find_map(failure) }
     }
 
-    /// When the next write will have taken too long.
-    fn slow(&self) -> Option<Instant> {
-        self.logs.iter().filter_map(|log| Some(log.since? + SLOW)).filter(|slow| *slow > Instant::now()).min()
+    /// The earliest time after `now` at which an operation can have stalled.
+    fn next_stall(&self, now: Instant) -> Instant {
+        let running = self.logs.iter().filter_map(|log| Some(log.running?.1 + STALL_TIMEOUT));
+        running.filter(|stall| *stall > now).min().unwrap_or(now + STALL_TIMEOUT)
     }
 }
 
-/// Looks at the threads of the disk.
+/// Observes the disk threads.
 #[derive(Clone, Debug)]
 pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<Work>);
 
 impl StorageMonitor {
     pub(crate) fn now(&self) -> Storage {
-        self.0.borrow().storage()
+        self.0.borrow().storage(Instant::now())
     }
 
     /// Waits until damage is found after this call.
@@ -72,19 +77,14 @@ impl StorageMonitor {
     pub(crate) async fn turns(&self, failing: bool) -> Result<Storage, Stopped> {
         let mut work = self.0.clone();
         loop {
-            let (now, slow) = {
-                let work = work.borrow_and_update();
-                (work.storage(), work.slow())
+            let (storage, next_stall) = {
+                let (work, now) = (work.borrow_and_update(), Instant::now());
+                (work.storage(now), work.next_stall(now))
             };
-            if now.failing.is_some() == failing {
-                return Ok(now);
+            if storage.failing.is_some() == failing {
+                return Ok(storage);
             }
-            let changed = match slow {
-                // Nobody tells of a write that does not end.
-                Some(slow) => timeout_at(slow, work.changed()).await.unwrap_or(Ok(())),
-                None => work.changed().await,
-            };
-            changed.map_err(|_| Stopped)?;
+            timeout_at(next_stall, work.changed()).await.unwrap_or(Ok(())).map_err(|_| Stopped)?;
         }
     }
 }

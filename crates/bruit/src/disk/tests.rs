@@ -1,3 +1,5 @@
+mod watching;
+
 use super::*;
 use bruit_store::{Memory, Which};
 use std::future::poll_fn;

@@ -1,25 +1,30 @@
-use super::storage::Writing;
+use super::storage::STALL_TIMEOUT;
 use super::{Outcome, Queued, WAITING, Work};
 use bruit_proto::{Batch, Lost};
 use bruit_store::{Medium, Table};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::Duration;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-/// How often a disk that takes nothing is tried.
-const AGAIN: Duration = Duration::from_secs(1);
+/// The interval between checks whether a failing disk works again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long it writes a log anew before it looks who waits: 2 ms, about what a disk takes for a small batch. So a log that is
-/// written without a pause is written anew in half of the time.
+/// The interval between checks whether an idle log has been deleted or replaced.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long compaction runs before queued batches are written: about as long as a small batch takes. Under constant load,
+/// compaction thus gets half of the time.
 const SLICE: Duration = Duration::from_millis(2);
 
 /// After an attempt to reclaim space fails, the next one waits this many times as long as that attempt took.
 const RECLAIM_BACKOFF: u32 = 9;
 
-/// What the thread of a log works with.
+/// The thread of one log.
 pub(super) struct Writer<M> {
     pub(super) table: Table<M>,
     pub(super) waiting: mpsc::Receiver<Queued>,
@@ -34,19 +39,18 @@ pub(super) struct Writer<M> {
 }
 
 impl<M: Medium> Writer<M> {
-    /// Writes what waits, all of it at once, until the node is gone. In between the log is written anew, a slice at a time.
+    /// Writes the queued batches, all in one record, until the node stops. Compaction runs in between, a slice at a time.
     pub(super) fn run(mut self) {
         let mut taken = Vec::new();
         while self.take(&mut taken) {
-            self.tell(|log| log.since = Some(Instant::now()));
             let receipts: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
-            let kept = self.write(std::mem::take(&mut taken));
-            self.work.send_modify(|work| {
-                work.logs[self.which].since = None;
+            let kept = self.watched("a write", |writer| writer.write(std::mem::take(&mut taken)));
+            self.work.send_if_modified(|work| {
                 for why in kept.iter().filter_map(|kept| kept.as_ref().err()) {
                     work.lost += 1;
                     work.logs[self.which].failing = Some(why.to_string());
                 }
+                kept.iter().any(Result::is_err)
             });
             for (receipt, kept) in receipts.into_iter().zip(kept) {
                 // A node that is gone needs no receipt.
@@ -55,15 +59,20 @@ impl<M: Medium> Writer<M> {
         }
     }
 
-    /// Waits for something to write; false once the node is gone. On a full disk what is small may still find room: it takes
-    /// what it is given again when there is room for a large batch.
+    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit on a full disk, so it counts as
+    /// working again only when there is space for a large one.
     fn take(&mut self, taken: &mut Vec<Queued>) -> bool {
         loop {
-            // Before it looks who waits: or a log that is written without a pause would never be written anew.
-            let goes_on = self.step();
+            // This comes first, or a log under constant load would never be compacted.
+            let is_compacting = self.watched("compaction", Writer::step);
             let failing = self.work.borrow().logs[self.which].failing.is_some();
-            if !goes_on && !failing {
-                return self.waiting.blocking_recv_many(taken, WAITING) > 0;
+            if !is_compacting && !failing {
+                if let Some(count) = self.receive(taken, VERIFY_INTERVAL) {
+                    return count > 0;
+                }
+                let verified = self.watched("a check of the log", |writer| writer.table.medium_mut().verify());
+                self.report(verified);
+                continue;
             }
             match self.waiting.try_recv() {
                 Ok(first) => {
@@ -72,19 +81,35 @@ impl<M: Medium> Writer<M> {
                     return true;
                 }
                 Err(TryRecvError::Disconnected) => return false,
-                Err(TryRecvError::Empty) if failing && !goes_on => {
-                    std::thread::park_timeout(AGAIN);
-                    let room = self.table.has_room();
-                    let room = if self.reclaim(&room, &[]) { self.table.has_room() } else { room };
-                    let failing = room.err().map(|why| why.to_string());
-                    self.tell(|log| log.failing = failing);
+                Err(TryRecvError::Empty) if failing && !is_compacting => {
+                    thread::park_timeout(RETRY_INTERVAL);
+                    let probed = self.watched("a check for free space", Writer::probe);
+                    self.report(probed);
                 }
                 Err(TryRecvError::Empty) => {}
             }
         }
     }
 
-    /// Writes the log anew for a while; whether there is more to do.
+    /// Moves the queued batches to `taken`. Returns their number, which is 0 if the queue is closed, or `None` after the timeout.
+    fn receive(&mut self, taken: &mut Vec<Queued>, timeout: Duration) -> Option<usize> {
+        let (waker, deadline) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now() + timeout);
+        loop {
+            if let Poll::Ready(count) = self.waiting.poll_recv_many(&mut Context::from_waker(&waker), taken, WAITING) {
+                return Some(count);
+            }
+            thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
+        }
+    }
+
+    /// Checks whether a log that failed can be written again.
+    fn probe(&mut self) -> io::Result<()> {
+        self.table.medium_mut().verify()?;
+        let room = self.table.has_room();
+        if self.reclaim(&room, &[]) { self.table.has_room() } else { room }
+    }
+
+    /// Compacts for one slice. Returns whether there is more to do.
     fn step(&mut self) -> bool {
         let begun = Instant::now();
         let mut goes_on = self.table.step();
@@ -161,14 +186,33 @@ impl<M: Medium> Writer<M> {
         reclaimed
     }
 
-    /// Notes what this thread does; who watches is woken if that is news.
-    fn tell(&self, change: impl FnOnce(&mut Writing)) {
+    /// Runs an operation on the disk so that watchers notice if it stalls.
+    fn watched<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Self) -> T) -> T {
+        let since = Instant::now();
         self.work.send_if_modified(|work| {
-            let log = &mut work.logs[self.which];
-            let before = log.clone();
-            change(log);
-            *log != before
+            work.logs[self.which].running = Some((operation, since));
+            false
         });
+        let outcome = run(self);
+        self.work.send_if_modified(|work| {
+            work.logs[self.which].running = None;
+            since.elapsed() >= STALL_TIMEOUT
+        });
+        outcome
+    }
+
+    /// Publishes the outcome of a check.
+    fn report(&self, outcome: io::Result<()>) {
+        let failing = outcome.err().map(|error| error.to_string());
+        self.work.send_if_modified(|work| std::mem::replace(&mut work.logs[self.which].failing, failing.clone()) != failing);
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
     }
 }
 

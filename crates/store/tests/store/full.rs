@@ -20,12 +20,23 @@ struct Disk {
     writes_left: usize,
     written: usize,
     read: usize,
+    /// Whether the log has been synchronised since this was last reset.
+    is_synced: bool,
 }
 
 impl Disk {
     fn new() -> Disk {
         let memory = Memory::default();
-        Disk { memory, capacity: CAPACITY, reserve: None, hole: Some(0), writes_left: usize::MAX, written: 0, read: 0 }
+        Disk {
+            memory,
+            capacity: CAPACITY,
+            reserve: None,
+            hole: Some(0),
+            writes_left: usize::MAX,
+            written: 0,
+            read: 0,
+            is_synced: false,
+        }
     }
 
     fn used(&self) -> usize {
@@ -71,6 +82,10 @@ impl Medium for Disk {
     }
     fn set_aside(&mut self) -> io::Result<String> {
         Ok(String::new())
+    }
+    fn sync(&mut self) -> io::Result<()> {
+        self.is_synced = true;
+        Ok(())
     }
     fn reserved(&mut self) -> Option<usize> {
         self.reserve
@@ -250,4 +265,13 @@ fn a_start_with_enough_space_removes_the_hole() {
     let mut table = open(Disk { capacity: 3 * CAPACITY, ..table.medium().clone() }).0;
     while table.step() {}
     assert!(table.medium().hole == Some(0) && open(table.medium().clone()).1 == rows);
+}
+
+/// After a process crash, the last record may be in the page cache only.
+#[test]
+fn a_log_is_synchronised_before_its_rows_are_returned() {
+    let (mut table, _) = open(Disk::new());
+    table.keep(&[put(1, 10)]).unwrap();
+    let (table, rows) = open(Disk { is_synced: false, ..table.medium().clone() });
+    assert!(rows.len() == 1 && table.medium().is_synced);
 }
