@@ -317,9 +317,8 @@ impl Builder {
         ring.iter().try_for_each(|ring| ring.check(&driver.tags()))?;
         #[cfg(feature = "ring")]
         let ring = ring.map(|config| crate::ring::Setup::new(config, self.ring_standing, &seeds));
-        let first = seeds.iter().find_map(|s| s.parse().ok());
         let by_route = driver.goes_by_route();
-        let bound = driver.towards(first).open().await?;
+        let bound = driver.towards(seeds.clone()).open().await?;
         let read = bound.loader();
         #[cfg(feature = "kv")]
         let load = {
@@ -378,7 +377,7 @@ impl Builder {
             let node = node.sharing(ring);
             let (bound, at) = (node.local_addr(), node.advertised()[0]);
             if by_route && bound.ip().is_unspecified() {
-                tokio::spawn(address::follow(node.handle().orders().clone(), bound, first, at));
+                tokio::spawn(address::follow(node.handle().orders().clone(), bound, seeds.clone(), Arc::clone(node.names()), at));
             }
             if !seeds.is_empty() {
                 if contents.is_new {

@@ -1,5 +1,6 @@
 //! How a node starts: what is bound, who it is, what is spawned.
 
+use crate::address;
 use crate::disk::{Apart, Directory, Disk, Opened, Recovered};
 use crate::encrypt::{Encrypt, Keys};
 use crate::error::StartError;
@@ -64,7 +65,7 @@ pub struct Driver {
     label: String,
     tags: Vec<(String, String)>,
     advertise: Vec<SocketAddr>,
-    towards: Option<SocketAddr>,
+    towards: Vec<String>,
     packet: usize,
     multicast: Option<SocketAddr>,
     keys: Keys,
@@ -84,7 +85,7 @@ impl Driver {
             label: String::new(),
             tags: Vec::new(),
             advertise: Vec::new(),
-            towards: None,
+            towards: Vec::new(),
             packet: 1200,
             multicast: None,
             keys: Keys::None,
@@ -114,7 +115,8 @@ impl Driver {
     }
 
     /// One more address that others reach this node by, in order of preference, up to eight. Port 0 stands for the
-    /// bound port. Without any it is the bound address, or, bound to all interfaces, the one that has the route out.
+    /// bound port. Without any it is the bound address, or, bound to all interfaces, the source address of the route to a
+    /// seed, or else of the default route.
     pub fn advertise(mut self, address: SocketAddr) -> Driver {
         self.advertise.push(address);
         self
@@ -125,9 +127,9 @@ impl Driver {
         self.advertise.is_empty()
     }
 
-    /// Where the way out is sought when bound to all interfaces.
-    pub(crate) fn towards(mut self, somewhere: Option<SocketAddr>) -> Driver {
-        self.towards = somewhere;
+    /// The seeds whose routes select the advertised address of a node that is bound to all interfaces.
+    pub(crate) fn towards(mut self, seeds: Vec<String>) -> Driver {
+        self.towards = seeds;
         self
     }
 
@@ -235,7 +237,7 @@ impl Driver {
         };
         let mut sockets = Sockets::bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
-        let local = self.local(&sockets)?;
+        let local = self.local(sockets.local()).await?;
         let seal = std::mem::take(&mut self.keys).seal(self.encrypt, sockets.local(), local.record.session())?;
         let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
         Ok(Bound { driver: self, dir, sockets, local, settings: Settings { seal, group, ..settings } })
@@ -260,11 +262,11 @@ impl Driver {
         }
     }
 
-    fn local(&self, sockets: &Sockets) -> Result<Local, StartError> {
+    async fn local(&self, bound: SocketAddr) -> Result<Local, StartError> {
         let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
-        addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(sockets.local().port()));
+        addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(bound.port()));
         if addresses.is_empty() {
-            addresses.push(sockets.reachable(self.towards)?);
+            addresses.push(address::initial(bound, &self.towards).await?);
         }
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
         let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);

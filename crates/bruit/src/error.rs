@@ -69,8 +69,10 @@ pub enum StartError {
         /// What the system said.
         r#source: io::Error,
     },
-    /// Bound to all interfaces, and none leads anywhere.
-    #[error("bound to {bound}, but no interface has a route to take an address from: say which one to advertise")]
+    /// The node is bound to all interfaces, and no route selects an address to advertise.
+    #[error(
+        "bound to {bound}, but there is no route to a seed and no default route to take an address from: set the address to advertise"
+    )]
     NoAddress {
         /// Where the sockets are bound.
         bound: SocketAddr,

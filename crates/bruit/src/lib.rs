@@ -91,6 +91,7 @@ mod event;
 mod faults;
 mod handle;
 mod inbox;
+mod interfaces;
 mod ip_multicast;
 #[cfg(feature = "kv")]
 pub mod kv;
@@ -113,6 +114,8 @@ mod starting;
 mod state;
 mod subscribers;
 mod task;
+#[cfg(all(test, target_os = "linux"))]
+mod test_namespace;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod traffic;

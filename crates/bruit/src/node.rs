@@ -120,7 +120,7 @@ impl Node {
         let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.as_ref().to_owned()).collect();
         let (mut addresses, mut failed, mut unresolved) = (Vec::new(), Refusals::default(), None);
         for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
-            match found {
+            match found.into_result() {
                 Ok(found) => {
                     self.names.led(seed, &found);
                     addresses.extend(found);

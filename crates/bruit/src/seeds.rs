@@ -1,7 +1,8 @@
-//! Names of seeds, and where they lead.
+//! Resolves seeds and keeps their addresses current.
 
 use crate::event::Event;
 use crate::handle::Orders;
+use crate::interfaces::Interfaces;
 use crate::node::Node;
 use crate::sockets;
 use bruit_node::MAX_CONTACTS;
@@ -10,25 +11,26 @@ use bruit_stacks::Full;
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Names are looked up again this often: a seed that was replaced has another address.
-const AGAIN: Duration = Duration::from_secs(60);
-/// While no name could be looked up: the network may be just coming up.
-const SOON: Duration = Duration::from_secs(5);
-/// A name is looked up for so long: two servers of which the first is dead, asked twice each, take 20 s (resolv.conf(5)).
-const LOOKUP: Duration = Duration::from_secs(30);
+/// The interval between lookups. A seed that was replaced has another address.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval while no name has resolved, since the network may just be coming up.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Two name servers, of which the first is dead, take 20 s when each is asked twice (resolv.conf(5)).
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Through whom a node tried to join.
+/// A node through which this one tried to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contact {
-    /// Where it is.
+    /// Its address.
     pub address: SocketAddr,
-    /// The name that led there, as it was given; nothing if an address was.
+    /// The seed name that resolved to the address, or `None` if the seed was an address.
     pub seed: Option<Arc<str>>,
 }
 
@@ -41,7 +43,7 @@ impl fmt::Display for Contact {
     }
 }
 
-/// Which names led where: of as many addresses as the node keeps contacts.
+/// The seed name of each resolved address, for as many addresses as the node keeps contacts.
 #[derive(Debug, Default)]
 pub(crate) struct Names(Mutex<VecDeque<(SocketAddr, Arc<str>)>>);
 
@@ -50,7 +52,7 @@ impl Names {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// This seed leads there.
+    /// Records the addresses that a seed resolved to.
     pub(crate) fn led(&self, seed: &str, addresses: &[SocketAddr]) {
         let mut all = self.all();
         all.retain(|(address, _)| !addresses.contains(address));
@@ -60,6 +62,10 @@ impl Names {
         }
         let many = all.len().saturating_sub(MAX_CONTACTS);
         all.drain(..many);
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
+        self.all().iter().map(|(address, _)| *address).collect()
     }
 
     pub(crate) fn contact(&self, address: SocketAddr) -> Contact {
@@ -72,63 +78,120 @@ impl Names {
 pub(crate) struct OwnAddresses {
     bound: SocketAddr,
     advertised: Vec<SocketAddr>,
+    /// Set if the node is bound to all interfaces.
+    interfaces: Option<Interfaces>,
 }
 
 impl OwnAddresses {
     pub(crate) fn of(node: &Node) -> OwnAddresses {
-        OwnAddresses { bound: node.local_addr(), advertised: node.advertised().to_vec() }
+        let mut own = OwnAddresses { bound: node.local_addr(), advertised: node.advertised().to_vec(), interfaces: None };
+        own.refresh();
+        own
+    }
+
+    /// Reads the machine's addresses again.
+    pub(crate) fn refresh(&mut self) {
+        self.interfaces = self.bound.ip().is_unspecified().then(Interfaces::read);
     }
 
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
-        let is_wildcard = self.bound.ip().is_unspecified() && self.bound.port() == address.port();
-        address == self.bound || self.advertised.contains(&address) || (is_wildcard && is_local(address).unwrap_or(false))
+        let is_local = |interfaces: &Interfaces| self.bound.port() == address.port() && interfaces.contains(address.ip());
+        address == self.bound || self.advertised.contains(&address) || self.interfaces.as_ref().is_some_and(is_local)
     }
 }
 
-/// Whether this machine has the address, in which case packets to it would also leave from it. None is sent.
-fn is_local(address: SocketAddr) -> io::Result<bool> {
-    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let probe = UdpSocket::bind((any, 0))?;
-    probe.connect(address)?;
-    Ok(probe.local_addr()?.ip() == address.ip())
+/// The outcome of resolving a seed. A service has both addresses and an error if only some of its targets resolve.
+#[derive(Debug, Default)]
+pub(crate) struct Lookup {
+    pub(crate) addresses: Vec<SocketAddr>,
+    error: Option<io::Error>,
 }
 
-/// The addresses behind a seed: `host:port`, or with the feature `srv` a service's name, as `_bruit._udp.example.org`.
+impl Lookup {
+    /// Whether the addresses are all that exist. Only the answer that a name does not exist rules out a node behind it.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.error.as_ref().is_none_or(|error| error.kind() == ErrorKind::NotFound)
+    }
+
+    /// The addresses, or the error if there are none.
+    pub(crate) fn into_result(self) -> io::Result<Vec<SocketAddr>> {
+        match self.error {
+            _ if !self.addresses.is_empty() => Ok(self.addresses),
+            Some(error) => Err(error),
+            None => Err(io::Error::new(ErrorKind::NotFound, "no address behind this name")),
+        }
+    }
+
+    #[cfg(feature = "srv")]
+    pub(crate) fn merge(&mut self, other: Lookup) {
+        if self.is_complete() && other.error.is_some() {
+            self.error = other.error;
+        }
+        self.addresses.extend(other.addresses);
+    }
+
+    /// Runs a step of a lookup, which fails at the deadline.
+    pub(crate) async fn before<T>(deadline: Instant, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no name server answered in time"));
+        timeout_at(deadline, step).await.unwrap_or_else(late)
+    }
+}
+
+impl From<io::Result<Vec<SocketAddr>>> for Lookup {
+    fn from(result: io::Result<Vec<SocketAddr>>) -> Lookup {
+        match result {
+            Ok(addresses) => Lookup { addresses, error: None },
+            Err(error) => Lookup { addresses: Vec::new(), error: Some(error) },
+        }
+    }
+}
+
+/// The addresses behind a seed: `host:port`, or with the feature `srv` a service's name, as `_bruit._udp.example.org`. If only some
+/// targets of a service resolve, their addresses are returned.
 ///
 /// # Errors
 /// [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
 ///
 /// Cancellation: nothing happened.
 pub async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
-    #[cfg(feature = "srv")]
-    if crate::srv::is_service(seed) {
-        let mut found = Vec::new();
-        let mut last = None;
-        for node in crate::srv::nodes(seed).await? {
-            match sockets::resolve(&node).await {
-                Ok(addresses) => found.extend(addresses),
-                Err(error) => last = Some(error),
-            }
-        }
-        return last.filter(|_| found.is_empty()).map_or(Ok(found), Err);
-    }
-    sockets::resolve(seed).await
+    lookup(seed.into(), Instant::now() + LOOKUP_TIMEOUT).await.into_result()
 }
 
-/// Looks up all of them at once, each until `end` at the latest.
-pub(crate) async fn resolve_all(seeds: &[String], end: Instant) -> Vec<io::Result<Vec<SocketAddr>>> {
-    let late = |_| Err(io::Error::new(ErrorKind::TimedOut, "no name server answers in time"));
-    let look_up = |seed: String| tokio::spawn(async move { timeout_at(end, resolve(&seed)).await.unwrap_or_else(late) });
-    let lookups: Vec<_> = seeds.iter().cloned().map(look_up).collect();
+/// Boxed, so that the resolver is compiled in this crate instead of the caller's.
+fn lookup(seed: String, deadline: Instant) -> Pin<Box<dyn Future<Output = Lookup> + Send>> {
+    Box::pin(async move {
+        #[cfg(feature = "srv")]
+        if crate::srv::is_service(&seed) {
+            return crate::srv::lookup(&seed, deadline).await;
+        }
+        Lookup::before(deadline, sockets::resolve(&seed)).await.into()
+    })
+}
+
+/// Resolves seeds concurrently, and returns their outcomes in order.
+pub(crate) async fn resolve_all(seeds: &[String], deadline: Instant) -> Vec<Lookup> {
+    let tasks: Vec<_> = seeds.iter().map(|seed| tokio::spawn(lookup(seed.clone(), deadline))).collect();
     let mut found = Vec::new();
-    for lookup in lookups {
-        found.push(lookup.await.unwrap_or_else(|error| Err(io::Error::other(error))));
+    for task in tasks {
+        found.push(task.await.unwrap_or_else(|error| Err(io::Error::other(error)).into()));
     }
     found
 }
 
-/// Joins through the seeds, and looks up their names again and again, until the node stops. A name that cannot be looked up
-/// leads where it led.
+impl Node {
+    /// Resolves seeds and returns whether they provably lead to no node but this one. A name that does not exist leads to no node;
+    /// a lookup that fails, even in part, proves nothing.
+    ///
+    /// Cancellation: nothing happened.
+    pub async fn is_only_seed(&self, seeds: &[String]) -> bool {
+        let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
+        let own = OwnAddresses::of(self);
+        lookups.iter().all(|lookup| lookup.is_complete() && lookup.addresses.iter().all(|address| own.contains(*address)))
+    }
+}
+
+/// Joins through the seeds and resolves their names periodically, until the node stops. A name that fails to resolve keeps its
+/// previous addresses.
 pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
     let (orders, subscribers) = (node.handle().orders().clone(), Arc::clone(node.handle().subscribers()));
     let (names, me) = (Arc::clone(node.names()), node.advertised().to_vec());
@@ -141,9 +204,14 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
             return;
         }
         while !seeds.is_empty() {
-            for (i, found) in resolve_all(&seeds, Instant::now() + LOOKUP).await.into_iter().enumerate() {
-                match found {
-                    Ok(found) => {
+            for (i, found) in resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await.into_iter().enumerate() {
+                let is_complete = found.is_complete();
+                match found.into_result() {
+                    Ok(mut found) => {
+                        if !is_complete {
+                            led[i].retain(|address| !found.contains(address));
+                            found.extend(led[i].iter().take(MAX_CONTACTS.saturating_sub(found.len())));
+                        }
                         names.led(&seeds[i], &found);
                         led[i] = found;
                     }
@@ -154,7 +222,7 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
                 }
             }
             let all: Vec<SocketAddr> = addresses.iter().chain(led.iter().flatten()).copied().collect();
-            let wait = if led.iter().all(Vec::is_empty) { SOON } else { AGAIN };
+            let wait = if led.iter().all(Vec::is_empty) { RETRY_INTERVAL } else { REFRESH_INTERVAL };
             if set_seeds(&orders, &me, &all).await.is_err() {
                 return;
             }
@@ -169,7 +237,7 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
     }
 }
 
-/// The seeds lead to these addresses now, and not to those before; one's own is none.
+/// Replaces the node's seed addresses, leaving out its own.
 async fn set_seeds(node: &Orders<Full>, me: &[SocketAddr], addresses: &[SocketAddr]) -> Result<(), crate::Stopped> {
     let others: Vec<SocketAddr> = addresses.iter().filter(|at| !me.contains(at)).copied().collect();
     node.order(move |node, now| {
@@ -179,7 +247,7 @@ async fn set_seeds(node: &Orders<Full>, me: &[SocketAddr], addresses: &[SocketAd
     .await
 }
 
-/// Hands these addresses to the node to join through; the contacts that stand for them, in order.
+/// Starts a join through these addresses. Returns their contact ids, in order.
 pub(crate) async fn join(node: &Orders<Full>, addresses: Vec<SocketAddr>) -> Result<Vec<PeerId>, crate::Stopped> {
     node.order(move |node, now| {
         let contacts: Vec<PeerId> = addresses.into_iter().map(|at| node.contact(at)).collect();

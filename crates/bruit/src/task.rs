@@ -406,7 +406,7 @@ impl<P: Stack, E: Told> Task<P, E> {
         if self.faults.loses(to, Direction::Out) {
             return meter.packets_faulted.add(1);
         }
-        match self.sockets.udp.try_send_to(bytes, self.sockets.outward(to)) {
+        match self.sockets.send(bytes, to) {
             Ok(n) => {
                 meter.packets_out.add(1);
                 meter.packet_bytes_out.add(n);

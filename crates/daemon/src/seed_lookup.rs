@@ -1,18 +1,17 @@
-//! Whether anybody else is behind the seeds. It is looked up when somebody asks, and kept for a while.
+//! Whether the seeds lead to another node. They are resolved on demand, and the answer is cached briefly.
 
 use bruit::Node;
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// An answer holds for so long: as long as a name server's records of pods.
-const FRESH: Duration = Duration::from_secs(5);
-/// Whoever asks waits so long for a name server, then takes the last answer: a probe of Kubernetes waits a second.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long an answer is cached, which matches the TTL of pod records in Kubernetes.
+const CACHE_TTL: Duration = Duration::from_secs(5);
+/// How long a caller waits for a lookup before it uses the previous answer. A Kubernetes probe times out after a second.
+const LOOKUP_WAIT: Duration = Duration::from_millis(500);
 
-/// What is known of those behind the seeds.
+/// The cached answer.
 #[derive(Default)]
 pub(super) struct SeedLookup(watch::Sender<Cached>);
 
@@ -31,25 +30,19 @@ impl SeedLookup {
             return Some(false);
         }
         let due = self.0.send_if_modified(|seen| {
-            let due = !seen.looking && seen.at.is_none_or(|at| at.elapsed() > FRESH);
+            let due = !seen.looking && seen.at.is_none_or(|at| at.elapsed() > CACHE_TTL);
             seen.looking |= due;
             due
         });
         if due {
             let (seed_lookup, node, seeds) = (Arc::clone(self), node.clone(), seeds.to_vec());
             tokio::spawn(async move {
-                let mut others = false;
-                for seed in &seeds {
-                    others |= match bruit::resolve(seed).await {
-                        Ok(found) => found.iter().any(|address| !node.has_address(*address)),
-                        Err(error) => error.kind() != ErrorKind::NotFound,
-                    };
-                }
+                let others = !node.is_only_seed(&seeds).await;
                 seed_lookup.0.send_replace(Cached { looking: false, at: Some(Instant::now()), others: Some(others) });
             });
         }
         let mut seen = self.0.subscribe();
-        let _ = timeout(PATIENCE, seen.wait_for(|seen| !seen.looking)).await;
+        let _ = timeout(LOOKUP_WAIT, seen.wait_for(|seen| !seen.looking)).await;
         seen.borrow().others
     }
 }

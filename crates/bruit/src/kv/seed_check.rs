@@ -9,7 +9,6 @@ use crate::subscribers::Events;
 use bruit_stacks::Full;
 use bruit_stacks::kv::SyncState;
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -40,9 +39,9 @@ impl SeedCheck {
     /// Looks the seeds up and checks them until the next lookup is due. Returns whether to continue.
     async fn round(&mut self) -> Result<bool, Stopped> {
         let lookups = resolve_all(&self.seeds, Instant::now() + LOOKUP_TIMEOUT).await;
-        // Only the answer that a name does not exist rules out a node behind it.
-        let is_unresolved = lookups.iter().any(|lookup| lookup.as_ref().is_err_and(|error| error.kind() != ErrorKind::NotFound));
-        let seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().flatten().collect();
+        self.own.refresh();
+        let is_unresolved = lookups.iter().any(|lookup| !lookup.is_complete());
+        let seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().map(|lookup| lookup.addresses).collect();
         let (end, mut has_asked) = (Instant::now() + LOOKUP_INTERVAL, false);
         while Instant::now() < end {
             let members = self.member_addresses().await?;
