@@ -19,6 +19,8 @@ pub(crate) struct Neighbour {
     pub(crate) pings: u32,
     /// When the last of them should be answered.
     pub(crate) due: Time,
+    /// Whether it has yet to confirm this node's new address.
+    pub(crate) has_old_address: bool,
 }
 
 /// Somebody whom this node asked to be its neighbour.
@@ -248,6 +250,7 @@ impl HyParView {
             return cx.reject(from, "asks in another's name");
         }
         let peer = card.id();
+        self.update_address(cx, &card);
         let known = self.is_linked(peer) || self.accepted.iter().any(|accepted| accepted.card.id() == peer);
         if !known {
             let is_free = self.links.len() + self.accepted.len() < self.config.active;
@@ -262,6 +265,31 @@ impl HyParView {
         }
         let others = self.others(cx, peer);
         cx.reply(from.path, Message::Accept(self.card.clone(), others));
+    }
+
+    /// Takes the address of a neighbour, or of an accepted node, from a card that the node itself sent. Its messages keep the link
+    /// alive wherever they come from, so failure detection would never remove the old address.
+    fn update_address(&mut self, cx: Cx<'_, '_>, card: &Card) {
+        let peer = card.id();
+        if let Some(accepted) = self.accepted.iter_mut().find(|accepted| accepted.card.id() == peer) {
+            accepted.card = card.clone();
+        }
+        if let Ok(i) = self.find(peer)
+            && !self.links[i].card.has_addresses_of(card)
+        {
+            self.links[i].card = card.clone();
+            if !cx.peers.contains(peer) {
+                cx.know(peer, Some(&card.record()));
+            }
+            self.tell(cx, peer, Change::Changed);
+        }
+    }
+
+    /// Repeats the neighbour request, which carries this node's card, to the neighbours that have its old address.
+    pub(crate) fn announce_address(&self, cx: Cx<'_, '_>) {
+        for link in self.links.iter().filter(|link| link.has_old_address) {
+            cx.send(link.card.id(), Message::Neighbour { card: self.card.clone(), priority: Priority::Low, room: None });
+        }
     }
 
     /// Whether a neighbour will make room for whoever asks: one that is silent for anybody, another for who has high priority.
@@ -305,6 +333,12 @@ impl HyParView {
     pub(crate) fn on_accept(&mut self, cx: Cx<'_, '_>, from: Origin, card: Card, others: Vec<Card>) {
         if from.peer != Some(card.id()) {
             return cx.reject(from, "accepts in another's name");
+        }
+        self.update_address(cx, &card);
+        if let Ok(i) = self.find(card.id())
+            && std::mem::take(&mut self.links[i].has_old_address)
+        {
+            return;
         }
         let Some(Invited { wanted, gives, .. }) = self.answered(card.id()) else { return };
         let (peer, room) = (card.id(), if gives.is_none() { Some(card.clone()) } else { None });
@@ -366,7 +400,10 @@ impl HyParView {
             self.crossings = CROSSINGS;
         }
         let at = self.find(peer).unwrap_or_else(|at| at);
-        self.links.insert(at, Neighbour { card, since: cx.now, heard: cx.now, links: 1, pings: 0, due: cx.now });
+        self.links.insert(
+            at,
+            Neighbour { card, since: cx.now, heard: cx.now, links: 1, pings: 0, due: cx.now, has_old_address: false },
+        );
         self.refusals = 0;
         self.counters.linked += 1;
         self.tell(cx, peer, Change::Up);

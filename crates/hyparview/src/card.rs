@@ -39,6 +39,11 @@ impl Card {
         Arc::new(Record::decode(&mut Reader::new(&self.bytes)).expect("a card is a record, written or read before"))
     }
 
+    /// Whether both cards have the same addresses.
+    pub(crate) fn has_addresses_of(&self, other: &Card) -> bool {
+        self == other || self.record().addresses() == other.record().addresses()
+    }
+
     /// What it takes in memory beside itself, in bytes.
     pub(crate) fn heap(&self) -> usize {
         self.bytes.len() + OVERHEAD

@@ -39,6 +39,7 @@ impl HyParView {
         cx.set(Timer::Beat, every);
         self.spent = crate::Spent::default();
         self.ping(cx, |link| link.pings == 0 && now.since(link.heard) >= every);
+        self.announce_address(cx);
         self.refill(cx);
         self.looks += 1;
         if self.looks.is_multiple_of(LOOK) {

@@ -238,10 +238,15 @@ impl HyParView {
         }
     }
 
-    /// This node's own record is another now. Its neighbours hear of it when they meet it anew.
+    /// Replaces this node's own record. New addresses are announced to each neighbour until it confirms them.
     pub fn set_record(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         cx.know(self.id(), Some(&record));
-        (self.card, self.record) = (Card::of(&record), record);
+        let old = std::mem::replace(&mut self.card, Card::of(&record));
+        self.record = record;
+        if !old.has_addresses_of(&self.card) {
+            self.links.iter_mut().for_each(|link| link.has_old_address = true);
+            self.announce_address(cx);
+        }
     }
 
     fn id(&self) -> PeerId {

@@ -387,11 +387,13 @@ pub(crate) trait Whole: Protocol {
         match event {
             hyparview::Event::Peer { peer, change } if is_partial => {
                 let card = self.core().view().and_then(|view| view.neighbours().find(|card| card.id() == peer)).cloned();
-                self.with_swim(cx, |swim, cx| match card.filter(|_| change == Change::Up) {
+                self.with_swim(cx, |swim, cx| match card.filter(|_| matches!(change, Change::Up | Change::Changed)) {
                     Some(card) => swim.show(cx, card.record()),
                     None => swim.hide(cx, peer, change),
                 });
             }
+            // Membership has the record of every node.
+            hyparview::Event::Peer { change: Change::Changed, .. } => {}
             hyparview::Event::Peer { peer, change } => {
                 self.core_mut().swim.set_beside(peer, change);
                 // By the first of them this node is in the cluster, whoever of all members it meets later.

@@ -82,9 +82,10 @@ impl Swim {
     /// Somebody is a neighbour from now on.
     pub fn show(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         let peer = record.id();
+        let has_moved = self.member(peer).is_some_and(|old| old.is_live() && old.record.addresses() != record.addresses());
         self.members.remove(peer);
         self.members.insert(record, 0, Status::Alive, cx.now);
-        cx.notify(Event::Peer { peer, change: Change::Up });
+        cx.notify(Event::Peer { peer, change: if has_moved { Change::Changed } else { Change::Up } });
         self.flush(cx);
     }
 

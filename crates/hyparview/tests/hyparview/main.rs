@@ -1,5 +1,6 @@
 //! Integration tests of `bruit-hyparview`.
 
+mod address;
 mod common;
 mod laws;
 mod paper;
