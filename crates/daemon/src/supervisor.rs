@@ -1,11 +1,13 @@
-//! What the service manager is told: `sd_notify`, where it asked for it, nothing elsewhere. It may be slow to read.
+//! Notifies the service manager as sd_notify(3) describes, if `NOTIFY_SOCKET` is set. A slow manager does not block the agent.
 
 use super::health::Health;
 use super::outbox::Outbox;
 use crate::agent::{Agent, Phase};
 use bruit_observer::census;
 use sd_notify::NotifyState;
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::interval;
@@ -14,20 +16,31 @@ use tracing::warn;
 /// How often the status line is renewed when no watchdog asks for more.
 const STATUS: Duration = Duration::from_secs(10);
 
-/// The way to it; none if nobody asked.
+/// The queue of notifications, if there is a service manager.
 static MANAGER: LazyLock<Option<Outbox>> = LazyLock::new(|| {
     std::env::var_os("NOTIFY_SOCKET")?;
     let missed =
-        |messages| warn!(target: "bruit::agent::supervisor", messages, "the service manager did not read what it was told");
-    Outbox::start("bruit-notify", notify, missed).inspect_err(cannot).ok()
+        |messages| warn!(target: "bruit::agent::supervisor", messages, "the service manager did not read its notifications");
+    Outbox::start("bruit-notify", notify, missed).inspect_err(log_failure).ok()
 });
 
 fn notify(states: &[u8]) -> io::Result<()> {
-    sd_notify::notify(&[NotifyState::Custom(&String::from_utf8_lossy(states))]).inspect_err(cannot)
+    let address = socket_address(&std::env::var_os("NOTIFY_SOCKET").unwrap_or_default());
+    let sent = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(&[states, b"\n"].concat(), &address));
+    sent.map(drop).inspect_err(log_failure)
 }
 
-fn cannot(error: &io::Error) {
-    warn!(target: "bruit::agent::supervisor", %error, "the service manager cannot be told");
+/// A name that begins with `@` is in the abstract namespace, which the `sd-notify` crate does not support.
+fn socket_address(name: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
+        return std::os::linux::net::SocketAddrExt::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(name)
+}
+
+fn log_failure(error: &io::Error) {
+    warn!(target: "bruit::agent::supervisor", %error, "cannot notify the service manager");
 }
 
 pub(super) fn tell(states: &[NotifyState<'_>]) {
@@ -36,14 +49,14 @@ pub(super) fn tell(states: &[NotifyState<'_>]) {
     }
 }
 
-/// Before the process ends: what it was told is on its way.
+/// Sends the queued notifications before the process exits.
 pub(super) fn finish() {
     if let Some(manager) = &*MANAGER {
         manager.finish();
     }
 }
 
-/// A reload begins; the service manager wants to know since when, or takes it for none.
+/// Announces a reload. The service manager ignores the announcement unless it has a timestamp.
 pub(super) fn tell_reloading() {
     if let Ok(since) = NotifyState::monotonic_usec_now() {
         tell(&[NotifyState::Reloading, since]);

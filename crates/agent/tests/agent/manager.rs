@@ -46,6 +46,29 @@ fn the_service_manager_is_told() {
     assert_eq!(agent.end().0.code(), Some(0));
 }
 
+#[test]
+#[cfg(target_os = "linux")]
+fn the_notification_socket_may_be_abstract() {
+    use std::os::linux::net::SocketAddrExt;
+    let machine = Machine::new();
+    let name = machine.path("notify");
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("an address");
+    let manager = Manager(UnixDatagram::bind_addr(&address).expect("a socket"));
+    manager.0.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    let _agent =
+        Agent::of(machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]).env("NOTIFY_SOCKET", format!("@{name}")));
+    manager.hears("READY=1");
+}
+
+/// By default systemd gives up after five starts within 10 s.
+#[test]
+fn the_unit_never_reaches_the_start_limit_and_may_list_interfaces() {
+    let unit = std::fs::read_to_string(UNIT).expect("the unit");
+    let value = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)).expect(name);
+    assert!(value("RestartSec=").trim_end_matches('s').parse::<u32>().expect("seconds") * 4 > 10);
+    assert!(value("RestrictAddressFamilies=").contains("AF_NETLINK"));
+}
+
 const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit.service");
 
 /// The key is one that only its owner can read, and the unit's user never is: systemd copies it for the agent.
