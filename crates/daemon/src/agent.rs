@@ -5,10 +5,10 @@ use super::seed_lookup::SeedLookup;
 use super::standing_queries::StandingQueries;
 use crate::forward::{Upstream, forwarder};
 use crate::settings::{AgentOptions, Loaded, Settings};
+use crate::tags::AgentTags;
 use bruit::ring::forward::Forward;
 use bruit::{CallError, Event, Events, Node};
 use bruit_observer::Observer;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -57,8 +57,7 @@ pub struct Agent {
     pub(super) skips_handover: AtomicBool,
     /// It has been in contact with another member since it started.
     pub(super) has_met_peers: AtomicBool,
-    /// Held from reading tags until they are set.
-    tags: tokio::sync::Mutex<()>,
+    pub(super) tags: AgentTags,
     /// Held during a reload, and for as long as its files are read.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
     /// Where HTTP is served on TCP.
@@ -71,6 +70,7 @@ impl Agent {
         options: AgentOptions,
         loaded: Loaded,
         log: Log,
+        tags: AgentTags,
         http: Option<SocketAddr>,
         connections: usize,
     ) -> Agent {
@@ -94,7 +94,7 @@ impl Agent {
             leave_asked_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             has_met_peers: AtomicBool::new(false),
-            tags: tokio::sync::Mutex::new(()),
+            tags,
             reloading: Arc::default(),
             http,
         }
@@ -126,30 +126,6 @@ impl Agent {
 
     pub(super) fn settings(&self) -> Settings {
         self.loaded().settings.clone()
-    }
-
-    /// Replaces all tags.
-    pub(super) async fn set_tags(&self, tags: &BTreeMap<String, String>) -> Result<(), CallError> {
-        let _held = self.tags.lock().await;
-        self.node.set_tags(tags).await
-    }
-
-    /// Sets the tags that have a value and removes those that have none; all tags.
-    pub(super) async fn patch_tags(
-        &self,
-        patch: impl IntoIterator<Item = (String, Option<String>)>,
-    ) -> Result<BTreeMap<String, String>, CallError> {
-        let _held = self.tags.lock().await;
-        let own = self.node.tags().await?;
-        let mut tags: BTreeMap<String, String> = own.iter().map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
-        for (key, value) in patch {
-            match value {
-                Some(value) => drop(tags.insert(key, value)),
-                None => drop(tags.remove(&key)),
-            }
-        }
-        self.node.set_tags(&tags).await?;
-        Ok(tags)
     }
 
     /// Hands the key-value data over to other replicas. This may take four fifths of `leave_within`; the rest is for notifying

@@ -24,6 +24,7 @@ pub mod socket_path;
 mod standing_queries;
 mod startup;
 mod supervisor;
+mod tags;
 
 pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
 
@@ -79,9 +80,13 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     let log = log::Log::start(&loaded.settings, colours).context("cannot start to log")?;
     let last = log.last_words();
     reload::tell(&loaded.doubts);
+    let tags = match tags::Restored::read(&loaded.settings) {
+        Ok(tags) => tags,
+        Err(message) => return Ok(last.say(&anyhow!(message), BAD_CONFIG.into())),
+    };
     // One thread: gossip is a few packets a second, and each further one has its stack and its share of the heap.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let done = run_on(&runtime, options, loaded, log);
+    let done = run_on(&runtime, options, loaded, log, tags);
     // A name that is still being looked up is nobody's business any more.
     runtime.shutdown_background();
     supervisor::finish();
@@ -106,13 +111,13 @@ struct Listening {
     routes: watch::Sender<Option<axum::Router>>,
 }
 
-fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log) -> Result<ExitCode> {
+fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, tags: tags::Restored) -> Result<ExitCode> {
     // First, so that a signal that arrives during the start is handled after it.
     let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
-    let (node, mut listening) = runtime.block_on(open(&loaded.settings))?;
+    let (node, mut listening) = runtime.block_on(open(&Settings { tags: tags.tags.clone(), ..loaded.settings.clone() }))?;
     let node = startup::load(runtime, node);
     runtime.block_on(async {
-        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log).await }.await;
+        let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, tags).await }.await;
         drop(listening.routes);
         join_all(listening.servers.into_iter().map(Server::stop)).await;
         forget(&listening.socket);
@@ -141,9 +146,11 @@ async fn serve(
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
+    tags: tags::Restored,
 ) -> Result<ExitCode> {
     offer(&node).await?;
-    let agent = Arc::new(Agent::new(node, options, loaded, log, listening.http, connections()));
+    let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
+    let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
     if let (Some(at), Some(forward), Some(upstream)) =
         (listening.forward.take(), agent.forward.clone(), agent.settings().upstream)

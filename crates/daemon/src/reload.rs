@@ -5,7 +5,6 @@ use crate::agent::{Agent, Phase};
 use crate::settings::{self, Fault, Faults, Loaded, Location, Running, SETTINGS};
 use bruit::CallError;
 use sd_notify::NotifyState;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, oneshot};
@@ -94,7 +93,7 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
     let outcome = Outcome { changed: differs(true), restart: differs(false) };
     // What can fail comes first.
     if outcome.changed.contains(&"tags") {
-        set_tags(agent, &running.settings.tags, &read.settings.tags).await.map_err(Refused::Node)?;
+        agent.tags.reconfigure(&read.settings.tags).await.map_err(Refused::Node)?;
     }
     if outcome.changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
         let (encrypt, keys) = (read.settings.sealed(), read.settings.keys.clone());
@@ -112,14 +111,6 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
     }
     agent.replace(now_running(&running, read));
     Ok(outcome)
-}
-
-/// What the file no longer says goes, what it says now comes, and tags that were set by command stay.
-async fn set_tags(agent: &Agent, old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> Result<(), CallError> {
-    let gone = old.keys().filter(|key| !new.contains_key(*key)).map(|key| (key.clone(), None));
-    let patch =
-        gone.chain(new.iter().filter(|(key, value)| old.get(*key) != Some(value)).map(|(k, v)| (k.clone(), Some(v.clone()))));
-    agent.patch_tags(patch).await.map(drop)
 }
 
 /// The running settings, with the new values of those that a running agent can change.

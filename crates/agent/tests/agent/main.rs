@@ -51,5 +51,6 @@ mod storage;
 mod streams;
 mod swarm;
 mod sweep;
+mod tags;
 mod terminal;
 mod wait;

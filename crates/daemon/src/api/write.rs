@@ -3,6 +3,7 @@
 use crate::agent::{Agent, Phase};
 use crate::reload::Refused;
 use crate::settings::{listing, log_filter, seed};
+use crate::tags::TagError;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -125,14 +126,27 @@ pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(calle
 /// Replaces all tags.
 pub(super) async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
     let tags: BTreeMap<String, String> = body_json(&body)?;
-    agent.set_tags(&tags).await?;
-    Ok(Json(json!(tags)))
+    tags_answer(agent.tags.replace(tags).await)
 }
 
 /// A JSON merge patch (RFC 7396): a string sets a tag, null removes it, the others stay.
 pub(super) async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
     let patch: BTreeMap<String, Option<String>> = body_json(&body)?;
-    Ok(Json(json!(agent.patch_tags(patch).await?)))
+    tags_answer(agent.tags.patch(patch).await)
+}
+
+fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> Answer {
+    match outcome {
+        Ok(tags) => Ok(Json(json!(tags))),
+        Err(TagError::Refused(error)) => Err(error.into()),
+        Err(TagError::NotSaved(error)) => {
+            let detail = format!(
+                "the tags are changed, but a restart would undo that, because the data directory cannot be written ({error}): \
+                 repair the disk and repeat the command"
+            );
+            Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, "disk-failing", detail))
+        }
+    }
 }
 
 pub(super) async fn reload(State(agent): State<Arc<Agent>>) -> Answer {

@@ -1,0 +1,71 @@
+//! Tags that commands change: how they survive restarts and reloads, and when the settings win.
+
+use crate::machine::{Agent, Machine, ends, text};
+use serde_json::json;
+use std::fs;
+
+fn configure(machine: &Machine, tags: &str) {
+    fs::write(machine.path("bruit.toml"), format!("tags = {{ {tags} }}\n")).expect("a file");
+}
+
+fn start(machine: &Machine, tags: &str) -> Agent {
+    configure(machine, tags);
+    machine.named("a", &["-c", &machine.path("bruit.toml"), "--data-dir", &machine.path("data")]).0
+}
+
+#[test]
+fn a_changed_tag_lasts_until_its_setting_changes() {
+    const ORIGINAL: &str = r#"role = "web", zone = "a", rack = "1""#;
+    let machine = Machine::new();
+    let agent = start(&machine, ORIGINAL);
+    let changed = machine.json(&["tags", "--set", "role=drained", "--set", "note=x", "--delete", "zone"]);
+    drop(agent);
+    let agent = start(&machine, ORIGINAL);
+    assert_eq!(machine.json(&["tags"]), changed);
+
+    configure(&machine, r#"role = "web", zone = "b", rack = "2""#);
+    machine.json(&["reload"]);
+    assert_eq!(machine.json(&["tags"]), json!({ "role": "drained", "note": "x", "zone": "b", "rack": "2" }));
+    drop(agent);
+    let agent = start(&machine, r#"role = "db", zone = "a""#);
+    assert_eq!(machine.json(&["tags"]), json!({ "role": "db", "note": "x", "zone": "a" }));
+
+    // A change that has ended does not return with the old setting, and one that was undone is gone.
+    machine.json(&["tags", "--delete", "note"]);
+    drop(agent);
+    let _agent = start(&machine, ORIGINAL);
+    assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a", "rack": "1" }));
+}
+
+#[test]
+fn saved_tags_that_are_too_long_or_damaged_are_reported() {
+    let (machine, long) = (Machine::new(), "x".repeat(300));
+    let agent = start(&machine, "");
+    machine.json(&["tags", "--set", &format!("note={long}")]);
+    drop(agent);
+    let refused = machine.bruit(&["agent", "--tag", &format!("role={long}"), "--data-dir", &machine.path("data")]);
+    ends(&refused, 78);
+    assert!(text(&refused.stderr).contains("tags.json"), "{}", text(&refused.stderr));
+
+    fs::write(machine.path("data/tags.json"), "{").expect("a file");
+    let agent = start(&machine, r#"role = "web""#);
+    assert_eq!(machine.json(&["tags"]), json!({ "role": "web" }));
+    agent.signal("-TERM");
+    assert!(agent.end().1.contains("cannot read the tags"));
+}
+
+#[test]
+fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_error() {
+    let machine = Machine::new();
+    let agent = start(&machine, "");
+    fs::rename(machine.path("data"), machine.path("old")).expect("it is moved");
+    crate::wait::until("health names the cause", || text(&machine.bruit(&["health"]).stdout).contains("deleted or moved"));
+    fs::remove_dir_all(machine.path("old")).expect("it is deleted");
+    assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());
+    let unsaved = machine.bruit(&["tags", "--set", "role=drained"]);
+    ends(&unsaved, 7);
+    assert!(text(&unsaved.stderr).contains("restart"), "{}", text(&unsaved.stderr));
+    assert_eq!(machine.json(&["tags"]), json!({ "role": "drained" }));
+    agent.signal("-TERM");
+    assert!(agent.end().1.contains("a disk operation failed"));
+}

@@ -1,0 +1,207 @@
+//! The agent's tags: those of its settings, and the changes that commands made to them.
+//!
+//! A change survives reloads and, with a data directory, restarts. It ends when the settings change the same tag, or when a
+//! command restores what the settings say.
+
+use crate::settings::Settings;
+use bruit::{CallError, Node, Tags};
+use rustix::fs::{Mode, OFlags, openat, renameat};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+const LOG: &str = "bruit::agent::tags";
+/// The changes, in the data directory.
+const FILE: &str = "tags.json";
+const NEW_FILE: &str = "tags.json.new";
+/// A disk that takes longer to save the changes counts as failing.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+type Map = BTreeMap<String, String>;
+
+/// A tag that a command changed. `None` stands for an absent tag.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Change {
+    /// What the settings said at the time.
+    configured: Option<String>,
+    value: Option<String>,
+}
+
+type Changes = BTreeMap<String, Change>;
+
+/// The changes that turn the configured tags into the current ones.
+fn changes(configured: &Map, current: &Map) -> Changes {
+    let change =
+        |key: &String| (key.clone(), Change { configured: configured.get(key).cloned(), value: current.get(key).cloned() });
+    configured.keys().chain(current.keys()).map(change).filter(|(_, change)| change.configured != change.value).collect()
+}
+
+/// The configured tags with those changes whose setting is still the same.
+fn apply(configured: &Map, changes: &Changes) -> Map {
+    let valid = changes.iter().filter(|(key, change)| change.configured.as_ref() == configured.get(*key));
+    patched(configured.clone(), valid.map(|(key, change)| (key.clone(), change.value.clone())))
+}
+
+fn patched(mut tags: Map, patch: impl IntoIterator<Item = (String, Option<String>)>) -> Map {
+    for (key, value) in patch {
+        match value {
+            Some(value) => tags.insert(key, value),
+            None => tags.remove(&key),
+        };
+    }
+    tags
+}
+
+/// The tags that an agent starts with.
+pub(crate) struct Restored {
+    pub(crate) tags: Map,
+    saved: Changes,
+}
+
+impl Restored {
+    /// Reads the saved changes, which blocks. A file that cannot be read is logged and ignored.
+    ///
+    /// # Errors
+    /// The tags are too long together.
+    pub(crate) fn read(settings: &Settings) -> Result<Restored, String> {
+        let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else {
+            return Ok(Restored { tags: settings.tags.clone(), saved: Changes::new() });
+        };
+        let saved = match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Ok(saved) => saved,
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Changes::new(),
+            Err(error) => {
+                warn!(target: LOG, file = %path.display(), %error, "cannot read the tags that commands set; set them again");
+                Changes::new()
+            }
+        };
+        let tags = apply(&settings.tags, &saved);
+        let size = tags.iter().collect::<Tags>().size();
+        if size > Tags::MAX {
+            return Err(format!(
+                "the configured tags and those that commands set have {size} bytes together, more than {}: shorten the setting, or \
+                 delete {}",
+                Tags::MAX,
+                path.display()
+            ));
+        }
+        if tags != settings.tags {
+            info!(target: LOG, ?tags, "restored the tags that commands changed");
+        }
+        Ok(Restored { tags, saved })
+    }
+}
+
+/// Why a command on tags failed.
+#[derive(Debug)]
+pub(crate) enum TagError {
+    /// Nothing was changed.
+    Refused(CallError),
+    /// The tags were changed, but a restart would undo that.
+    NotSaved(io::Error),
+}
+
+/// The file of changes.
+struct Store {
+    /// Held open, so that nothing is written to a directory that has replaced it.
+    dir: io::Result<File>,
+    /// The contents of the file, unless a failed write has left them unknown.
+    saved: Option<Changes>,
+}
+
+impl Store {
+    /// Replaces the file atomically, which blocks.
+    fn write(&mut self, changes: Changes) -> io::Result<()> {
+        let dir = self.dir.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?;
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC | OFlags::CLOEXEC;
+        let mut file = File::from(openat(dir, NEW_FILE, flags, Mode::RUSR | Mode::WUSR)?);
+        file.write_all(&serde_json::to_vec_pretty(&changes)?)?;
+        file.sync_all()?;
+        self.saved = None;
+        renameat(dir, NEW_FILE, dir, FILE)?;
+        match dir.sync_all() {
+            // Not every file system can synchronise a directory.
+            Err(error) if !matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => return Err(error),
+            _ => self.saved = Some(changes),
+        }
+        Ok(())
+    }
+}
+
+/// Changes the tags of a running node.
+pub(crate) struct AgentTags {
+    node: Node,
+    /// The tags of the settings. Locked from reading the node's tags until they are set and saved.
+    configured: Mutex<Map>,
+    /// Locked until a write has ended, even if its caller has given up.
+    store: Option<Arc<Mutex<Store>>>,
+}
+
+impl AgentTags {
+    /// Takes over a node that was started with the `restored` tags, and forgets the saved changes that the settings have ended.
+    pub(crate) async fn new(node: Node, settings: &Settings, restored: Restored) -> AgentTags {
+        let open = |dir: &Path| Arc::new(Mutex::new(Store { dir: File::open(dir), saved: Some(restored.saved) }));
+        let tags =
+            AgentTags { node, configured: Mutex::new(settings.tags.clone()), store: settings.data_dir.as_deref().map(open) };
+        let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;
+        tags
+    }
+
+    /// Replaces all tags.
+    pub(crate) async fn replace(&self, tags: Map) -> Result<Map, TagError> {
+        self.command(|_| tags).await
+    }
+
+    /// Sets the tags that have a value and removes those that have none. Returns all tags.
+    pub(crate) async fn patch(&self, patch: BTreeMap<String, Option<String>>) -> Result<Map, TagError> {
+        // An empty patch is how clients read the tags, which must not depend on the disk.
+        if patch.is_empty() {
+            return self.current().await.map_err(TagError::Refused);
+        }
+        self.command(|current| patched(current, patch)).await
+    }
+
+    /// Applies the tags of reloaded settings.
+    pub(crate) async fn reconfigure(&self, new: &Map) -> Result<(), CallError> {
+        let mut configured = self.configured.lock().await;
+        let tags = apply(new, &changes(&configured, &self.current().await?));
+        self.node.set_tags(&tags).await?;
+        configured.clone_from(new);
+        let _logged = self.save(changes(new, &tags)).await;
+        Ok(())
+    }
+
+    /// The change takes effect before it is saved, because a failing disk is a reason to take a node out of service.
+    async fn command(&self, change: impl FnOnce(Map) -> Map) -> Result<Map, TagError> {
+        let configured = self.configured.lock().await;
+        let tags = change(self.current().await.map_err(TagError::Refused)?);
+        self.node.set_tags(&tags).await.map_err(TagError::Refused)?;
+        self.save(changes(&configured, &tags)).await.map_err(TagError::NotSaved)?;
+        Ok(tags)
+    }
+
+    async fn current(&self) -> Result<Map, CallError> {
+        Ok(self.node.tags().await?.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    async fn save(&self, changes: Changes) -> io::Result<()> {
+        let Some(store) = self.store.clone() else { return Ok(()) };
+        let write = async {
+            let mut store = store.lock_owned().await;
+            if store.saved.as_ref() == Some(&changes) {
+                return Ok(());
+            }
+            tokio::task::spawn_blocking(move || store.write(changes)).await.map_err(io::Error::other)?
+        };
+        let late = |_| Err(io::Error::new(ErrorKind::TimedOut, format!("the disk did not answer within {SAVE_TIMEOUT:?}")));
+        let saved = timeout(SAVE_TIMEOUT, write).await.unwrap_or_else(late);
+        saved.inspect_err(|error| warn!(target: LOG, file = FILE, %error, "cannot save the tags in the data directory"))
+    }
+}
