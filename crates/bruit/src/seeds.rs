@@ -256,3 +256,21 @@ pub(crate) async fn join(node: &Orders<Full>, addresses: Vec<SocketAddr>) -> Res
     })
     .await
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    /// No name server can be reached in the namespace.
+    #[tokio::test]
+    async fn a_dns_outage_does_not_make_a_node_the_only_seed() {
+        if !crate::test_namespace::isolated("seeds::tests::a_dns_outage_does_not_make_a_node_the_only_seed", "true") {
+            return;
+        }
+        let node = Node::bind("127.0.0.1:7946").start().await.unwrap();
+        assert!(node.is_only_seed(&["127.0.0.1:7946".into()]).await);
+        assert!(!node.is_only_seed(&["127.0.0.1:7947".into()]).await);
+        #[cfg(feature = "srv")]
+        assert!(!node.is_only_seed(&["127.0.0.1:7946".into(), "_bruit._udp.example.test.".into()]).await);
+    }
+}
