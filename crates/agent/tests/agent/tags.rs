@@ -63,7 +63,7 @@ fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_err
     fs::remove_dir_all(machine.path("old")).expect("it is deleted");
     assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());
     let unsaved = machine.bruit(&["tags", "--set", "role=drained"]);
-    ends(&unsaved, 7);
+    ends(&unsaved, 1);
     assert!(text(&unsaved.stderr).contains("restart"), "{}", text(&unsaved.stderr));
     assert_eq!(machine.json(&["tags"]), json!({ "role": "drained" }));
     agent.signal("-TERM");

@@ -49,7 +49,7 @@ impl Files {
         let path = |end: &str| dir.path().join(format!("{name}{end}"));
         // Opened for writing, because an overlay file system replaces a file when it is first written. Other systems than Unix
         // cannot rename over an open file.
-        let current = if cfg!(unix) { File::options().append(true).open(path("")).ok() } else { None };
+        let current = if cfg!(unix) && path("").is_file() { File::options().append(true).open(path("")).ok() } else { None };
         Files {
             log: path(""),
             new: path(".new"),
