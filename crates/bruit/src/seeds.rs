@@ -94,6 +94,11 @@ impl OwnAddresses {
         self.interfaces = self.bound.ip().is_unspecified().then(Interfaces::read);
     }
 
+    /// Whether the lookups are complete and found only these addresses.
+    pub(crate) fn are_all_of(&self, lookups: &[Lookup]) -> bool {
+        lookups.iter().all(|lookup| lookup.is_complete() && lookup.addresses.iter().all(|address| self.contains(*address)))
+    }
+
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
         let is_local = |interfaces: &Interfaces| self.bound.port() == address.port() && interfaces.contains(address.ip());
         address == self.bound || self.advertised.contains(&address) || self.interfaces.as_ref().is_some_and(is_local)
@@ -185,8 +190,7 @@ impl Node {
     /// Cancellation: nothing happened.
     pub async fn is_only_seed(&self, seeds: &[String]) -> bool {
         let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
-        let own = OwnAddresses::of(self);
-        lookups.iter().all(|lookup| lookup.is_complete() && lookup.addresses.iter().all(|address| own.contains(*address)))
+        OwnAddresses::of(self).are_all_of(&lookups)
     }
 }
 

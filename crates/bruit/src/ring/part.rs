@@ -13,7 +13,6 @@ use bruit_stacks::Full;
 use bruit_stacks::sharing::{CLAIMS, KEY};
 use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,11 +143,7 @@ async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscrib
 /// Reports whether the seeds may lead to another node, until the node has discovered the cluster.
 async fn check_seeds(orders: Orders<Full>, own: OwnAddresses, seeds: Vec<String>) {
     loop {
-        let is_awaiting = resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await.iter().any(|lookup| match lookup {
-            Ok(addresses) => addresses.iter().any(|address| !own.contains(*address)),
-            // Only the answer that a name does not exist rules out a node behind it.
-            Err(error) => error.kind() != ErrorKind::NotFound,
-        });
+        let is_awaiting = !own.are_all_of(&resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await);
         let is_discovered = orders.order(move |node, now| {
             node.command(now, |full, _| full.set_ring_awaiting_seeds(is_awaiting));
             node.protocol().ring_control().is_none_or(|control| control.is_discovered())
