@@ -6,7 +6,7 @@
 use crate::case::{Act, Carry, Case, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
-use Invariant::{A1, D2, D3, D4, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3};
+use Invariant::{A1, D2, D3, D4, D5, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
 use bruit_sim::{Links, runner};
 
 /// A fault that can be planted.
@@ -19,7 +19,7 @@ pub struct Mutant {
 }
 
 /// All of them.
-pub const ALL: [Mutant; 31] = [
+pub const ALL: [Mutant; 34] = [
     Mutant { name: "refute forgotten", meant_for: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", meant_for: &[M9, M5] },
     Mutant { name: "suspicion timer never set", meant_for: &[M3, M5] },
@@ -35,6 +35,9 @@ pub const ALL: [Mutant; 31] = [
     Mutant { name: "event never relayed", meant_for: &[D3] },
     Mutant { name: "told counts as covered", meant_for: &[D4] },
     Mutant { name: "digest compares equal always", meant_for: &[D3, M5] },
+    Mutant { name: "event delivered before it is recorded", meant_for: &[D5] },
+    Mutant { name: "skipped Lamport times not counted", meant_for: &[D5] },
+    Mutant { name: "restarted process reuses its generation", meant_for: &[S1] },
     Mutant { name: "histories compare equal always", meant_for: &[H1] },
     Mutant { name: "report added twice", meant_for: &[A1] },
     Mutant { name: "silent node counted as one that answered", meant_for: &[A1] },
@@ -106,9 +109,39 @@ fn interrupted_bootstrap(seed: u64) -> Case {
     }
 }
 
+/// One node restarts without its disk within a second. Another crashes right after a delivery, and stays down while more than a
+/// window of events is sent. Random cases almost never hit such short intervals.
+pub fn quick_restarts(seed: u64) -> Case {
+    let start = |node, wipe| Act::Start { node, wipe, moved: false };
+    let kill = |node| Act::Kill { node, unplug: false };
+    let script = [
+        (0, start(0, false)),
+        (0, start(1, false)),
+        (5_000, start(2, false)),
+        (5_400, kill(2)),
+        (5_500, start(2, true)),
+        (20_000, Act::Event { node: 0, bytes: 9 }),
+        (20_100, kill(1)),
+        (21_000, start(1, false)),
+        (30_000, kill(1)),
+        (31_000, Act::Stream { node: 2, bytes: 9, every_ms: 10, ms: 7_000 }),
+        (40_000, start(1, false)),
+    ];
+    Case {
+        seeds: vec![0],
+        links: Links::default(),
+        kv: false,
+        calm_ms: 45_000,
+        end_ms: 90_000,
+        script: script.map(|(at_ms, act)| Entry { at_ms, act }).into(),
+        ..interrupted_bootstrap(seed)
+    }
+}
+
 fn hunt(mutant: Mutant, options: &Options) -> Outcome {
     let drawn = match mutant.meant_for[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
+        D5 | S1 => quick_restarts,
         O1 => swarm::draw_partial,
         R2 => swarm::draw_ring,
         _ => swarm::draw,

@@ -2,6 +2,7 @@
 
 mod judge;
 mod overlay;
+mod restarts;
 mod ring;
 mod users;
 
@@ -55,6 +56,7 @@ pub(crate) struct Run<'a> {
     told_up: Vec<BTreeSet<PeerId>>,
     selves: Selves,
     book: EventLog,
+    disks: Vec<restarts::DiskRecord>,
     /// Nodes that say event after event: the next moment, the last, and how.
     streams: Vec<(Duration, Duration, Act)>,
     asked: Acknowledged,
@@ -92,6 +94,7 @@ impl<'a> Run<'a> {
         let users = Users::new(case.nodes);
         let (ear, watch, keeps, partial) = (sums.ear(), users.ear(), case.kv, case.partial);
         let (of_host, sealed, carry, ring) = (names.clone(), case.sealed, case.carry, case.ring);
+        let has_state = restarts::has_state(case);
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
@@ -110,6 +113,7 @@ impl<'a> Run<'a> {
                 }
                 let full = match ring {
                     Some(slots) => ring::add(full, slots, &birth.disk.restored()),
+                    None if has_state => full.with_state(Arc::default(), &birth.disk.restored()),
                     None => full,
                 };
                 let full = with_number(full, number, listener);
@@ -128,6 +132,7 @@ impl<'a> Run<'a> {
             told_up: vec![BTreeSet::new(); n],
             selves: Selves::default(),
             book: EventLog::default(),
+            disks: vec![restarts::DiskRecord::default(); n],
             streams: Vec::new(),
             asked: Acknowledged::default(),
             sums,
@@ -238,7 +243,12 @@ impl<'a> Run<'a> {
             }
             Act::Kill { node, unplug } if self.world.is_up(*node) => {
                 self.end(*node);
-                if *unplug { self.world.unplug(*node) } else { self.world.kill(*node) }
+                if *unplug {
+                    self.on_power_cut(*node);
+                    self.world.unplug(*node);
+                } else {
+                    self.world.kill(*node);
+                }
             }
             Act::Leave { node } => self.leave(*node),
             Act::Pause { node, ms } if self.world.is_up(*node) => self.world.pause(*node, Duration::from_millis(*ms)),
@@ -335,6 +345,7 @@ impl<'a> Run<'a> {
             self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
+        self.on_process_start(node, wipe);
         self.begins(node);
         self.check_seeds_of(node);
         self.left.retain(|left| *left != id(named));
@@ -361,6 +372,7 @@ impl<'a> Run<'a> {
     fn end(&mut self, node: u32) {
         self.mark(node);
         self.may_go(node);
+        self.on_process_end(node);
         let Some(known) = self.known[node as usize].take() else { return };
         self.facts.forget(known.id);
         if self.calm && self.holders(known.id) == 0 {

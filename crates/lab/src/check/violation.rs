@@ -30,6 +30,9 @@ invariants! {
     D2: "a process delivers an event at most once",
     D3: "an event that any node has is delivered at every node that was a member when it was sent",
     D4: "a node that is reported to have an event has delivered it",
+    D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
+         while it was down is delivered or counted as missed",
+    S1: "after the faults all members have the endpoint state that each owner publishes, also after restarts without a disk",
     H1: "after the faults all histories are equal, and nothing that was acknowledged is missing",
     A1: "an answer is the sum of the numbers of the members that it says it covers",
     A2: "after the faults, what some node has asked each second is the sum of all, at all nodes",

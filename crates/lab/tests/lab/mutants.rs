@@ -23,3 +23,16 @@ fn a_report_that_is_not_true_is_seen() {
     assert_eq!(seen.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
     assert_eq!(verify(&case("")).violation, None);
 }
+
+#[test]
+fn faults_across_restarts_are_caught() {
+    use bruit_lab::check::Invariant::{D5, S1};
+    let violated = |mutant: &str| {
+        let case = Case { mutant: mutant.into(), ..bruit_lab::mutants::quick_restarts(1) };
+        verify(&case).violation.map(|violation| violation.invariant)
+    };
+    assert_eq!(violated(""), None);
+    assert_eq!(violated("event delivered before it is recorded"), Some(D5));
+    assert_eq!(violated("skipped Lamport times not counted"), Some(D5));
+    assert_eq!(violated("restarted process reuses its generation"), Some(S1));
+}

@@ -86,6 +86,7 @@ impl Run<'_> {
                 let id = self.known[node as usize].as_ref().map_or(id(node), |k| k.id);
                 let found = self.book.delivered(self.process(node), id, event);
                 found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))?;
+                self.check_delivered_once(node, event.id)?;
             }
             Event::Member { peer, change: Change::Down } if self.case.is_gentle() => {
                 let lives = |k: &&ProcessState| k.id == *peer && k.since + YOUNG <= told.at && !k.leaving;
@@ -294,6 +295,8 @@ impl Run<'_> {
         }
         let agreement = if self.case.partial { Invariant::O1 } else { Invariant::M5 };
         self.agree().map_err(|(node, what)| self.violation(agreement, Some(node), what))?;
+        self.check_state_converged()?;
+        self.check_losses_counted()?;
         self.all_know_the_sum()?;
         self.one_acts_for_each_slot()?;
         self.commands_have_taken_effect()?;
