@@ -39,8 +39,6 @@ pub struct Agent {
     pub(super) log: Log,
     /// What the node sees, for whoever watches.
     pub(super) observer: Observer,
-    /// What the node says, from its start on, until somebody writes it down.
-    source: Mutex<Option<Events<Event>>>,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) seed_lookup: Arc<SeedLookup>,
     pub(super) started: Instant,
@@ -81,7 +79,6 @@ impl Agent {
             forward,
             // At most half of the connections are streams of events, so that there is room for questions.
             observer: Observer::of(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
-            source: Mutex::new(Some(node.events())),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -101,16 +98,13 @@ impl Agent {
     }
 
     /// Writes down what the node says until it stops, and acts on what ends an agent.
-    pub(super) async fn keep_journal(self: Arc<Agent>) {
-        let source = self.source.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(source) = source {
-            let taken = |event: &Event| {
-                if matches!(event, Event::NameTaken) {
-                    self.turn_to(Phase::NameTaken);
-                }
-            };
-            self.observer.follow(&self.node, source, taken).await;
-        }
+    pub(super) async fn keep_journal(self: Arc<Agent>, source: Events<Event>) {
+        let taken = |event: &Event| {
+            if matches!(event, Event::NameTaken) {
+                self.turn_to(Phase::NameTaken);
+            }
+        };
+        self.observer.follow(&self.node, source, taken).await;
         self.turn_to(Phase::Lost);
         self.observer.journal.close();
     }

@@ -148,6 +148,8 @@ async fn serve(
     log: log::Log,
     tags: tags::Restored,
 ) -> Result<ExitCode> {
+    // Before the first `await`, at which the node begins to deliver events.
+    let events = node.events();
     offer(&node).await?;
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
@@ -168,7 +170,7 @@ async fn serve(
     if let Some(configured) = agent.settings().ring {
         tokio::spawn(ring::log_role(agent.node.clone(), configured));
     }
-    tokio::spawn(Arc::clone(&agent).keep_journal());
+    tokio::spawn(Arc::clone(&agent).keep_journal(events));
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
     tokio::spawn(network_health::log_faults(Arc::clone(&agent)));
     tokio::spawn(tell_of_disk(Arc::clone(&agent)));
