@@ -33,6 +33,7 @@ pub(crate) enum Rule {
     Convergence,
     Ttl,
     EventOnce,
+    EventDelivery,
     EventLoss,
     EventIntegrity,
     EventOrder,
@@ -64,7 +65,8 @@ impl Rule {
             Rule::Convergence => ("convergence", "after the faults end, all replicas are ready and have the same data"),
             Rule::Ttl => ("ttl", "replicas agree on keys with a TTL, and such keys expire"),
             Rule::EventOnce => ("event-once", "a node delivers an event at most once, also across restarts with its data"),
-            Rule::EventLoss => ("event-loss", "a member delivers each event, or counts it as missed if no peer retains it"),
+            Rule::EventDelivery => ("event-delivery", "a member delivers each event that a peer retains"),
+            Rule::EventLoss => ("event-loss", "a member counts each event as missed that it lacks and no peer retains"),
             Rule::EventIntegrity => ("event-integrity", "a node delivers only unaltered events that were sent to it"),
             Rule::EventOrder => ("event-order", "an event has a higher Lamport time than those that its sender had delivered"),
             Rule::StateConvergence => ("state-convergence", "after the faults end, all peers show the state of its owner"),
@@ -100,6 +102,14 @@ impl Verdict {
         if !holds {
             self.violations.entry(rule).or_default().entry(entry.span.end).or_insert_with(evidence);
         }
+    }
+
+    /// Removes the violations of a rule that is known to fail, and counts them under a name of their own.
+    pub(crate) fn tolerating(mut self, rule: Option<Rule>) -> Verdict {
+        if let Some(violations) = rule.and_then(|rule| self.violations.remove(&rule)) {
+            self.checks.add("known-failures", violations.len() as u64);
+        }
+        self
     }
 
     /// One paragraph for each violated rule.

@@ -26,6 +26,7 @@ struct Checker<'a> {
 
 /// Events that a node has neither delivered nor accounted for.
 struct Shortfall<'a> {
+    rule: Rule,
     finding: String,
     example: &'a Entry,
 }
@@ -38,19 +39,22 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
         let Event::Snapshot(accounts) = event else { continue };
         for account in accounts {
             let shortfall = checker.shortfall(account, accounts, entry.span.end);
-            verdict.require(Rule::EventLoss, entry, shortfall.is_none(), || {
-                let Shortfall { finding, example } = shortfall.expect("the rule is violated");
+            let rule = shortfall.as_ref().map_or(Rule::EventLoss, |shortfall| shortfall.rule);
+            verdict.require(rule, entry, shortfall.is_none(), || {
+                let Shortfall { finding, example, .. } = shortfall.expect("the rule is violated");
                 evidence(finding, timeline.recent_faults(entry).chain([example, entry]))
             });
         }
     }
 }
 
-/// Whether a snapshot with these accounts, taken now, would show no loss.
-pub(crate) fn is_accounted_for(history: &History, accounts: &[Account]) -> bool {
+/// Whether a snapshot with these accounts, taken now, would violate no rule but the tolerated one.
+pub(crate) fn is_accounted_for(history: &History, accounts: &[Account], tolerated: Option<Rule>) -> bool {
     let timeline = Timeline::new(history);
     let checker = Checker::new(history, &timeline);
-    accounts.iter().all(|account| checker.shortfall(account, accounts, Duration::MAX).is_none())
+    accounts
+        .iter()
+        .all(|account| checker.shortfall(account, accounts, Duration::MAX).is_none_or(|found| Some(found.rule) == tolerated))
 }
 
 fn events(history: &History) -> impl Iterator<Item = (&Entry, &Event)> {
@@ -166,12 +170,12 @@ impl<'a> Checker<'a> {
         if retained.len() as u64 > account.unobserved {
             let finding =
                 format!("{node} has not delivered {} events that the cluster retains, such as this one", retained.len());
-            Some(Shortfall { finding, example: retained[0] })
+            Some(Shortfall { rule: Rule::EventDelivery, finding, example: retained[0] })
         } else if undelivered > account.unobserved + account.missed {
             let lost = undelivered - account.unobserved;
             let finding =
                 format!("{node} has not delivered {lost} events, such as this one, and counts {} as missed", account.missed);
-            Some(Shortfall { finding, example: evicted[0] })
+            Some(Shortfall { rule: Rule::EventLoss, finding, example: evicted[0] })
         } else {
             None
         }

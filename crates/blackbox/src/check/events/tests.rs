@@ -81,8 +81,8 @@ fn a_restart_may_repeat_only_what_was_delivered_while_the_disk_was_full() {
 #[test]
 fn an_event_that_a_peer_retains_is_delivered() {
     assert_eq!(history().spread().deliver(N3, 1, 1).accounts(&[1], 0, 0), OK);
-    assert_eq!(history().spread().accounts(&[1], 0, 0), [Rule::EventLoss]);
-    assert_eq!(history().spread().accounts(&[1], 1, 0), [Rule::EventLoss]);
+    assert_eq!(history().spread().accounts(&[1], 0, 0), [Rule::EventDelivery]);
+    assert_eq!(history().spread().accounts(&[1], 1, 0), [Rule::EventDelivery]);
     assert_eq!(history().spread().accounts(&[1], 0, 1), OK, "the stream reported a gap");
 }
 
@@ -107,7 +107,7 @@ fn an_event_may_vanish_only_with_every_record_of_it() {
 fn a_killed_process_may_have_delivered_what_could_reach_it() {
     assert_eq!(history().spread().restart(N3).accounts(&[1], 0, 0), OK);
     let cut_off = history().isolate(N3).spread();
-    assert_eq!(cut_off.clone().restart(N3).fault(Heal).accounts(&[1], 0, 0), [Rule::EventLoss]);
+    assert_eq!(cut_off.clone().restart(N3).fault(Heal).accounts(&[1], 0, 0), [Rule::EventDelivery]);
     assert_eq!(cut_off.fault(Heal).restart(N3).accounts(&[1], 0, 0), OK);
 }
 
@@ -115,7 +115,7 @@ fn a_killed_process_may_have_delivered_what_could_reach_it() {
 fn a_node_without_data_owes_the_events_since_it_became_ready() {
     let new = history().fault(Kill(N3)).cluster(ClusterEvent::MemoryLost(N3)).fault(Start(N3));
     assert_eq!(new.clone().spread().cluster(ClusterEvent::Ready(N3)).accounts(&[1], 0, 0), OK);
-    assert_eq!(new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0), [Rule::EventLoss]);
+    assert_eq!(new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0), [Rule::EventDelivery]);
 }
 
 #[test]
