@@ -51,13 +51,13 @@ fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
 fn assert_recovers(world: &mut World<Full>) {
     let step = Duration::from_secs(3);
     let course: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
-    println!("kbit/s and deaths, every {step:?}: {course:?}");
+    let course = format!("kbit/s and deaths, every {step:?}: {course:?}");
     for i in 0..NODES {
         let alive = world.protocol(i).swim().members().filter(|member| member.status == Status::Alive).count();
-        assert_eq!(alive, NODES as usize, "members alive at node {i}");
+        assert_eq!(alive, NODES as usize, "members alive at node {i}; {course}");
     }
     let (kbit, deaths) = observe(world, Duration::from_secs(10));
-    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths");
+    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths; {course}");
 }
 
 #[test]
