@@ -271,10 +271,11 @@ impl Aggregate {
     /// All that is due, then the timer. Every entry ends here.
     pub(crate) fn go_on(&mut self, cx: Cx<'_, '_>) {
         for i in 0..self.tasks.len() {
-            let task = &mut self.tasks[i];
-            if task.over {
+            if self.tasks[i].over {
                 continue;
             }
+            self.start_wave(cx, i);
+            let task = &self.tasks[i];
             if cx.now >= task.due && !task.sampled {
                 self.sample(cx.now, i);
                 self.tasks[i].spread(cx, &mut self.task_cx);
@@ -301,7 +302,7 @@ impl Aggregate {
 
     fn finish(&mut self, cx: Cx<'_, '_>, i: usize) {
         let task = &mut self.tasks[i];
-        let totals = std::mem::take(&mut task.totals);
+        let totals = task.take_totals(self.task_cx.me);
         match task.whose {
             Requester::Peer(peer, id) => {
                 task.over = true;
@@ -351,6 +352,7 @@ impl Protocol for Aggregate {
         }
         // Who has just joined is not known to all: it asks again.
         let Some(peer) = peer else { return self.counters.strangers += 1 };
+        self.task_cx.excuse(peer);
         match message {
             Message::Ask(ask) => self.on_ask(cx, peer, ask),
             Message::Report(id, totals) => self.on_report(cx, from, (peer, id), &totals),
@@ -367,11 +369,11 @@ impl Protocol for Aggregate {
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        if matches!(change, Change::Down | Change::Left) {
-            // Who is no neighbour any more may well be there, and owes its answer.
-            if self.near.is_none() {
-                self.tasks.iter_mut().for_each(|task| task.on_gone(cx, &mut self.task_cx, peer));
-            }
+        // A former neighbour may still be alive, so a wave keeps waiting for its report.
+        if matches!(change, Change::Down | Change::Left) && self.near.is_none() {
+            self.tasks.iter_mut().for_each(|task| task.on_gone(cx, &mut self.task_cx, peer));
+        }
+        if matches!(change, Change::Up | Change::Down | Change::Left) {
             self.task_cx.excuse(peer);
         }
         self.go_on(cx);

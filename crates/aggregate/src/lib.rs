@@ -21,6 +21,7 @@ mod config;
 mod counters;
 mod message;
 mod number;
+mod overload;
 mod question;
 mod replies;
 mod seen;

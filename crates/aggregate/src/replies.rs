@@ -40,6 +40,10 @@ impl Reply {
         self.deadline + LINGER
     }
 
+    pub(crate) fn is_for(&self, wave: &Wave) -> bool {
+        self.wave.is_some_and(|own| (own.origin, own.number) == (wave.origin, wave.number))
+    }
+
     /// A peer that restarts uses the same ids again, so the query is compared too.
     fn answers(&self, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);

@@ -3,11 +3,14 @@
 //! An origin numbers its waves consecutively, so any number of queries in a row takes one entry.
 
 use crate::message::Wave;
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
 /// The most runs: 1,024 of 48 bytes. Nodes of earlier releases number their waves at random, and take one for each.
 const MAX_RUNS: usize = 1024;
+
+/// How long a wave is remembered after its end. Its remaining time is relative, so a copy that was delayed looks current.
+const LINGER: Duration = Duration::from_secs(10);
 
 /// Runs of wave numbers, by origin and first number.
 #[derive(Debug, Default)]
@@ -40,7 +43,15 @@ impl SeenWaves {
         self.0.len() >= MAX_RUNS
     }
 
-    pub(crate) fn expire(&mut self, now: Time) {
+    /// Drops the waves that ended long ago, or all that have ended if there is no room.
+    pub(crate) fn prune(&mut self, now: Time) {
+        self.0.retain(|_, run| run.end + LINGER > now);
+        if self.is_full() {
+            self.expire(now);
+        }
+    }
+
+    fn expire(&mut self, now: Time) {
         self.0.retain(|_, run| run.end > now);
     }
 

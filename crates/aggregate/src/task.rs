@@ -1,6 +1,7 @@
 use crate::aggregate::{Cx, everybody};
 use crate::config::Config;
 use crate::message::{Ask, Below, Message, Round, Wave};
+use crate::overload::RetryBudget;
 use crate::question::Question;
 use crate::totals::Totals;
 use bruit_kit::{Ring, Segment};
@@ -13,6 +14,8 @@ pub(crate) const MAX_OPEN: usize = 2048;
 /// Questions without any answer after which a node's children are asked by whoever asked it. At 20 % loss each way a node that
 /// lives is silent so often once in 3,000 times, and then nothing but packets is lost.
 const SILENT: u32 = 8;
+/// Retries of an unacknowledged request that need no budget, so that a busy link still recovers from a lost packet.
+const FREE_RETRIES: u32 = 2;
 /// The shortest timeout of a round of a standing query. At 20 % loss each way a node three levels down has been asked eleven
 /// times by then, and one in 80,000 has not answered.
 pub(crate) const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(700);
@@ -55,6 +58,10 @@ pub(crate) struct Task {
     pub(crate) requested: Time,
     /// Nobody waits for it any more.
     pub(crate) over: bool,
+    /// Neighbours whose copies of the wave were refused before this task began. They report elsewhere.
+    pub(crate) earlier_senders: Vec<PeerId>,
+    /// Neighbours whose numbers are in `totals`, for a wave.
+    counted: Vec<PeerId>,
     root: PeerId,
     open: Vec<Outstanding>,
 }
@@ -90,13 +97,24 @@ pub(crate) struct TaskContext {
     pub(crate) round_trip: Duration,
     /// Who did not answer last time: asked alone, and seldom.
     silent: BTreeSet<PeerId>,
+    /// Limits the retries of one-off waves.
+    retries: RetryBudget,
     /// Messages sent.
     pub(crate) sent: u64,
 }
 
 impl TaskContext {
     pub(crate) fn new(me: PeerId, config: Arc<Config>) -> TaskContext {
-        TaskContext { me, config, last: 0, open: 0, round_trip: Duration::ZERO, silent: BTreeSet::new(), sent: 0 }
+        TaskContext {
+            me,
+            config,
+            last: 0,
+            open: 0,
+            round_trip: Duration::ZERO,
+            silent: BTreeSet::new(),
+            retries: RetryBudget::default(),
+            sent: 0,
+        }
     }
 
     /// How long to wait before a silent node is asked again: on slow links, until an answer has had time to come.
@@ -141,19 +159,14 @@ impl TaskContext {
     }
 
     /// When somebody who has been asked so often is asked again, in multiples of the shortest wait.
-    fn pace(&self, open: &Outstanding) -> u32 {
+    fn pace(open: &Outstanding, was_silent: bool) -> u32 {
         match open.tries {
             _ if open.heard => 3,
             // Once more in a while, if it was silent before.
-            tries if self.silent.contains(&open.peer) => 1 << (2 * tries).min(10),
+            tries if was_silent => 1 << (2 * tries).min(10),
             tries if tries < SILENT => (1 + tries / 3).min(3),
             tries => 3 << (tries - SILENT).min(10),
         }
-    }
-
-    /// How often a neighbour is asked that says nothing at all: all who asked those beyond it would wait with this node.
-    fn tries(&self, peer: PeerId) -> u32 {
-        if self.silent.contains(&peer) { 2 } else { SILENT }
     }
 
     pub(crate) fn say(&mut self, cx: Cx<'_, '_>, to: PeerId, message: Message) {
@@ -182,6 +195,8 @@ impl Task {
             sampled: false,
             requested: times.0,
             over: false,
+            earlier_senders: Vec::new(),
+            counted: Vec::new(),
             root,
             open: Vec::new(),
         }
@@ -189,6 +204,24 @@ impl Task {
 
     fn ring<'a>(&self, task_cx: &TaskContext, members: &'a Sorted<'a>) -> Ring<'a> {
         Ring { peers: members, me: task_cx.me, root: self.root, fan_out: task_cx.config.fan_out }
+    }
+
+    fn is_one_off_wave(&self) -> bool {
+        self.wave.is_some() && self.round.is_none()
+    }
+
+    /// The shortest interval between retries. An estimate of the round trip that dates from an overload must leave time for some.
+    fn retry_interval(&self, task_cx: &TaskContext) -> Duration {
+        let limit = if self.is_one_off_wave() { self.until.since(self.due) / 8 } else { Duration::MAX };
+        task_cx.again().min(limit).max(task_cx.config.again)
+    }
+
+    /// How much of the time that is `left` a peer gets for its report. The rest is for the way there and back.
+    ///
+    /// The estimate of the round trip may date from an overload, so it never takes more than a third.
+    fn time_for_peer(&self, task_cx: &TaskContext, left: Duration) -> Duration {
+        let least = if self.wave.is_some() { left / 8 } else { (left / 8).max(task_cx.config.again * 2) };
+        left.saturating_sub(task_cx.hop_allowance().min(left / 3).max(least))
     }
 
     /// Asks this node's children in its own segment.
@@ -228,7 +261,7 @@ impl Task {
         task_cx.last = task_cx.last.wrapping_add(1);
         task_cx.open += 1;
         // Who asks others needs the time of a hop more.
-        let patience = task_cx.again() * if held.is_some() { 2 } else { 1 };
+        let timeout = self.retry_interval(task_cx) * if held.is_some() { 2 } else { 1 };
         let asked = cx.now.max(self.due);
         let open = Outstanding {
             id: task_cx.last,
@@ -238,8 +271,8 @@ impl Task {
             again: None,
             tries: 0,
             heard: false,
-            has_other_parent: false,
-            next: asked + patience,
+            has_other_parent: self.earlier_senders.contains(&peer),
+            next: asked + timeout,
         };
         self.send(cx, task_cx, &open);
         self.open.push(open);
@@ -255,9 +288,7 @@ impl Task {
         });
         // All read their numbers at about the same moment: the question is on its way for half a round trip.
         let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
-        // An eighth of the time at least is for the way back, and for what this node does with it.
-        let left = self.until.since(cx.now.max(self.due));
-        let within = left.saturating_sub((left / 8).max(task_cx.hop_allowance()));
+        let within = self.time_for_peer(task_cx, self.until.since(cx.now.max(self.due)));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
         let ask = Ask { id: open.id, within: within.as_millis() as u32, question: self.question.clone(), below, kept: round };
         let message = match self.wave {
@@ -312,12 +343,12 @@ impl Task {
             // Whoever is silent is so to several neighbours.
             self.totals.missing.sort_unstable();
             self.totals.missing.dedup();
+            self.counted.extend((totals.answered + totals.outside > 0).then_some(peer));
         }
         if mutant("report added twice") {
             self.totals.add(totals, &question);
         }
         self.close(task_cx, i);
-        task_cx.excuse(peer);
         if size == 1 && totals.nodes() <= 1 {
             task_cx.answered(cx.now.since(asked));
         }
@@ -328,11 +359,11 @@ impl Task {
     }
 
     pub(crate) fn on_heard(&mut self, now: Time, task_cx: &mut TaskContext, heard: (PeerId, u32)) {
+        let interval = self.retry_interval(task_cx);
         if let Some(open) = self.open.iter_mut().find(|open| (open.peer, open.id) == heard) {
-            task_cx.excuse(open.peer);
             // It says so when it is asked for the second time.
             open.again.take().into_iter().for_each(|again| task_cx.answered(now.since(again)));
-            (open.heard, open.tries, open.next) = (true, 0, now + task_cx.again() * 3);
+            (open.heard, open.tries, open.next) = (true, 0, now + interval * 3);
         }
     }
 
@@ -341,9 +372,25 @@ impl Task {
         self.whose == Requester::Peer(peer, id) && !self.over
     }
 
+    pub(crate) fn is_for(&self, wave: &Wave) -> bool {
+        !self.over && self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
+    }
+
+    /// Takes the result. A node that one neighbour could not reach may be counted through another, and is then not missing.
+    pub(crate) fn take_totals(&mut self, me: PeerId) -> Totals {
+        let mut totals = std::mem::take(&mut self.totals);
+        if let Some((wave, _)) = self.wave {
+            // If this report reaches the origin, the nodes on its way are counted too.
+            let parent = if let Requester::Peer(peer, _) = self.whose { peer } else { me };
+            self.counted.extend([me, parent, wave.origin].iter().chain(totals.called.keys()));
+            totals.missing.retain(|peer| !self.counted.contains(peer));
+        }
+        totals
+    }
+
     /// A neighbour sent a wave that this node already has. That neighbour is counted elsewhere, and cannot be missing here.
     pub(crate) fn on_duplicate(&mut self, peer: PeerId, wave: &Wave) {
-        if self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
+        if self.is_for(wave)
             && let Some(open) = self.open.iter_mut().find(|open| open.peer == peer)
         {
             open.has_other_parent = true;
@@ -379,12 +426,20 @@ impl Task {
         }
         let late = |open: &Outstanding| open.next <= cx.now;
         let silent: Vec<u32> = self.open.iter().filter(|open| late(open)).map(|open| open.id).collect();
+        let (interval, is_one_off_wave) = (self.retry_interval(task_cx), self.is_one_off_wave());
         for id in silent {
             let Some(i) = self.open.iter().position(|open| open.id == id) else { continue };
             let open = &mut self.open[i];
+            let is_budgeted = is_one_off_wave && (open.heard || open.tries >= FREE_RETRIES);
+            if is_budgeted && !task_cx.retries.take(cx.now, open.peer, task_cx.config.again * 2) {
+                // Older requests back off further, which leaves the budget to new ones.
+                open.next = cx.now + interval.max(cx.now.since(open.asked) / 4);
+                continue;
+            }
+            let was_silent = !is_one_off_wave && task_cx.silent.contains(&open.peer);
             open.tries += 1;
             open.again = open.again.or(Some(cx.now).filter(|_| !open.heard));
-            open.next = cx.now + task_cx.again() * task_cx.pace(open);
+            open.next = cx.now + interval * TaskContext::pace(open, was_silent);
             // A one-off query waits for a neighbour until its deadline, as for a member. A standing query keeps its pace instead.
             let may_skip = self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(open.peer));
             match open.held.filter(|_| open.tries >= SILENT) {
@@ -393,7 +448,7 @@ impl Task {
                     self.ask(cx, task_cx, peer, None);
                     self.hand_out(cx, task_cx, held, peer);
                 }
-                None if may_skip && !open.heard && open.tries >= task_cx.tries(open.peer) => {
+                None if may_skip && !open.heard && open.tries >= if was_silent { 2 } else { SILENT } => {
                     let peer = self.close(task_cx, i).peer;
                     self.give_up(task_cx, peer, None);
                 }

@@ -5,6 +5,7 @@
 
 use crate::aggregate::{Aggregate, Cx, MAX_WAIT, everybody};
 use crate::message::{Ask, Message, Round, Wave};
+use crate::overload::Refusals;
 use crate::question::Question;
 use crate::seen::{Seen, SeenWaves};
 use crate::standing_query::QUIET;
@@ -16,10 +17,14 @@ use std::sync::Arc;
 /// The longest random delay before a node takes over a standing query, in milliseconds.
 const MAX_TAKEOVER_JITTER_MS: u32 = 10_000;
 
+/// The most one-off waves of this node that run at once. Each takes a slot on every other node.
+const MAX_RUNNING: usize = 8;
+
 /// The state of a node that knows only its neighbours.
 #[derive(Debug, Default)]
 pub(crate) struct Waves {
     pub(crate) seen: SeenWaves,
+    refusals: Refusals,
     /// The number of this node's last wave. The first is random, to differ from those of an earlier process.
     last: Option<u32>,
 }
@@ -35,14 +40,30 @@ impl Aggregate {
     /// Starts a query that originates at this node.
     pub(crate) fn set_out(&mut self, cx: Cx<'_, '_>, mut task: Task) {
         task.members = everybody(cx);
-        if let Some(waves) = &mut self.near {
-            let number = waves.last.map_or_else(|| cx.rng.bits() as u32, |last| last.wrapping_add(1));
-            waves.last = Some(number);
-            task.wave = Some((Wave { origin: self.task_cx.me, number, left: 0 }, task.until));
-        } else {
+        if self.near.is_none() {
             task.begin(cx, &mut self.task_cx, Segment::ALL);
+        } else if matches!(task.whose, Requester::User(_)) {
+            // The latest start: the running waves may all be waiting for a failed node.
+            task.due = cx.now + task.until.since(cx.now) / 4;
         }
         self.tasks.push(task);
+    }
+
+    /// Starts the wave of a query of this node, if it is due or few others are running.
+    pub(crate) fn start_wave(&mut self, cx: Cx<'_, '_>, i: usize) {
+        let (Some(waves), task) = (&mut self.near, &self.tasks[i]) else { return };
+        if task.wave.is_some() || matches!(task.whose, Requester::Peer(..)) {
+            return;
+        }
+        let is_one_off = |task: &Task| matches!(task.whose, Requester::User(_));
+        let running = self.tasks.iter().filter(|task| is_one_off(task) && task.wave.is_some() && !task.over);
+        if cx.now >= task.due || (is_one_off(task) && running.count() < MAX_RUNNING) {
+            let number = waves.last.map_or_else(|| cx.rng.bits() as u32, |last| last.wrapping_add(1));
+            waves.last = Some(number);
+            let task = &mut self.tasks[i];
+            task.due = task.due.min(cx.now);
+            task.wave = Some((Wave { origin: self.task_cx.me, number, left: 0 }, task.until));
+        }
     }
 
     pub(crate) fn on_wave(&mut self, cx: Cx<'_, '_>, peer: PeerId, wave: Wave, ask: Ask) {
@@ -51,31 +72,44 @@ impl Aggregate {
         }
         let empty = Message::Report(ask.id, Arc::default());
         // A node with full membership is queried by its own members.
-        let Some(Waves { seen, .. }) = &mut self.near else { return self.task_cx.say(cx, peer, empty) };
-        seen.expire(cx.now);
-        match if wave.origin == self.task_cx.me { Seen::Yes } else { seen.get(&wave) } {
+        let Some(Waves { seen, refusals, .. }) = &mut self.near else { return self.task_cx.say(cx, peer, empty) };
+        seen.prune(cx.now);
+        let is_held = || self.tasks.iter().any(|task| task.is_for(&wave)) || self.replies.iter().any(|reply| reply.is_for(&wave));
+        let state = match seen.get(&wave) {
+            _ if wave.origin == self.task_cx.me => Seen::Yes,
+            // It was a later wave of that origin whose report was dropped.
+            Seen::Forgotten if is_held() => Seen::Yes,
+            state => state,
+        };
+        match state {
             Seen::Yes => {
                 self.tasks.iter_mut().for_each(|task| task.on_duplicate(peer, &wave));
                 return self.task_cx.say(cx, peer, empty);
             }
             // The peer may be waiting for the dropped report. An empty one would hide the loss; silence reports it.
             Seen::Forgotten => return self.counters.refused += 1,
-            Seen::No if seen.is_full() => return self.counters.refused += 1,
             Seen::No => {}
-        }
-        if !self.make_room(cx.now) {
-            return;
         }
         let after = |millis: u32| cx.now + Duration::from_millis(millis.into()).min(MAX_WAIT);
         let (until, end) = (after(ask.within), after(wave.left));
+        // Each hop shortens the time for the report, so a wave that stops at zero cannot circulate.
+        let is_barred = seen.is_full() || ask.within == 0 || refusals.is_too_late(cx.now, &wave);
+        self.counters.refused += u64::from(is_barred);
+        if is_barred || !self.make_room(cx.now) {
+            if let Some(waves) = &mut self.near {
+                waves.refusals.insert(cx.now, &wave, peer, (until, end));
+            }
+            return;
+        }
         if ask.kept.as_ref().is_some_and(|round| !self.follows(cx, (wave.origin, end), &ask.question, round)) {
             return self.task_cx.say(cx, peer, empty);
         }
-        if let Some(waves) = &mut self.near {
-            waves.seen.insert(&wave, end);
-        }
         let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, self.task_cx.me, cx.now, (cx.now, until));
         (task.wave, task.round) = (Some((wave, end)), ask.kept);
+        if let Some(waves) = &mut self.near {
+            waves.seen.insert(&wave, end);
+            task.earlier_senders = waves.refusals.take(&wave);
+        }
         self.tasks.push(task);
     }
 

@@ -177,3 +177,49 @@ fn a_standing_query_covers_all_nodes_over_slow_links() {
         assert_eq!(cluster.keepers(n).len(), 1);
     }
 }
+
+/// Starts 30 queries on each node at once, and returns their answers.
+fn burst(cluster: &mut Cluster, n: u32) -> Vec<(u32, Totals)> {
+    let wait = Duration::from_secs(2);
+    for site in (0..30).flat_map(|_| 1..=n) {
+        cluster.net.turn(site, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.ask(cx, load(), wait))).unwrap().unwrap();
+    }
+    cluster.net.run(Duration::from_secs(3));
+    let totals = |(site, event)| if let Event::Answered(answer) = event { Some((site, answer.totals)) } else { None };
+    let answers: Vec<_> = cluster.telling.try_iter().filter_map(totals).collect();
+    assert_eq!(answers.len(), 30 * n as usize);
+    answers
+}
+
+#[test]
+fn a_burst_in_a_small_cluster_is_answered_completely() {
+    for seed in 1..=3 {
+        for (site, totals) in burst(&mut Cluster::new(8, seed, 0), 8) {
+            assert_eq!((totals.answered, totals.silent(), totals.sum), (8, 0, 36.0), "seed {seed}, node {site}");
+        }
+    }
+}
+
+#[test]
+fn overload_neither_inflates_counts_nor_affects_later_queries() {
+    // The slow links of the first cluster and the size of the second both fill the tables.
+    for (n, millis) in [(8, 60), (16, 2)] {
+        let links = Links { delay: (Duration::from_millis(millis / 2), Duration::from_millis(millis)), ..Links::default() };
+        let mut cluster = Cluster::with(n, 1, links, Config::default(), Profile::Lan);
+        let sum = f64::from(n * (n + 1) / 2);
+        for (site, totals) in burst(&mut cluster, n) {
+            assert!(totals.nodes() <= n.into() && !totals.missing.contains(&record(site).id()), "{n}, node {site}: {totals:?}");
+            assert!(totals.silent() > 0 || totals.sum == sum, "{n}, node {site}: {totals:?}");
+        }
+        let counters =
+            |cluster: &Cluster| (1..=n).map(|i| cluster.net.site(i).aggregate().unwrap().counters()).collect::<Vec<_>>();
+        let before = counters(&cluster);
+        assert!(before.iter().any(|counters| counters.refused > 0), "{n} nodes were not overloaded");
+        cluster.net.run(Duration::from_secs(8));
+        assert_eq!(counters(&cluster), before, "traffic outlived the queries");
+        for site in 1..=n {
+            let totals = cluster.ask(site, load()).totals;
+            assert_eq!((totals.answered, totals.silent(), totals.sum), (n, 0, sum), "node {site}");
+        }
+    }
+}
