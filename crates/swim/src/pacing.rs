@@ -47,7 +47,7 @@ bruit_kit::idle!(Pacing {
     next_delta: Time::ZERO,
 });
 
-/// A direct ping that was not answered within the probe timeout.
+/// A direct ping that has timed out, or that is not part of a probe.
 struct Overdue {
     peer: PeerId,
     seq: u32,
@@ -82,7 +82,7 @@ impl Swim {
         self.health.scale(self.config.probe_every).max(self.paced(self.config.probe_every))
     }
 
-    /// Keeps waiting for the ack of a direct ping that has timed out.
+    /// Measures the round trip of a direct ping, however late its ack arrives.
     pub(crate) fn expect_late_ack(&mut self, peer: PeerId, seq: u32, sent: Time) {
         let overdue = &mut self.active.pacing.overdue;
         if overdue.len() == MAX_OVERDUE {
@@ -91,7 +91,12 @@ impl Swim {
         overdue.push(Overdue { peer, seq, sent });
     }
 
-    /// Takes a sample if this ack answers a ping that had timed out.
+    /// Whether this ping is unanswered and has not timed out yet.
+    pub(crate) fn awaits_ack(&self, now: Time, seq: u32) -> bool {
+        self.active.pacing.overdue.iter().any(|ping| ping.seq == seq && now.since(ping.sent) < self.probe_timeout())
+    }
+
+    /// Takes a sample if this ack answers such a ping.
     pub(crate) fn on_late_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
         if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
             let sent = self.active.pacing.overdue.remove(i).sent;

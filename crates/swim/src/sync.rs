@@ -382,9 +382,13 @@ impl Swim {
             self.active.sync.settling = None;
             return;
         }
-        if let Some(peer) = crate::pick_live(&self.members, cx.rng, 1, |_| false).first() {
+        // One ping at a time, so that many joiners do not fill a slow link. Its ack also gives a joiner its first round trip.
+        if !self.awaits_ack(cx.now, self.active.sync.settle_seq)
+            && let Some(peer) = crate::pick_live(&self.members, cx.rng, 1, |_| false).first()
+        {
             let seq = self.next_seq();
             self.active.sync.settle_seq = seq;
+            self.expect_late_ack(*peer, seq, cx.now);
             cx.send(*peer, Message::Ping { seq, digest: self.digest_to_show() });
         }
         self.settle_later(cx);
