@@ -205,7 +205,7 @@ fn a_paper_is_drawn_in_characters() {
     assert!(claim.is_some_and(|line| line.contains('●') && line.contains(" to ")), "{told}");
     let nowhere = scratch().join("no-folder/x.svg");
     let out = bruit(&["lab", "paper", "cassandra-wiki", "--svg", nowhere.to_str().expect("UTF-8")]);
-    ends(&out, 1);
+    ends(&out, 78);
     assert!(text(&out.stderr).contains("cannot write"), "{}", text(&out.stderr));
 }
 

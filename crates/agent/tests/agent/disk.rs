@@ -89,6 +89,6 @@ fn a_first_start_needs_no_fsync_of_directories() {
     let dir = machine.path("above/data");
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
     let agent = Agent::of(command.env("LD_PRELOAD", &shim));
-    assert_eq!(machine.json(&["health"])["disk"], Value::Null);
+    assert_eq!(machine.health(&[])["disk"], Value::Null);
     drop(agent);
 }

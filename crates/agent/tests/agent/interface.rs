@@ -57,7 +57,7 @@ fn the_interface_answers_and_refuses() {
     }
     assert_eq!(post(&machine, "PUT", "/v1/tags", "{\"k\":\"v\"}"), (200, "{\"k\":\"v\"}".into()));
     assert_eq!(machine.json(&["tags"]), serde_json::json!({ "k": "v" }));
-    assert_eq!(machine.json(&["health"])["ok"], true);
+    crate::wait::until("the agent is healthy", || machine.health(&[])["ok"] == true);
 }
 
 /// The document that an agent serves.

@@ -139,7 +139,7 @@ fn a_pod_is_not_ready_while_its_seeds_lead_to_others_whom_it_has_not_joined() {
     set.leads_to(&[0]);
     set.until_ready(0);
     // The client ends with 0 only if all is well.
-    assert_eq!(machine.json(&["health", "--agent", "bruit-0"])["ready"], true);
+    assert_eq!(machine.health(&["--agent", "bruit-0"])["ready"], true);
 }
 
 #[test]

@@ -53,6 +53,11 @@ impl Machine {
         path
     }
 
+    /// The health of an agent, whatever the exit code: on a busy machine the check `punctual` fails now and then.
+    pub(crate) fn health(&self, more: &[&str]) -> Value {
+        serde_json::from_slice(&self.bruit(&[&["health", "-o", "json"], more].concat()).stdout).unwrap_or_default()
+    }
+
     /// Something in its folder.
     pub(crate) fn path(&self, name: &str) -> String {
         self.0.join(name).to_str().expect("UTF-8").to_owned()

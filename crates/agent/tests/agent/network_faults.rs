@@ -7,7 +7,7 @@ use crate::partition::Hosts;
 use serde_json::Value;
 
 fn health(machine: &Machine, agent: &str) -> Value {
-    serde_json::from_slice(&machine.bruit(&["health", "--agent", agent, "-o", "json"]).stdout).unwrap_or_default()
+    machine.health(&["--agent", agent])
 }
 
 #[track_caller]

@@ -117,7 +117,7 @@ fn of_a_thousand_subscribers_half_never_read() {
         assert_eq!(status, "HTTP/1.1 200 OK");
     }
     readers.into_iter().for_each(|reader| reader.join().expect("each of those who read has the last event"));
-    assert_eq!(machine.json(&["health"])["checks"]["connected"], true);
+    assert_eq!(machine.health(&[])["checks"]["connected"], true);
     // 16 KiB to read and to write for each, and what the tasks themselves take.
     assert!(resident(a.child.id()) < 96 << 10, "{} KiB", resident(a.child.id()));
     drop(deaf);
