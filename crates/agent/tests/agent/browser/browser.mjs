@@ -21,6 +21,15 @@ const ARGS = [
 /** The driver's remark about software rendering, no fault of the page. */
 const HARMLESS = /GPU stall/;
 
+/**
+ * Whether a console message shows a fault of the page. The panel polls the selected node, so a poll can cross with a command that
+ * kills or pauses that node. The answer is then 409, which the panel handles and Chromium logs all the same.
+ */
+function isFault(said) {
+  const isCrossedPoll = /status of 409/.test(said.text()) && /\/v1\/nodes\/[^/]+$/.test(said.location().url);
+  return ["error", "warning"].includes(said.type()) && !HARMLESS.test(said.text()) && !isCrossedPoll;
+}
+
 export const SCREEN = { width: 1280, height: 800 };
 export const PHONE = { width: 360, height: 740 };
 
@@ -36,10 +45,7 @@ export async function open() {
     context.setDefaultTimeout(TIMEOUT_MS);
     const page = await context.newPage();
     const faults = [];
-    page.on(
-      "console",
-      (said) => ["error", "warning"].includes(said.type()) && !HARMLESS.test(said.text()) && faults.push(said.text()),
-    );
+    page.on("console", (said) => isFault(said) && faults.push(`${said.text()} (${said.location().url})`));
     page.on("pageerror", (error) => faults.push(error.stack));
     await prepare(page);
     await page.goto(address);
