@@ -1,13 +1,13 @@
-//! Everything that a node may run, as one table: Core's parts, a protocol or two beside them, and a user's own.
+//! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom protocol.
 
 mod outlook;
 mod ring;
 pub(crate) mod shared;
 
 use crate::carrier::{self, Carrier};
-use crate::core::{self, Core, Whole};
+use crate::core::{self, Core, CoreWiring};
 use crate::never::Never;
-use crate::participants::{Board, Participants};
+use crate::participants::{Participants, StateHooks};
 use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
@@ -19,77 +19,80 @@ use bruit_ring::control::Control;
 use bruit_swim::Swim;
 use bruit_unicast::{self as unicast, Letter, Undelivered, Unicast};
 pub(crate) use ring::RingHost;
-use shared::Shared;
+use shared::SharedKeySync;
 use std::marker::PhantomData;
 
-/// [`Core`] and what stands beside it on the same sockets: `Q`, which is always there, `R`, [`Aggregate`] and [`Kv`], which may be
-/// missing, and a [`Guest`], a protocol of any type. `Q` is history in an agent and in the library's node, and a user's own in a program that
-/// needs neither.
+/// A stack that runs further protocols next to [`Core`], on the same sockets.
 ///
-/// Core's membership is the table of peers of all, and what Core says of a peer they are told. They know nothing of each other.
+/// `Q` is always present. It is the history protocol in an agent and in the library's node; a program that assembles its own
+/// stack can use a custom protocol instead. `R` (endpoint state), [`Aggregate`], [`Kv`] and a [`Guest`] (a type-erased custom
+/// protocol) are optional.
+///
+/// All protocols take their peers from Core's membership and are notified of its changes. They do not depend on each other.
 pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     own: Q,
     also: Option<R>,
     pub(crate) guest: Option<Guest>,
-    /// Who speaks the guest's protocol.
-    company: Participants,
+    /// The members that run the same custom protocol.
+    guest_peers: Participants,
     aggregate: Option<Aggregate>,
-    /// Who adds up numbers.
-    adders: Participants,
-    /// Who hears what was added up.
+    /// The members that run aggregation.
+    aggregate_peers: Participants,
+    /// The receiver of aggregation events.
     listener: Option<Listener>,
     kv: Option<Kv>,
-    /// Who has the database.
-    keepers: Participants,
+    /// The members that run the key-value store.
+    kv_peers: Participants,
     /// When the outlook of the store may next be refreshed in a large cluster.
     next_outlook: Time,
-    /// Who hears what becomes of it.
+    /// The receiver of the store's events.
     watcher: Option<Watcher>,
-    /// Whether others have the same ring.
+    /// The protocol that compares ring versions with other members.
     pub(crate) agreement: Option<Agreement>,
     pub(crate) ring_control: Option<Control>,
     pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
     unicast: Option<Unicast>,
     mailbox: Option<Box<dyn Mailbox>>,
-    board: Option<Board<R>>,
-    /// What of the database the second shows.
-    shared: Shared,
-    dice: Dice,
+    state_hooks: Option<StateHooks<R>>,
+    /// The progress of copying shared keys from the key-value store to endpoint state.
+    shared: SharedKeySync,
+    rngs: Rngs,
     wiring: Wiring<Said<Q::Event, R::Event>>,
 }
 
-/// Hears what [`Aggregate`] tells: [`Event`] is closed.
+/// A callback for the events of [`Aggregate`]. They bypass [`Event`], which cannot gain variants without breaking callers.
 pub type Listener = Box<dyn FnMut(aggregate::Event) + Send>;
-/// Hears what [`Kv`] tells.
+/// A callback for the events of [`Kv`].
 pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
 
-/// Hears what [`Unicast`] tells, within the turn.
+/// The receiver of direct messages and delivery results from [`Unicast`]. Its methods are called during the node's turn.
 pub trait Mailbox: Send {
-    /// A letter came; whether it is taken.
+    /// Handles an incoming direct message. Returns whether it was accepted.
     fn take(&mut self, from: PeerId, letter: Letter) -> bool;
-    /// What became of one that was [sent](Beside::send).
+    /// Handles the delivery result of a message sent with [`Beside::send`].
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>);
 }
 
-/// The keys of endpoint state under which a node says which protocols it speaks that others may not.
-pub(crate) const GUESTS: &str = "protocols";
-pub(crate) const AGGREGATE: &str = "aggregate";
-pub(crate) const KV: &str = "kv";
+/// The endpoint state keys under which a node announces its custom protocol, aggregation and the key-value store.
+pub(crate) const PROTOCOLS_KEY: &str = "protocols";
+pub(crate) const AGGREGATE_KEY: &str = "aggregate";
+pub(crate) const KV_KEY: &str = "kv";
 
-/// Parts that are given those peers alone that have them, too.
+/// The optional protocols whose peers are limited to the members that also run them.
 #[derive(Clone, Copy)]
-enum Rare {
+enum OptionalPart {
     Guest,
     Aggregate,
     Kv,
 }
 
-impl Rare {
-    const ALL: [Rare; 3] = [Rare::Guest, Rare::Aggregate, Rare::Kv];
+impl OptionalPart {
+    const ALL: [OptionalPart; 3] = [OptionalPart::Guest, OptionalPart::Aggregate, OptionalPart::Kv];
 }
 
-struct Dice {
+/// One random stream per protocol, so that enabling a protocol does not change the random numbers of another.
+struct Rngs {
     core: Rng,
     own: Rng,
     also: Rng,
@@ -100,50 +103,51 @@ struct Dice {
     unicast: Rng,
 }
 
-/// What this node's user is told.
+/// An event of a [`Beside`] stack.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event<E, F = Never> {
-    /// By Core.
+    /// An event of [`Core`].
     Core(core::Event),
-    /// By the user's own.
+    /// An event of the protocol `Q`.
     Own(E),
-    /// By the second.
+    /// An event of the optional protocol `R`.
     Also(F),
 }
 
 compose! {
     impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;
-    //                   lent by       stands in       its dice       its peers    tags                   lane on the disk
+    //                   accessor      field           RNG            peers        tags                   storage key prefix
     /// Membership.
-    Swim: Swim       = lend_swim,    [core.swim],    [core.dice.0], [outer],     [1..=31],              3 under [0, 0];
-    /// Events.
-    Events: Events   = lend_events,  [core.events],  [core.dice.1], [core.swim], [32..=47],             4 under [0, 1];
-    /// What carries events.
-    Carrier: Carrier = lend_carrier, [core.carrier], [core.dice.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
-                       optional by on_carried;
-    /// Neighbours, where not everybody is known.
-    View: HyParView  = lend_view,    [core.view],    [core.dice.3], [by core.swim.everybody()], [96..=103], 9,
+    Swim: Swim       = lend_swim,    [core.swim],    [core.rngs.0], [outer],     [1..=31],              3 under [0, 0];
+    /// User events.
+    Events: Events   = lend_events,  [core.events],  [core.rngs.1], [core.swim], [32..=47],             4 under [0, 1];
+    /// The dissemination protocol for user events.
+    Carrier: Carrier = lend_carrier, [core.carrier], [core.rngs.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
+                       optional by on_carrier_message;
+    /// The partial view.
+    View: HyParView  = lend_view,    [core.view],    [core.rngs.3], [by core.swim.everybody()], [96..=103], 9,
                        optional by on_view_message;
-    /// The first beside Core: history, or a user's own.
-    Own: <Own = Q>   = lend_own,     [own],          [dice.own],    [by core.swim.everybody()], [48..=55 | 128..=255], 1;
-    /// The second: endpoint state.
-    Also: <Also = R> = lend_also,    [also],         [dice.also],   [core.swim], [56..=63],             2, optional;
-    /// A protocol of any type.
-    Guest: Guest     = lend_guest,   [guest],        [dice.guest],  [company],   [128..=255],           6, optional;
-    /// What the cluster adds up to.
-    Aggregate: Aggregate = lend_aggregate, [aggregate], [dice.aggregate], [adders], [108..=115],        7, optional;
-    /// The database.
-    Kv: Kv           = lend_kv,      [kv],           [dice.kv],     [keepers],   [120..=127],           8, optional;
-    /// Versions of the ring.
-    Ring: Agreement  = lend_ring,    [agreement],    [dice.ring],   [core.swim], [116..=117],           10, optional;
-    /// Messages to one member.
-    Unicast: Unicast = lend_unicast, [unicast],      [dice.unicast], [core.swim], [118..=119],          11, optional;
-    /// The node's standing in the ring. It has no messages, so it decodes none of its tags.
-    RingControl: Control = lend_control, [ring_control], [dice.ring], [core.swim], [116..=117],         12, optional;
+    /// The protocol `Q`: history, or a custom protocol.
+    Own: <Own = Q>   = lend_own,     [own],          [rngs.own],    [by core.swim.everybody()], [48..=55 | 128..=255], 1;
+    /// The protocol `R`: endpoint state.
+    Also: <Also = R> = lend_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
+    /// A type-erased custom protocol.
+    Guest: Guest     = lend_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
+    /// Cluster-wide aggregation.
+    Aggregate: Aggregate = lend_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
+    /// The key-value store.
+    Kv: Kv           = lend_kv,      [kv],           [rngs.kv],     [kv_peers],  [120..=127],           8, optional;
+    /// Comparison of ring versions.
+    Ring: Agreement  = lend_ring,    [agreement],    [rngs.ring],   [core.swim], [116..=117],           10, optional;
+    /// Direct messages.
+    Unicast: Unicast = lend_unicast, [unicast],      [rngs.unicast], [core.swim], [118..=119],          11, optional;
+    /// Control of the node's ring status. It has no messages, so it decodes none of its tags.
+    RingControl: Control = lend_control, [ring_control], [rngs.ring], [core.swim], [116..=117],         12, optional;
 }
 
-/// Core's place, for commands that are given to it as a whole: its parts are in the table by themselves.
+/// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
+/// is a part of [`Beside`] in its own right.
 #[derive(Debug)]
 pub struct InCore<Q, R = Never>(PhantomData<(Q, R)>);
 
@@ -183,37 +187,37 @@ impl<Q: Protocol, R: Protocol> Part for InCore<Q, R> {
 }
 
 impl<Q: Protocol> Beside<Q> {
-    /// One node; `seed` gives the dice of the user's own.
+    /// Creates a stack of `core` and the protocol `own`. `seed` seeds the random streams of the protocols outside `core`.
     pub fn new(seed: u64, core: Core, own: Q) -> Beside<Q> {
         Beside::with(seed, core, own, None)
     }
 }
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    /// As [`new`](Beside::new), with the second or without it.
+    /// Creates a stack like [`new`](Beside::new), with an optional second protocol `also`.
     pub fn with(seed: u64, core: Core, own: Q, also: Option<R>) -> Self {
-        let dice = |of| Rng::named(seed, core.swim().me().id(), of);
-        let dice = Dice {
-            core: dice("core"),
-            own: dice("own"),
-            also: dice("also"),
-            guest: dice("guest"),
-            aggregate: dice("aggregate"),
-            kv: dice("kv"),
-            ring: dice("ring"),
-            unicast: dice("unicast"),
+        let rng = |name| Rng::named(seed, core.swim().me().id(), name);
+        let rngs = Rngs {
+            core: rng("core"),
+            own: rng("own"),
+            also: rng("also"),
+            guest: rng("guest"),
+            aggregate: rng("aggregate"),
+            kv: rng("kv"),
+            ring: rng("ring"),
+            unicast: rng("unicast"),
         };
         Beside {
             core,
             own,
             also,
             guest: None,
-            company: Participants::default(),
+            guest_peers: Participants::default(),
             aggregate: None,
-            adders: Participants::default(),
+            aggregate_peers: Participants::default(),
             listener: None,
             kv: None,
-            keepers: Participants::default(),
+            kv_peers: Participants::default(),
             next_outlook: Time::ZERO,
             watcher: None,
             agreement: None,
@@ -221,89 +225,97 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             ring_host: None,
             unicast: None,
             mailbox: None,
-            board: None,
-            shared: Shared::default(),
-            dice,
+            state_hooks: None,
+            shared: SharedKeySync::default(),
+            rngs,
             wiring: Wiring::keyed(Self::KEYS),
         }
     }
 
-    /// With a user's own protocol, before the start. Where there is endpoint state, it is lent those peers alone that say there
-    /// that they speak it; without, all members.
+    /// Adds a custom protocol. Call this before the node starts.
+    ///
+    /// The protocol's peers are the members that announce it in endpoint state, or all members if the stack has no endpoint
+    /// state.
     #[must_use]
     pub fn with_guest(mut self, guest: Guest) -> Self {
-        self.company = Participants::of((GUESTS, guest.name().clone()));
+        self.guest_peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
         self.guest = Some(guest);
         self
     }
 
-    /// With its part in adding up numbers, before the start and after the membership is chosen; `listener` hears what it tells, within
-    /// the turn. Its peers are those that say in endpoint state that they have it; where there is none, all members. Where neighbours
-    /// alone are known, they are asked, and ask theirs.
+    /// Adds aggregation. Call this before the node starts and after choosing the membership mode. `listener` receives the
+    /// protocol's events during the node's turn.
+    ///
+    /// Queries go to the members that announce aggregation in endpoint state, or to all members if the stack has no endpoint
+    /// state. With partial membership they are forwarded from neighbour to neighbour.
     #[must_use]
     pub fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Self {
         let aggregate = if self.core.swim().is_partial() { aggregate.among_neighbours() } else { aggregate };
-        self.adders = Participants::of((AGGREGATE, "1".into()));
+        self.aggregate_peers = Participants::new((AGGREGATE_KEY, "1".into()));
         (self.aggregate, self.listener) = (Some(aggregate), Some(listener));
         self
     }
 
-    /// After [`with_aggregate`](Beside::with_aggregate): queries go to all members, as without endpoint state. The node still
-    /// announces that it takes part.
+    /// Sends aggregation queries to all members, as if there were no endpoint state. The node still announces that it takes part.
+    /// Call this after [`with_aggregate`](Beside::with_aggregate).
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
-        self.adders.includes_all = true;
+        self.aggregate_peers.includes_all = true;
         self
     }
 
-    /// With its copy of the database, before the start; `watcher` hears what it tells, within the turn. Its peers are those that
-    /// say in endpoint state that they have one; where there is none, all members.
+    /// Adds a replica of the key-value store. Call this before the node starts. `watcher` receives the store's events during the
+    /// node's turn.
+    ///
+    /// The replica's peers are the members that announce the store in endpoint state, or all members if the stack has no endpoint
+    /// state.
     #[must_use]
     pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
-        self.keepers = Participants::of((KV, "1".into()));
+        self.kv_peers = Participants::new((KV_KEY, "1".into()));
         (self.kv, self.watcher) = (Some(kv), Some(watcher));
         self.invalidate_outlook();
         self
     }
 
-    /// With messages to single members, before the start.
+    /// Enables direct messages, which are delivered to `mailbox`. Call this before the node starts.
     #[must_use]
     pub fn with_mailbox(mut self, mailbox: Box<dyn Mailbox>) -> Self {
         (self.unicast, self.mailbox) = (Some(Unicast::default()), Some(mailbox));
         self
     }
 
-    /// With the second, before the start; and how it says which protocols a node speaks.
+    /// Installs endpoint state and the hooks that access it. Call this before the node starts.
     #[cfg(feature = "state")]
-    pub(crate) fn add(&mut self, also: R, board: Board<R>) {
-        (self.also, self.board) = (Some(also), Some(board));
+    pub(crate) fn install_state(&mut self, also: R, state_hooks: StateHooks<R>) {
+        (self.also, self.state_hooks) = (Some(also), Some(state_hooks));
     }
 
-    /// Core, to look at.
+    /// Returns the membership and event protocols.
     pub fn core(&self) -> &Core {
         &self.core
     }
 
-    /// The user's own, to look at.
+    /// Returns the protocol `Q`.
     pub fn own(&self) -> &Q {
         &self.own
     }
 
-    /// The second, to look at, if it is there.
+    /// Returns the protocol `R`, if it is present.
     pub fn also(&self) -> Option<&R> {
         self.also.as_ref()
     }
 
-    /// The guest, to look at, if there is one of this type.
+    /// Returns the custom protocol, if there is one of type `P`.
     pub fn guest<P: Protocol + 'static>(&self) -> Option<&P> {
         self.guest.as_ref()?.protocol()
     }
 
-    /// A command to Core: `node.command(now, |both, cx| both.in_core(cx, |core, cx| core.join(cx, &contacts)))`.
+    /// Runs a command on [`Core`], for example
+    /// `node.command(now, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &contacts)))`.
     pub fn in_core<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Core, &mut Context<'_, Core>) -> T) -> T {
         let outer = cx.peers;
-        let result = cx.lend::<InCore<Q, R>, _>(&mut self.wiring, &mut self.dice.core, outer, |cx| f(&mut self.core, cx));
-        // What its parts began in there goes on here.
+        let result = cx.lend::<InCore<Q, R>, _>(&mut self.wiring, &mut self.rngs.core, outer, |cx| f(&mut self.core, cx));
+        // Take over the streams and disk writes that Core's protocols started, so that their completions are routed from here.
         let lane = |lane| {
             if lane == <core::at::View<Core> as Part>::LANE {
                 <at::View<Self> as Part>::LANE
@@ -316,21 +328,21 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         result
     }
 
-    /// A command to the user's own.
+    /// Runs a command on the protocol `Q`.
     pub fn in_own<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
         let result = self.lend_own(cx, f);
         self.drain(cx);
         result
     }
 
-    /// A command to the second; nothing if it is not there.
+    /// Runs a command on the protocol `R`. Returns `None` if it is absent.
     pub fn in_also<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
         let result = self.lend_also(cx, f);
         self.drain(cx);
         result
     }
 
-    /// A command to the guest; nothing if there is none of this type.
+    /// Runs a command on the custom protocol. Returns `None` if there is none of type `P`.
     pub fn in_guest<P, T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> T) -> Option<T>
     where
         P: Protocol<Message: bruit_proto::Wire> + 'static,
@@ -340,17 +352,17 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         result
     }
 
-    /// Its part in adding up numbers, to look at; nothing without.
+    /// Returns the aggregation protocol, if it is enabled.
     pub fn aggregate(&self) -> Option<&Aggregate> {
         self.aggregate.as_ref()
     }
 
-    /// Whether a member adds up numbers, too, as far as this node knows.
-    pub fn adds(&self, peer: PeerId) -> bool {
-        peer == self.core.swim().me().id() || self.adders.contains(peer)
+    /// Returns whether `peer` is the local node or a member that is known to run aggregation.
+    pub fn runs_aggregation(&self, peer: PeerId) -> bool {
+        peer == self.core.swim().me().id() || self.aggregate_peers.contains(peer)
     }
 
-    /// A command to it.
+    /// Runs a command on the aggregation protocol. Returns `None` if it is not enabled.
     pub fn in_aggregate<T>(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -361,30 +373,30 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         result
     }
 
-    /// Its copy of the database, to look at; nothing without.
+    /// Returns the local replica of the key-value store, if it is enabled.
     pub fn kv(&self) -> Option<&Kv> {
         self.kv.as_ref()
     }
 
-    /// A command to it.
+    /// Runs a command on the key-value store. Returns `None` if it is not enabled.
     pub fn in_kv<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T) -> Option<T> {
         let result = self.lend_kv(cx, f);
         self.drain(cx);
         result
     }
 
-    /// As [`Unicast::send`]; nothing without a [mailbox](Beside::with_mailbox).
+    /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no [mailbox](Beside::with_mailbox).
     pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, letter: Letter) -> Option<Result<StreamId, Undelivered>> {
         self.lend_unicast(cx, |unicast, cx| unicast.send(cx, to, letter))
     }
 
-    /// What others have reported of their rings; nothing if this node has none.
+    /// Returns the ring versions that other members have reported, or `None` if this node has no ring.
     pub fn agreement(&self) -> Option<&Agreement> {
         self.agreement.as_ref()
     }
 
-    /// As [`Agreement::ask`].
-    pub fn ask_for_ring(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    /// Requests the ring version of `peer`. The response appears in [`agreement`](Beside::agreement).
+    pub fn request_ring_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.lend_ring(cx, |agreement, cx| agreement.ask(cx, peer));
     }
 
@@ -393,20 +405,20 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let Some(mailbox) = &mut self.mailbox else { return };
         match event {
             unicast::Event::Came(stream, from, letter) => {
-                let taken = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
-                self.lend_unicast(cx, |unicast, cx| unicast.answer(cx, stream, taken));
+                let accepted = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
+                self.lend_unicast(cx, |unicast, cx| unicast.answer(cx, stream, accepted));
             }
             unicast::Event::Done(id, outcome) => mailbox.done(id, outcome),
         }
     }
 
-    /// Things said, in order. Every entry ends here.
+    /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        self.hand_over(cx);
-        self.count_others();
-        self.introduce(cx);
+        self.feed_carrier(cx);
+        self.update_cluster_size();
+        self.announce_capabilities(cx);
         self.admit_unlisted(cx);
-        self.share(cx);
+        self.sync_shared_keys(cx);
         if let Some(aggregate) = &mut self.aggregate {
             aggregate.set_record(&self.core.swim().me().record);
         }
@@ -417,18 +429,18 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.advance_ring(cx);
     }
 
-    /// Passes the events of the parts on, to each other and to the user.
+    /// Passes the events of the protocols on, to each other and to the application.
     fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(said) = self.wiring.next_said() {
-            let event = match said {
+        while let Some(emitted) = self.wiring.next_said() {
+            let event = match emitted {
                 Said::Swim(event) => Event::Core(self.on_swim(cx, event)),
                 Said::View(event) => match self.on_view(cx, event) {
                     Some(event) => Event::Core(event),
                     None => continue,
                 },
                 Said::Events(event) => Event::Core(event.into()),
-                Said::Carrier(came) => {
-                    self.on_came(cx, came);
+                Said::Carrier(received) => {
+                    self.on_carrier_event(cx, received);
                     continue;
                 }
                 Said::Core(event) => Event::Core(event),
@@ -454,85 +466,94 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
                 }
             };
             match &event {
-                Event::Core(core::Event::Member { peer, change }) => self.tell_of_peer(cx, *peer, *change),
-                Event::Core(core::Event::Suspected { peer, .. }) => self.tell_of_peer(cx, *peer, Change::Suspected),
+                Event::Core(core::Event::Member { peer, change }) => self.notify_peer_change(cx, *peer, *change),
+                Event::Core(core::Event::Suspected { peer, .. }) => self.notify_peer_change(cx, *peer, Change::Suspected),
                 Event::Core(core::Event::Joined { .. }) => self.on_joined(cx),
-                Event::Also(event) => self.read_board(cx, event),
+                Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
             }
             cx.notify(event);
         }
     }
 
-    fn tell_of_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+    fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.invalidate_outlook();
         self.lend_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.lend_also(cx, |also, cx| also.on_peer(cx, peer, change));
-        Rare::ALL.into_iter().for_each(|part| self.tell_rare(cx, part, peer, change));
+        OptionalPart::ALL.into_iter().for_each(|part| self.notify_optional_part(cx, part, peer, change));
     }
 }
 
-/// Parts that not all nodes have, and who has them.
+/// Tracks which members run each optional protocol.
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    fn company(&mut self, part: Rare) -> &mut Participants {
+    fn participants_mut(&mut self, part: OptionalPart) -> &mut Participants {
         match part {
-            Rare::Guest => &mut self.company,
-            Rare::Aggregate => &mut self.adders,
-            Rare::Kv => &mut self.keepers,
+            OptionalPart::Guest => &mut self.guest_peers,
+            OptionalPart::Aggregate => &mut self.aggregate_peers,
+            OptionalPart::Kv => &mut self.kv_peers,
         }
     }
 
-    /// Says once what this node speaks.
-    fn introduce(&mut self, cx: &mut Context<'_, Self>) {
-        for part in Rare::ALL {
-            if let Some(spoken) = self.company(part).introduce()
-                && let Some(say) = self.board.as_ref().map(|board| board.say)
+    /// Announces this node's optional protocols in endpoint state, once each.
+    fn announce_capabilities(&mut self, cx: &mut Context<'_, Self>) {
+        for part in OptionalPart::ALL {
+            if let Some(capability) = self.participants_mut(part).take_announcement()
+                && let Some(announce) = self.state_hooks.as_ref().map(|state_hooks| state_hooks.announce)
             {
-                self.lend_also(cx, |also, cx| say(also, cx, &spoken));
+                self.lend_also(cx, |also, cx| announce(also, cx, &capability));
             }
         }
     }
 
-    /// Somebody said something about itself: maybe that it speaks such a protocol, or that it does not any more.
-    fn read_board(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
-        let Some(peer) = self.board.as_ref().and_then(|board| (board.about)(event, &[GUESTS, AGGREGATE, KV])) else { return };
+    /// Updates the participants when the endpoint state of a peer may have added or withdrawn an announcement.
+    fn on_state_event(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
+        let Some(peer) = self
+            .state_hooks
+            .as_ref()
+            .and_then(|state_hooks| (state_hooks.affected_peer)(event, &[PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY]))
+        else {
+            return;
+        };
         self.invalidate_outlook();
-        for part in Rare::ALL {
-            let change = if self.speaks(part, peer) { Change::Up } else { Change::Left };
-            self.tell_rare(cx, part, peer, change);
+        for part in OptionalPart::ALL {
+            let change = if self.participates(part, peer) { Change::Up } else { Change::Left };
+            self.notify_optional_part(cx, part, peer, change);
         }
     }
 
-    /// Such a part hears of those who have it, too, and no others.
-    fn tell_rare(&mut self, cx: &mut Context<'_, Self>, part: Rare, peer: PeerId, change: Change) {
-        let heard = match change {
-            Change::Up => self.core.swim().contains(peer) && self.speaks(part, peer) && self.company(part).add(peer),
-            Change::Down | Change::Left => self.company(part).remove(peer),
-            Change::Changed | Change::Suspected => self.company(part).contains(peer),
+    /// Updates the participants of an optional protocol, and notifies the protocol if the change concerns one of them.
+    fn notify_optional_part(&mut self, cx: &mut Context<'_, Self>, part: OptionalPart, peer: PeerId, change: Change) {
+        let is_relevant = match change {
+            Change::Up => {
+                self.core.swim().contains(peer) && self.participates(part, peer) && self.participants_mut(part).add(peer)
+            }
+            Change::Down | Change::Left => self.participants_mut(part).remove(peer),
+            Change::Changed | Change::Suspected => self.participants_mut(part).contains(peer),
         };
-        if heard {
+        if is_relevant {
             match part {
-                Rare::Guest => self.lend_guest(cx, |guest, cx| guest.on_peer(cx, peer, change)),
-                Rare::Aggregate => self.lend_aggregate(cx, |aggregate, cx| aggregate.on_peer(cx, peer, change)),
-                Rare::Kv => self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, change)),
+                OptionalPart::Guest => self.lend_guest(cx, |guest, cx| guest.on_peer(cx, peer, change)),
+                OptionalPart::Aggregate => self.lend_aggregate(cx, |aggregate, cx| aggregate.on_peer(cx, peer, change)),
+                OptionalPart::Kv => self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, change)),
             };
         }
     }
 
-    /// Whether a member has this part, as far as this node can know; nobody has what this node has not.
-    fn speaks(&self, part: Rare, peer: PeerId) -> bool {
+    /// Returns whether `peer` runs an optional protocol. Always `false` if this node does not run it. Without endpoint state,
+    /// every member is assumed to run it.
+    fn participates(&self, part: OptionalPart, peer: PeerId) -> bool {
         let participants = match part {
-            Rare::Guest => &self.company,
-            Rare::Aggregate => &self.adders,
-            Rare::Kv => &self.keepers,
+            OptionalPart::Guest => &self.guest_peers,
+            OptionalPart::Aggregate => &self.aggregate_peers,
+            OptionalPart::Kv => &self.kv_peers,
         };
-        let Some(spoken) = participants.spoken() else { return false };
-        let (Some(also), Some(board)) = (&self.also, &self.board) else { return true };
-        participants.includes_all || (board.says)(also, peer, spoken)
+        let Some(capability) = participants.capability() else { return false };
+        let (Some(also), Some(state_hooks)) = (&self.also, &self.state_hooks) else { return true };
+        participants.includes_all || (state_hooks.has_announced)(also, peer, capability)
     }
 }
 
-impl<Q: Protocol, R: Protocol> Whole for Beside<Q, R> {
+impl<Q: Protocol, R: Protocol> CoreWiring for Beside<Q, R> {
     fn core(&self) -> &Core {
         &self.core
     }
@@ -551,7 +572,7 @@ impl<Q: Protocol, R: Protocol> Whole for Beside<Q, R> {
     fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
         self.lend_view(cx, f);
     }
-    fn carried(message: carrier::Message) -> Self::Message {
+    fn wrap_carrier_message(message: carrier::Message) -> Self::Message {
         Message::Carrier(message)
     }
 }

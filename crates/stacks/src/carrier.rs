@@ -1,7 +1,12 @@
-//! Other ways for events to travel than the backlog of `events`: the protocols of `rumor`, `multicast` and `plumtree`, over a bag of
-//! events.
+//! Alternative dissemination protocols for user events.
+//!
+//! By default the `events` protocol disseminates events itself. A [`Carrier`] replaces that with rumor mongering, direct mail, a
+//! spanning tree or Plumtree.
 
-use crate::bag::Bag;
+#[allow(deprecated)]
+pub use crate::deprecated::Came;
+
+use crate::event_set::EventSet;
 use bruit_events::{self as events, Parcel, Stamp};
 use bruit_kit::Invalid;
 use bruit_multicast::{Build, Mail, Repair, Root, Tree, mail, tree};
@@ -11,41 +16,45 @@ use bruit_rumor::{self as rumor, Rumor};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How events travel.
+/// The protocol that disseminates user events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(alias = "dissemination", alias = "broadcast")]
 pub enum Spread {
-    /// At once to ring neighbours and a few others, then in the spare room of packets: see [`events::Relay`].
+    /// Sends an event immediately to the ring neighbours and a few random peers, then piggybacks it on other packets. See
+    /// [`events::Relay`].
     #[default]
     Backlog,
-    /// As rumors that nodes lose interest in.
+    /// Rumor mongering: each node forwards an event until it loses interest in it.
     Rumor(Arc<rumor::Config>),
-    /// From their origin to every member, one by one; nobody passes them on.
+    /// Direct mail: the origin sends an event to each member, and no member forwards it.
     Mail(Arc<mail::Config>),
-    /// Along a spanning tree.
+    /// Multicast along a spanning tree.
     Tree(Arc<tree::Config>),
 }
 
 impl Spread {
-    /// Rumor mongering by push, with feedback and a counter of three, in cycles of this length.
+    /// Returns push rumor mongering with feedback and a counter of three, in cycles of length `every`.
     pub fn rumor(every: Duration) -> Spread {
         Spread::Rumor(Arc::new(rumor::Config { every, ..rumor::Config::default() }))
     }
 
-    /// Direct mail, acknowledged: who has not is sent it again so much later, ten times.
+    /// Returns acknowledged direct mail. An unacknowledged event is resent at intervals of `every`, for ten attempts.
     pub fn mail(every: Duration) -> Spread {
         let ack = mail::Ack { every, tries: 10, audience: 1 << 16 };
         Spread::Mail(Arc::new(mail::Config { ack: Some(ack), ..mail::Config::default() }))
     }
 
-    /// Each origin's own tree, computed from the table of members; parents repair what children lack, who acknowledge so often.
+    /// Returns multicast along one tree per origin, computed from the member list. Children acknowledge at intervals of `every`,
+    /// and parents retransmit the events that they lack.
     pub fn tree(every: Duration) -> Spread {
         let repair = Repair::Ack { every, tries: 10 };
         Spread::Tree(Arc::new(tree::Config { repair, ..tree::Config::new(Build::Computed(Root::Origin)) }))
     }
 
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns [`Invalid`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         match self {
             Spread::Backlog => Ok(()),
@@ -56,138 +65,139 @@ impl Spread {
     }
 }
 
-/// No network is faster than this.
-const SHORTEST: Duration = Duration::from_millis(10);
+/// The lower bound of the interval from which Plumtree's timeouts are derived.
+const MIN_PLUMTREE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A protocol that carries events.
+/// A dissemination protocol for user events: rumor mongering, direct mail, a spanning tree or Plumtree.
 #[derive(Debug)]
 #[doc(alias = "disseminator")]
 pub struct Carrier {
-    way: Disseminator,
+    disseminator: Disseminator,
     wiring: Wiring<Said>,
 }
 
 #[derive(Debug)]
 enum Disseminator {
-    Rumor(Rumor<Bag>),
-    Mail(Mail<Bag>),
-    Tree(Tree<Bag>),
-    Plumtree(Plumtree<Bag>),
+    Rumor(Rumor<EventSet>),
+    Mail(Mail<EventSet>),
+    Tree(Tree<EventSet>),
+    Plumtree(Plumtree<EventSet>),
 }
 
-/// What its protocol says to those of other nodes.
+/// A message of a dissemination protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Tag 64.
+    /// A rumor mongering message (tag 64).
     Rumor(rumor::Message<Stamp, Parcel>),
-    /// Tag 80.
+    /// A direct mail message (tag 80).
     Mail(mail::Message<Stamp, Parcel>),
-    /// Tag 81.
+    /// A spanning tree message (tag 81).
     Tree(tree::Message<Parcel>),
-    /// Tag 88.
+    /// A Plumtree message (tag 88).
     Plumtree(plumtree::Message<Stamp, Parcel>),
 }
 
-/// Its protocol's timer.
+/// A timer of a dissemination protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Of rumors.
+    /// A rumor mongering timer.
     Rumor(rumor::Timer),
-    /// Of mail.
+    /// A direct mail timer.
     Mail(mail::Timer),
-    /// Of a tree.
+    /// A spanning tree timer.
     Tree(tree::Timer),
-    /// Of Plumtree.
+    /// A Plumtree timer.
     Plumtree(plumtree::Timer),
 }
 
-/// What its protocol says to it.
+/// An event that a dissemination protocol emits to its [`Carrier`].
 #[derive(Debug)]
 pub enum Said {
-    /// Rumors.
+    /// A rumor mongering event.
     Rumor(rumor::Event<Stamp, Parcel>),
-    /// Mail.
+    /// A direct mail event.
     Mail(mail::Event<Parcel>),
-    /// A tree.
+    /// A spanning tree event.
     Tree(tree::Event<Parcel>),
-    /// Plumtree.
+    /// A Plumtree event.
     Plumtree(plumtree::Event<Parcel>),
 }
 
-/// An event came.
+/// A user event received by a dissemination protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Came {
-    /// Which.
+pub struct Received {
+    /// The event and its age.
     pub parcel: Parcel,
-    /// Who handed it over.
+    /// The peer that forwarded the event.
     pub via: Option<PeerId>,
-    /// The how manieth hop of it this was.
+    /// The number of hops that the event has travelled.
     pub hop: u8,
 }
 
-/// The place of rumors.
+/// The [`Part`](bruit_proto::Part) marker for rumor mongering.
 #[derive(Debug)]
 pub enum InRumor {}
-/// The place of mail.
+/// The [`Part`](bruit_proto::Part) marker for direct mail.
 #[derive(Debug)]
 pub enum InMail {}
-/// The place of a tree.
+/// The [`Part`](bruit_proto::Part) marker for the spanning tree.
 #[derive(Debug)]
 pub enum InTree {}
-/// The place of Plumtree.
+/// The [`Part`](bruit_proto::Part) marker for Plumtree.
 #[derive(Debug)]
 pub enum InPlumtree {}
 
-part!(InRumor, Carrier, Rumor<Bag>, Rumor, 0);
-part!(InMail, Carrier, Mail<Bag>, Mail, 1);
-part!(InTree, Carrier, Tree<Bag>, Tree, 2);
-part!(InPlumtree, Carrier, Plumtree<Bag>, Plumtree, 3);
+part!(InRumor, Carrier, Rumor<EventSet>, Rumor, 0);
+part!(InMail, Carrier, Mail<EventSet>, Mail, 1);
+part!(InTree, Carrier, Tree<EventSet>, Tree, 2);
+part!(InPlumtree, Carrier, Plumtree<EventSet>, Plumtree, 3);
 
-/// Lends its protocol a context, if it is that one. It alone rolls the dice of its carrier.
-macro_rules! within {
-    ($name:ident, $way:ident, $place:ty, $of:ty) => {
-        fn $name(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut $of, &mut Context<'_, $of>)) {
-            let Disseminator::$way(protocol) = &mut self.way else { return };
+/// Defines a method that runs a closure on one kind of protocol, and does nothing if the carrier runs another. Only one protocol
+/// is active, so it uses the carrier's RNG.
+macro_rules! accessor {
+    ($name:ident, $variant:ident, $part:ty, $protocol:ty) => {
+        fn $name(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut $protocol, &mut Context<'_, $protocol>)) {
+            let Disseminator::$variant(protocol) = &mut self.disseminator else { return };
             protocol.set_mut().now = cx.now;
-            let (mut dice, peers) = (cx.rng.clone(), cx.peers);
-            cx.lend::<$place, _>(&mut self.wiring, &mut dice, peers, |cx| f(protocol, cx));
-            *cx.rng = dice;
+            let (mut rng, peers) = (cx.rng.clone(), cx.peers);
+            cx.lend::<$part, _>(&mut self.wiring, &mut rng, peers, |cx| f(protocol, cx));
+            *cx.rng = rng;
             self.drain(cx);
         }
     };
 }
 
 impl Carrier {
-    /// Of the node `me`; nothing where events carry themselves.
+    /// Creates the dissemination protocol for the node `me`. Returns `None` for [`Spread::Backlog`], which needs no carrier.
     ///
     /// # Panics
-    /// If the settings are out of their bounds: [`Spread::check`] them first.
+    /// Panics if the settings fail [`Spread::check`].
     pub fn new(me: PeerId, spread: Spread, events: &events::Config) -> Option<Carrier> {
-        let (bag, checked) = (Bag::new(events), "checked settings");
-        let way = match spread {
+        let (event_set, checked) = (EventSet::new(events), "the settings are valid");
+        let disseminator = match spread {
             Spread::Backlog => return None,
-            Spread::Rumor(config) => Disseminator::Rumor(Rumor::new(config, bag).expect(checked)),
-            Spread::Mail(config) => Disseminator::Mail(Mail::new(config, bag).expect(checked)),
-            Spread::Tree(config) => Disseminator::Tree(Tree::new(me, config, bag).expect(checked)),
+            Spread::Rumor(config) => Disseminator::Rumor(Rumor::new(config, event_set).expect(checked)),
+            Spread::Mail(config) => Disseminator::Mail(Mail::new(config, event_set).expect(checked)),
+            Spread::Tree(config) => Disseminator::Tree(Tree::new(me, config, event_set).expect(checked)),
         };
-        Some(Carrier { way, wiring: Wiring::default() })
+        Some(Carrier { disseminator, wiring: Wiring::default() })
     }
 
-    /// For a node that knows its neighbours alone, or has them beside all members.
+    /// Creates a Plumtree carrier, for a node that has a partial view.
     pub(crate) fn plumtree(events: &events::Config) -> Carrier {
-        let config = plumtree::Config::within(events.quiet.max(SHORTEST));
-        let tree = Plumtree::new(Arc::new(config), Bag::new(events)).expect("a pause above zero");
-        Carrier { way: Disseminator::Plumtree(tree), wiring: Wiring::default() }
+        let config = plumtree::Config::within(events.quiet.max(MIN_PLUMTREE_INTERVAL));
+        let tree = Plumtree::new(Arc::new(config), EventSet::new(events)).expect("the interval is not zero");
+        Carrier { disseminator: Disseminator::Plumtree(tree), wiring: Wiring::default() }
     }
 
-    within!(in_rumor, Rumor, InRumor, Rumor<Bag>);
-    within!(in_mail, Mail, InMail, Mail<Bag>);
-    within!(in_tree, Tree, InTree, Tree<Bag>);
-    within!(in_plumtree, Plumtree, InPlumtree, Plumtree<Bag>);
+    accessor!(in_rumor, Rumor, InRumor, Rumor<EventSet>);
+    accessor!(in_mail, Mail, InMail, Mail<EventSet>);
+    accessor!(in_tree, Tree, InTree, Tree<EventSet>);
+    accessor!(in_plumtree, Plumtree, InPlumtree, Plumtree<EventSet>);
 
-    /// Takes an event of this node's own, and begins to carry it.
-    pub fn begin(&mut self, cx: &mut Context<'_, Self>, parcel: Parcel) {
-        match self.way {
+    /// Starts disseminating an event that originates at this node.
+    pub fn broadcast(&mut self, cx: &mut Context<'_, Self>, parcel: Parcel) {
+        match self.disseminator {
             Disseminator::Rumor(_) => self.in_rumor(cx, |rumor, cx| _ = rumor.start(cx, parcel)),
             Disseminator::Mail(_) => self.in_mail(cx, |mail, cx| _ = mail.send(cx, parcel)),
             Disseminator::Tree(_) => self.in_tree(cx, |tree, cx| _ = tree.publish(cx, parcel)),
@@ -195,9 +205,9 @@ impl Carrier {
         }
     }
 
-    /// The events that it still tells.
-    pub fn telling(&self) -> BTreeSet<Stamp> {
-        match &self.way {
+    /// Returns the events that this node is still disseminating.
+    pub fn in_flight(&self) -> BTreeSet<Stamp> {
+        match &self.disseminator {
             Disseminator::Rumor(rumor) => rumor.telling().collect(),
             Disseminator::Mail(mail) => mail.sending().collect(),
             Disseminator::Tree(tree) => tree.sending().collect(),
@@ -205,9 +215,9 @@ impl Carrier {
         }
     }
 
-    /// Which way it is: `rumor`, `mail`, `tree` or `plumtree`.
-    pub fn way(&self) -> &'static str {
-        match self.way {
+    /// Returns the name of the protocol: `rumor`, `mail`, `tree` or `plumtree`.
+    pub fn protocol_name(&self) -> &'static str {
+        match self.disseminator {
             Disseminator::Rumor(_) => "rumor",
             Disseminator::Mail(_) => "mail",
             Disseminator::Tree(_) => "tree",
@@ -215,9 +225,9 @@ impl Carrier {
         }
     }
 
-    /// Copies of events that it has sent.
+    /// Returns the number of event copies sent so far.
     pub fn sent(&self) -> u64 {
-        match &self.way {
+        match &self.disseminator {
             Disseminator::Rumor(rumor) => rumor.counters().told,
             Disseminator::Mail(mail) => mail.counters().data + mail.counters().repairs,
             Disseminator::Tree(tree) => tree.counters().data + tree.counters().repairs,
@@ -225,10 +235,10 @@ impl Carrier {
         }
     }
 
-    /// Whether this message is of its kind: nodes of one cluster may be set up differently for a while.
-    pub fn speaks(&self, message: &Message) -> bool {
+    /// Returns whether `message` belongs to this carrier's protocol. Nodes may temporarily be configured with different ones.
+    pub fn handles(&self, message: &Message) -> bool {
         matches!(
-            (&self.way, message),
+            (&self.disseminator, message),
             (Disseminator::Rumor(_), Message::Rumor(_))
                 | (Disseminator::Mail(_), Message::Mail(_))
                 | (Disseminator::Tree(_), Message::Tree(_))
@@ -237,12 +247,12 @@ impl Carrier {
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(said) = self.wiring.next_said() {
-            match said {
+        while let Some(emitted) = self.wiring.next_said() {
+            match emitted {
                 Said::Rumor(rumor::Event::News { item, via, hop })
                 | Said::Mail(mail::Event::News { item, via, hop })
                 | Said::Tree(tree::Event::News { item, via, hop })
-                | Said::Plumtree(plumtree::Event::News { item, via, hop }) => cx.notify(Came { parcel: item, via, hop }),
+                | Said::Plumtree(plumtree::Event::News { item, via, hop }) => cx.notify(Received { parcel: item, via, hop }),
                 Said::Rumor(rumor::Event::Removed(_)) => {}
             }
         }
@@ -250,7 +260,7 @@ impl Carrier {
 }
 
 impl Message {
-    /// The event in it, and the how manieth hop of it this is.
+    /// Returns the event in this message and its hop count, if the message contains one.
     pub fn parcel(&self) -> Option<(&Parcel, u8)> {
         match self {
             Message::Rumor(rumor::Message::Tell(parcel, hop))
@@ -263,12 +273,13 @@ impl Message {
         }
     }
 
-    /// What its sender waits for, from whoever takes the event in it; `news`: it was not there.
-    pub(crate) fn receipt(&self, news: bool) -> Option<Message> {
+    /// Returns the acknowledgement that the sender of this message expects, if any. `is_new` is whether the receiver lacked the
+    /// event.
+    pub(crate) fn receipt(&self, is_new: bool) -> Option<Message> {
         match self {
             Message::Mail(mail::Message::Item(parcel, true)) => Some(Message::Mail(mail::Message::Got(parcel.event.stamp))),
             Message::Rumor(rumor::Message::Tell(parcel, _)) => {
-                Some(Message::Rumor(rumor::Message::Heard(parcel.event.stamp, news)))
+                Some(Message::Rumor(rumor::Message::Heard(parcel.event.stamp, is_new)))
             }
             _ => None,
         }
@@ -278,7 +289,7 @@ impl Message {
 impl Protocol for Carrier {
     type Message = Message;
     type Timer = Timer;
-    type Event = Came;
+    type Event = Received;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         self.in_rumor(cx, |rumor, cx| rumor.on_start(cx));
@@ -325,7 +336,7 @@ const MAIL: u8 = 80;
 const TREE: u8 = 81;
 const PLUMTREE: u8 = 88;
 
-/// A tag, then the message as its own crate writes it.
+/// A message is encoded as its protocol's tag, followed by that protocol's own encoding.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -388,8 +399,8 @@ impl Notation for Message {
         }
         let of = |stamp: &Stamp| stamp.id;
         match self {
-            Message::Rumor(rumor::Message::Heard(id, news)) => {
-                format!("rumor {}: {}", of(id), if *news { "news" } else { "known" })
+            Message::Rumor(rumor::Message::Heard(id, is_new)) => {
+                format!("rumor {}: {}", of(id), if *is_new { "news" } else { "known" })
             }
             Message::Rumor(rumor::Message::Have(id, n)) => format!("rumor {}, counter {n}?", of(id)),
             Message::Rumor(rumor::Message::Known(id, n)) => format!("rumor {} known, counter {n}", of(id)),

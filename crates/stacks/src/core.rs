@@ -1,4 +1,4 @@
-use crate::carrier::{self, Came, Carrier, Spread};
+use crate::carrier::{self, Carrier, Received, Spread};
 use bruit_events::{self as events, Delivered, EventId, Events, Filter};
 use bruit_hyparview::{self as hyparview, HyParView};
 use bruit_kit::Seen;
@@ -7,51 +7,53 @@ use bruit_swim::{self as swim, Swim};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Membership and events: the default stack.
+/// The default stack: membership and user events.
 ///
-/// `swim` is the table of peers that `events` asks; what `swim` says of a peer, `events` is told. Where events do not carry
-/// themselves, a carrier takes what its own node says and brings what others say; what it misses, `events` repairs.
+/// `swim` provides the peers of `events`, and its membership changes are forwarded there. If a [`Carrier`] is configured, it
+/// disseminates events in place of `events`, which still repairs any that the carrier misses.
 pub struct Core {
     pub(crate) swim: Swim,
     pub(crate) events: Events,
-    /// Behind a box: most nodes have none.
+    /// The dissemination protocol. Boxed, because most nodes have none.
     pub(crate) carrier: Option<Box<Carrier>>,
-    /// Neighbours, in a cluster in which nobody knows everybody.
+    /// The partial view, unless membership is [`Membership::Full`].
     pub(crate) view: Option<Box<HyParView>>,
-    pub(crate) dice: (Rng, Rng, Rng, Rng),
+    pub(crate) rngs: (Rng, Rng, Rng, Rng),
     pub(crate) wiring: Wiring<Said>,
 }
 
-/// Whom a node knows.
+/// The membership mode: how much of the cluster a node tracks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Membership {
-    /// Everybody.
+    /// The node tracks all members.
     #[default]
     Full,
-    /// Everybody, and its neighbours in a partial view: what a cluster goes through on its way from the one to the other.
+    /// The node tracks all members and also keeps a partial view. A cluster passes through this mode when it migrates between the
+    /// other two.
     Both,
-    /// Its neighbours alone.
+    /// The node tracks only its neighbours in a partial view.
     Partial,
 }
 
-/// The settings of its parts.
+/// The settings of [`Core`].
 #[derive(Clone, Debug)]
 pub struct CoreConfig {
-    /// Shared by all nodes of a process.
+    /// The membership settings, which all nodes in a process can share.
     pub swim: Arc<swim::Config>,
-    /// Of events.
+    /// The settings for user events.
     pub events: events::Config,
-    /// How events travel. Nodes of one cluster should agree: what comes otherwise is taken, and goes on in the own way.
+    /// The dissemination protocol. All nodes should use the same one. An event received through another protocol is still
+    /// accepted, and is forwarded with the local one.
     pub spread: Spread,
 }
 
 impl CoreConfig {
-    /// The defaults for a network.
+    /// Returns the default settings for a network profile.
     pub fn of(profile: swim::Profile) -> CoreConfig {
         let quiet = Duration::from_millis(match profile {
             swim::Profile::Local => 50,
             swim::Profile::Lan => 150,
-            // Ten steps of a tenth of a second are a second; most copies need less than half of them.
+            // Ten hops of 100 ms take a second, but most copies need fewer than half as many hops.
             swim::Profile::Wan => 600,
         });
         let events = events::Config { quiet, ..events::Config::default() };
@@ -65,91 +67,92 @@ impl Default for CoreConfig {
     }
 }
 
-/// What this node's user is told.
+/// An event of the [`Core`] stack.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A member came, went or changed.
+    /// A member joined, left, failed or changed.
     Member {
-        /// Who.
+        /// The member.
         peer: PeerId,
-        /// What happened to it.
+        /// The kind of change.
         change: Change,
     },
-    /// A member does not answer; it may still refute.
+    /// A member is suspected of having failed. It may still refute the suspicion.
     Suspected {
-        /// Who.
+        /// The suspected member.
         peer: PeerId,
-        /// Who says so first.
+        /// The member that first raised the suspicion.
         by: PeerId,
     },
-    /// It did.
+    /// A suspected member refuted the suspicion.
     Refuted {
-        /// Who.
+        /// The member.
         peer: PeerId,
     },
-    /// A join reached the cluster.
+    /// A join succeeded.
     Joined {
-        /// Through whom.
+        /// The contact through which the node joined.
         contact: PeerId,
     },
-    /// A join did not.
+    /// A join through one contact failed.
     JoinFailed {
-        /// Through whom.
+        /// The contact that was tried.
         contact: PeerId,
-        /// Why not.
+        /// The cause of the failure.
         why: Why,
     },
-    /// A member that was pinged answered, after so long, or did not.
+    /// A ping sent with [`Core::ping`] was answered or timed out.
     Pinged {
-        /// Who.
+        /// The member that was pinged.
         peer: PeerId,
-        /// Which ping.
+        /// The sequence number that [`Core::ping`] returned.
         seq: u32,
-        /// `None` if it was silent.
+        /// The round-trip time, or `None` if the ping timed out.
         rtt: Option<Duration>,
     },
-    /// Another process holds this name and was there first: stop this node.
+    /// Another process claimed this node's name first. The caller must stop this node.
     NameTaken,
-    /// The leave has reached the cluster, or its deadline passed: the process may end.
+    /// The graceful leave has reached the cluster or has timed out. The process may exit.
     Gone,
-    /// Nobody answers any more, or somebody does again.
+    /// The node lost contact with all members (`true`), or regained contact (`false`).
     Isolated(bool),
-    /// An event for this node.
+    /// A user event was delivered to this node.
     Delivered(Delivered),
-    /// This node does not tell this event any more.
+    /// This node stopped disseminating an event.
     Quiet(EventId),
-    /// More is known of who has an event that this node waits for.
+    /// More members have acknowledged an event that this node is waiting on.
     Covered(EventId),
-    /// A member that was asked how an event came to it has answered.
+    /// A member responded to a request for how it received an event.
     Traced {
-        /// Who.
+        /// The responding member.
         peer: PeerId,
-        /// Which event.
+        /// The event.
         id: EventId,
-        /// How; nothing if it does not keep the event.
+        /// How the event reached the member, or `None` if the member does not hold it.
         trace: Option<events::Trace>,
     },
 }
 
 compose! {
     impl [] Core, tells Event, says [], seats at, fills [Events, Swim], on the wire;
-    //                   lent by       stands in   its dice   its peers   tags             lane
+    //                   accessor      field       RNG        peers       tags             storage key prefix
     /// Membership.
-    Swim: Swim       = lend_swim,    [swim],     [dice.0],  [outer],    [1..=31],        0;
-    /// Events.
-    Events: Events   = lend_events,  [events],   [dice.1],  [swim],     [32..=47],       1;
-    /// What carries events.
-    Carrier: Carrier = lend_carrier, [carrier],  [dice.2],  [view or swim], [64 | 80 | 81 | 88], 2, optional by on_carried;
-    /// Neighbours, where not everybody is known.
-    View: HyParView  = lend_view,    [view],     [dice.3],  [by swim.everybody()], [96..=103], 3,
+    Swim: Swim       = lend_swim,    [swim],     [rngs.0],  [outer],    [1..=31],        0;
+    /// User events.
+    Events: Events   = lend_events,  [events],   [rngs.1],  [swim],     [32..=47],       1;
+    /// The dissemination protocol for user events.
+    Carrier: Carrier = lend_carrier, [carrier],  [rngs.2],  [view or swim], [64 | 80 | 81 | 88], 2,
+                       optional by on_carrier_message;
+    /// The partial view.
+    View: HyParView  = lend_view,    [view],     [rngs.3],  [by swim.everybody()], [96..=103], 3,
                        optional by on_view_message;
 }
 
 impl Core {
-    /// One node. `record` is its own; `seed` gives the dice of both parts.
+    /// Creates the stack for the node described by `record`. `seed` seeds the random streams of its protocols.
     ///
     /// # Panics
-    /// If the settings of events, or of how they travel, are out of their bounds: check them first.
+    /// Panics if `config.events` or `config.spread` is invalid. Check them first.
     pub fn new(seed: u64, config: CoreConfig, record: Arc<Record>) -> Core {
         let me = record.id();
         let carrier = Carrier::new(me, config.spread, &config.events).map(Box::new);
@@ -164,7 +167,7 @@ impl Core {
             events,
             carrier,
             view: None,
-            dice: (
+            rngs: (
                 Rng::named(seed, me, "swim"),
                 Rng::named(seed, me, "events"),
                 Rng::named(seed, me, "carrier"),
@@ -174,37 +177,38 @@ impl Core {
         }
     }
 
-    /// From now on what must survive this process is persisted; begins with what earlier ones of its node `restored`.
-    pub fn keep(mut self, restored: &Restored) -> Core {
+    /// Enables persistence, and loads the state that an earlier process of this node left in `restored`.
+    pub fn with_persistence(mut self, restored: &Restored) -> Core {
         self.swim = self.swim.keep(&restored.part::<at::Swim<Core>>());
         self.events = self.events.keep(&restored.part::<at::Events<Core>>());
         self
     }
 
-    /// With this membership, before the start and after [`keep`](Core::keep). Unless it is [`Membership::Full`], Plumtree carries events
-    /// to neighbours, whatever [`CoreConfig::spread`] says.
+    /// Sets the membership mode. Call this before the node starts and after [`with_persistence`](Core::with_persistence).
+    ///
+    /// In any mode other than [`Membership::Full`], Plumtree disseminates events and [`CoreConfig::spread`] is ignored.
     ///
     /// # Panics
-    /// If `config` is out of its bounds: [check](hyparview::Config::check) it first.
+    /// Panics if `config` fails [`hyparview::Config::check`].
     #[must_use]
     pub fn with(mut self, membership: Membership, config: Arc<hyparview::Config>) -> Core {
         if membership == Membership::Full {
             return self;
         }
         let record = self.swim.me().record.clone();
-        let mut view = HyParView::new(config, record).expect("checked settings");
+        let mut view = HyParView::new(config, record).expect("the settings are valid");
         self.carrier = Some(Box::new(Carrier::plumtree(self.events.config())));
         self.events = if membership == Membership::Both {
             self.events.also_carried()
         } else {
-            self.swim.become_shown().iter().for_each(|record| view.hear_of(&mut self.dice.3, record));
+            self.swim.become_shown().iter().for_each(|record| view.hear_of(&mut self.rngs.3, record));
             self.events.carried()
         };
         self.view = Some(Box::new(view));
         self
     }
 
-    /// Whom it knows.
+    /// Returns the membership mode.
     pub fn membership(&self) -> Membership {
         match &self.view {
             None => Membership::Full,
@@ -213,27 +217,27 @@ impl Core {
         }
     }
 
-    /// Its neighbours in a partial view, to look at; nothing where everybody is known.
+    /// Returns the partial view, or `None` with full membership.
     pub fn view(&self) -> Option<&HyParView> {
         self.view.as_deref()
     }
 
-    /// Membership, to look at; the table of peers for whoever composes this.
+    /// Returns the membership protocol, which also serves as the peer table of a stack built on this one.
     pub fn swim(&self) -> &Swim {
         &self.swim
     }
 
-    /// Events, to look at.
+    /// Returns the protocol for user events.
     pub fn events(&self) -> &Events {
         &self.events
     }
 
-    /// What carries events, to look at; nothing where they carry themselves.
+    /// Returns the dissemination protocol, or `None` if `events` disseminates without a carrier.
     pub fn carrier(&self) -> Option<&Carrier> {
         self.carrier.as_deref()
     }
 
-    /// As [`Swim::join`].
+    /// Joins a cluster through one of `contacts`. See [`Swim::join`].
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.lend_view(cx, |view, cx| view.join(cx, contacts));
         if !self.swim.is_partial() {
@@ -242,7 +246,7 @@ impl Core {
         self.drain(cx);
     }
 
-    /// As [`Swim::set_seeds`].
+    /// Replaces the seeds. See [`Swim::set_seeds`].
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.lend_view(cx, |view, cx| view.set_seeds(cx, contacts));
         if !self.swim.is_partial() {
@@ -250,7 +254,7 @@ impl Core {
         }
     }
 
-    /// As [`Swim::leave`].
+    /// Starts a graceful leave. See [`Swim::leave`].
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.lend_view(cx, |view, cx| view.leave(cx));
         self.lend_events(cx, |events, cx| events.leave(cx));
@@ -259,30 +263,30 @@ impl Core {
         self.drain(cx);
     }
 
-    /// As [`Swim::force_leave`].
+    /// Marks the member `name` as left; `prune` also removes it from the member list. See [`Swim::force_leave`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if no member has this name, or if this node is leaving.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
         let result = self.lend_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
         self.drain(cx);
         result
     }
 
-    /// As [`Swim::ping`].
+    /// Pings the member `name`, and returns the sequence number of the resulting [`Event::Pinged`]. See [`Swim::ping`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if no other member has this name, or if too many pings are in flight.
     pub fn ping(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<u32, swim::Refused> {
         let result = self.lend_swim(cx, |swim, cx| swim.ping(cx, name));
         self.drain(cx);
         result
     }
 
-    /// As [`Swim::set_tags`]; events to groups heed them at once.
+    /// Replaces this node's tags. Event filters match the new tags immediately. See [`Swim::set_tags`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the tags are too large, or if this node is leaving.
     pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), swim::Refused> {
         let result = self.lend_swim(cx, |swim, cx| swim.set_tags(cx, tags.clone()));
         if result.is_ok() {
@@ -292,10 +296,10 @@ impl Core {
         result
     }
 
-    /// As [`Swim::set_addresses`].
+    /// Replaces the addresses that this node advertises. See [`Swim::set_addresses`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the node's record would be invalid, or if this node is leaving.
     pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), swim::Refused> {
         let result = self.lend_swim(cx, |swim, cx| swim.set_addresses(cx, addresses));
         let record = self.swim.me().record.clone();
@@ -304,10 +308,10 @@ impl Core {
         result
     }
 
-    /// As [`Events::event`].
+    /// Broadcasts a user event to the nodes that match `filter`. See [`Events::event`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the event is too large, or if too many events are waiting to be sent.
     pub fn event(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -318,27 +322,27 @@ impl Core {
         self.in_events(cx, |events, cx| events.event(cx, name, payload, filter))
     }
 
-    /// A command to events.
+    /// Runs a command on the protocol for user events.
     pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
         let result = self.lend_events(cx, f);
         self.drain(cx);
         result
     }
 
-    /// Things said, in order. Every entry ends here.
+    /// Processes the queued events of the protocols in order. Every entry point calls this last.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        self.hand_over(cx);
-        self.count_others();
-        while let Some(said) = self.wiring.next_said() {
-            let event = match said {
+        self.feed_carrier(cx);
+        self.update_cluster_size();
+        while let Some(emitted) = self.wiring.next_said() {
+            let event = match emitted {
                 Said::Swim(event) => self.on_swim(cx, event),
                 Said::View(event) => match self.on_view(cx, event) {
                     Some(event) => event,
                     None => continue,
                 },
                 Said::Events(event) => event.into(),
-                Said::Carrier(came) => {
-                    self.on_came(cx, came);
+                Said::Carrier(received) => {
+                    self.on_carrier_event(cx, received);
                     continue;
                 }
             };
@@ -347,7 +351,7 @@ impl Core {
     }
 }
 
-impl Whole for Core {
+impl CoreWiring for Core {
     fn core(&self) -> &Core {
         self
     }
@@ -366,37 +370,41 @@ impl Whole for Core {
     fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
         self.lend_view(cx, f);
     }
-    fn carried(message: carrier::Message) -> Message {
+    fn wrap_carrier_message(message: carrier::Message) -> Message {
         Message::Carrier(message)
     }
 }
 
-/// Who hears what of whom among Core's parts, in whatever whole they stand: alone, or beside more.
-pub(crate) trait Whole: Protocol {
+/// The routing of events between Core's protocols. [`Core`] and [`Beside`](crate::Beside) share it.
+pub(crate) trait CoreWiring: Protocol {
     fn core(&self) -> &Core;
     fn core_mut(&mut self) -> &mut Core;
     fn with_events<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T) -> T;
     fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>));
     fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>));
     fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>));
-    fn carried(message: carrier::Message) -> Self::Message;
+    fn wrap_carrier_message(message: carrier::Message) -> Self::Message;
 
-    /// Neighbours came and went: where nobody else is known they are the members. Beside all members they are those of the carrier.
+    /// Handles an event of the partial view, and returns the event for the application, if any.
+    ///
+    /// With partial membership, the neighbours are mirrored into the member list. In [`Membership::Both`] they are only the peers
+    /// of the carrier.
     fn on_view(&mut self, cx: &mut Context<'_, Self>, event: hyparview::Event) -> Option<Event> {
         let is_partial = self.core().swim.is_partial();
         match event {
             hyparview::Event::Peer { peer, change } if is_partial => {
-                let card = self.core().view().and_then(|view| view.neighbours().find(|card| card.id() == peer)).cloned();
-                self.with_swim(cx, |swim, cx| match card.filter(|_| matches!(change, Change::Up | Change::Changed)) {
-                    Some(card) => swim.show(cx, card.record()),
+                let neighbour =
+                    self.core().view().and_then(|view| view.neighbours().find(|neighbour| neighbour.id() == peer)).cloned();
+                self.with_swim(cx, |swim, cx| match neighbour.filter(|_| matches!(change, Change::Up | Change::Changed)) {
+                    Some(neighbour) => swim.show(cx, neighbour.record()),
                     None => swim.hide(cx, peer, change),
                 });
             }
-            // Membership has the record of every node.
+            // Full membership already has the record of every node.
             hyparview::Event::Peer { change: Change::Changed, .. } => {}
             hyparview::Event::Peer { peer, change } => {
                 self.core_mut().swim.set_beside(peer, change);
-                // By the first of them this node is in the cluster, whoever of all members it meets later.
+                // The first neighbour connects this node to the cluster, whichever full members it meets later.
                 self.with_events(cx, |events, cx| events.on_peer(cx, peer, change));
                 self.with_carrier(cx, |carrier, cx| carrier.on_peer(cx, peer, change));
             }
@@ -414,21 +422,24 @@ pub(crate) trait Whole: Protocol {
     fn on_view_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: hyparview::Message) {
         if self.core().view.is_none() {
             cx.reject(from, "for a protocol that is not here");
-            return from.path.stream().into_iter().for_each(|stream| cx.close(stream));
+            if let Some(stream) = from.path.stream() {
+                cx.close(stream);
+            }
+            return;
         }
         self.with_swim(cx, |swim, cx| swim.note_sender(cx, from));
         self.with_view(cx, |view, cx| view.on_message(cx, from, message));
     }
 
-    /// How large the cluster is, those who know their neighbours alone have from them.
-    fn count_others(&mut self) {
+    /// Passes the partial view's estimate of the cluster size to membership.
+    fn update_cluster_size(&mut self) {
         let Core { swim, view, .. } = self.core_mut();
         if let Some(view) = view {
             swim.set_others(view.size() - 1);
         }
     }
 
-    /// What membership says of a peer, events and what carries them are told.
+    /// Forwards a membership change to `events` and to the carrier or the partial view.
     fn on_swim(&mut self, cx: &mut Context<'_, Self>, event: swim::Event) -> Event {
         let change = match event {
             swim::Event::Peer { peer, change } => Some((peer, change)),
@@ -442,30 +453,33 @@ pub(crate) trait Whole: Protocol {
             } else if change == Change::Up
                 && let Some(record) = self.core().swim.member(peer).map(|member| member.record.clone())
             {
-                // It may have a partial view, too.
+                // The new member may also run a partial view.
                 self.with_view(cx, |view, cx| view.hear_of(cx.rng, &record));
             }
         }
         event.into()
     }
 
-    /// A carrier brought an event.
-    fn on_came(&mut self, cx: &mut Context<'_, Self>, Came { parcel, via, hop }: Came) {
+    /// Passes an event that the carrier received to `events`.
+    fn on_carrier_event(&mut self, cx: &mut Context<'_, Self>, Received { parcel, via, hop }: Received) {
         self.with_events(cx, |events, cx| events.take(cx, parcel, via, hop));
-        self.hand_over(cx);
+        self.feed_carrier(cx);
     }
 
-    /// An event that comes in another way than this node's own is taken, and goes on in that.
-    fn on_carried(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: carrier::Message) {
+    /// Handles a dissemination message. An event from a protocol other than the local one is accepted, and is then forwarded with
+    /// the local protocol.
+    fn on_carrier_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: carrier::Message) {
         if let Some((parcel, hop)) = message.parcel() {
             let Core { events, carrier, .. } = self.core_mut();
             if !events.admits(parcel) {
                 return cx.reject(from, "event from too far ahead");
             }
-            if !carrier.as_ref().is_some_and(|carrier| carrier.speaks(&message)) {
-                // Whoever waits for a word that it came would say it again and again.
-                let news = events.store().seen(&parcel.event.stamp) == Seen::New;
-                message.receipt(news).into_iter().for_each(|receipt| cx.reply(from.path, Self::carried(receipt)));
+            if !carrier.as_ref().is_some_and(|carrier| carrier.handles(&message)) {
+                // Acknowledge the event, or the sender would keep retransmitting it.
+                let is_new = events.store().seen(&parcel.event.stamp) == Seen::New;
+                if let Some(receipt) = message.receipt(is_new) {
+                    cx.reply(from.path, Self::wrap_carrier_message(receipt));
+                }
                 let parcel = parcel.clone();
                 return self.with_events(cx, |events, cx| events.take(cx, parcel, from.peer, hop));
             }
@@ -473,17 +487,17 @@ pub(crate) trait Whole: Protocol {
         self.with_carrier(cx, |carrier, cx| carrier.on_message(cx, from, message));
     }
 
-    /// What was said here goes to the carrier, and what that has told is told.
-    fn hand_over(&mut self, cx: &mut Context<'_, Self>) {
-        // Looked at first: most turns have nothing of this.
+    /// Passes new events to the carrier, and reports to `events` which ones the carrier is still disseminating.
+    fn feed_carrier(&mut self, cx: &mut Context<'_, Self>) {
+        // Fast path: in most turns no event is being disseminated.
         if !self.core().events.has_carried() {
             return;
         }
         for parcel in self.with_events(cx, |events, cx| events.hand_over(cx)) {
-            self.with_carrier(cx, |carrier, cx| carrier.begin(cx, parcel));
+            self.with_carrier(cx, |carrier, cx| carrier.broadcast(cx, parcel));
         }
-        if let Some(telling) = self.core().carrier().map(Carrier::telling) {
-            self.with_events(cx, |events, cx| events.still_told(cx, &telling));
+        if let Some(in_flight) = self.core().carrier().map(Carrier::in_flight) {
+            self.with_events(cx, |events, cx| events.still_told(cx, &in_flight));
         }
     }
 }

@@ -1,15 +1,15 @@
-//! Core beside the history of what operators asked for and, with the feature `state`, endpoint state: what an agent runs, and
-//! the library's node.
+//! The stack of an agent and of the library's node: [`Core`], the history of operator actions and, with the feature `state`,
+//! endpoint state.
 
 use crate::beside::{Beside, Event, InCore, at};
 #[cfg(feature = "state")]
 use crate::beside::{
-    KV,
-    shared::{Shelf, path},
+    KV_KEY,
+    shared::{SharedKeyHooks, path},
 };
 use crate::core::{Core, CoreConfig, Membership};
 #[cfg(feature = "state")]
-use crate::participants::Board;
+use crate::participants::StateHooks;
 use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, What};
 use bruit_hyparview as hyparview;
@@ -21,85 +21,84 @@ use bruit_swim as swim;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What stands beside history: endpoint state.
+/// The optional protocol of [`Full`]: endpoint state.
 #[cfg(feature = "state")]
-pub type Third = State;
-/// What stands beside history: nothing, without the feature `state`.
+pub type OptionalState = State;
+/// The optional protocol of [`Full`]: none, because the feature `state` is disabled.
 #[cfg(not(feature = "state"))]
-pub type Third = crate::never::Never;
+pub type OptionalState = crate::never::Never;
 
-/// Membership, events and history; with the feature `state` there is room for endpoint state, which a node has once it is
-/// given.
-pub type Full = Beside<History, Third>;
+/// The stack of an agent: membership, user events and history. With the feature `state`, `with_state` adds endpoint state.
+pub type Full = Beside<History, OptionalState>;
 
-/// What this node's user is told.
-pub type FullEvent = Event<history::Event, <Third as Protocol>::Event>;
+/// An event of the [`Full`] stack.
+pub type FullEvent = Event<history::Event, <OptionalState as Protocol>::Event>;
 
 impl Full {
     /// The key of the row that marks the log of the key-value store as damaged. A replica that finds it is degraded.
     pub const KV_DAMAGE_MARKER: [u8; 2] = [<at::Kv<Full> as Part>::LANE, kv::DAMAGE_KEY];
 
-    /// One node, which persists what must survive its process, and begins with what earlier ones of its name `restored`.
-    /// `record` is its own; `seed` gives the dice of all parts.
+    /// Creates the stack for the node described by `record`, with persistence enabled. `restored` is the state that an earlier
+    /// process of this node stored. `seed` seeds the random streams of all protocols.
     ///
     /// # Panics
-    /// If the settings are out of their bounds: check them first.
+    /// Panics if the settings are invalid. Check them first.
     pub fn full(seed: u64, core: CoreConfig, history: history::Config, record: Arc<Record>, restored: &Restored) -> Full {
         let (me, session) = (record.id(), record.session());
-        let core = Core::new(seed, core, record).keep(&restored.part::<InCore<History, Third>>());
+        let core = Core::new(seed, core, record).with_persistence(&restored.part::<InCore<History, OptionalState>>());
         let history = History::new(me, session, history, &restored.part::<at::Own<Full>>());
         Beside::with(seed, core, history, None)
     }
 
-    /// With this membership, before the start: see [`Core::with`].
+    /// Sets the membership mode. Call this before the node starts. See [`Core::with`].
     ///
     /// # Panics
-    /// If `config` is out of its bounds.
+    /// Panics if `config` fails [`hyparview::Config::check`].
     #[must_use]
     pub fn with_membership(mut self, membership: Membership, config: Arc<hyparview::Config>) -> Full {
         self.core = self.core.with(membership, config);
         self
     }
 
-    /// Takes out what earlier processes kept of the database: what [`Kv`](kv::Kv) is made with.
+    /// Removes the rows of the key-value store from `restored` and returns them, for constructing a [`Kv`](kv::Kv).
     pub fn take_kv(restored: &mut Restored) -> Restored {
         restored.take::<at::Kv<Full>>()
     }
 
-    /// Membership, to look at.
+    /// Returns the membership protocol.
     pub fn swim(&self) -> &swim::Swim {
         self.core().swim()
     }
 
-    /// Events, to look at.
+    /// Returns the protocol for user events.
     pub fn events(&self) -> &Events {
         self.core().events()
     }
 
-    /// History, to look at.
+    /// Returns the history of operator actions.
     pub fn history(&self) -> &History {
         self.own()
     }
 
-    /// As [`Core::join`].
+    /// Joins a cluster through one of `contacts`. See [`Core::join`].
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.in_core(cx, |core, cx| core.join(cx, contacts));
     }
 
-    /// As [`Core::set_seeds`].
+    /// Replaces the seeds. See [`Core::set_seeds`].
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.in_core(cx, |core, cx| core.set_seeds(cx, contacts));
     }
 
-    /// As [`Core::leave`].
+    /// Starts a graceful leave. See [`Core::leave`].
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         self.in_core(cx, Core::leave);
     }
 
-    /// As [`Core::force_leave`].
+    /// Marks the member `name` as left; `prune` also removes it from the member list and from endpoint state.
     ///
     /// # Errors
-    /// See there.
+    /// Fails if no member has this name, or if this node is leaving.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.force_leave(cx, name, prune))?;
         #[cfg(feature = "state")]
@@ -109,34 +108,34 @@ impl Full {
         Ok(())
     }
 
-    /// As [`Core::ping`].
+    /// Pings the member `name`, and returns the sequence number of the ping. See [`Core::ping`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if no other member has this name, or if too many pings are in flight.
     pub fn ping(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<u32, swim::Refused> {
         self.in_core(cx, |core, cx| core.ping(cx, name))
     }
 
-    /// As [`Core::set_addresses`].
+    /// Replaces the addresses that this node advertises.
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the node's record would be invalid, or if this node is leaving.
     pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.set_addresses(cx, addresses))
     }
 
-    /// As [`Core::set_tags`].
+    /// Replaces this node's tags.
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the tags are too large, or if this node is leaving.
     pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), swim::Refused> {
         self.in_core(cx, |core, cx| core.set_tags(cx, tags))
     }
 
-    /// As [`Core::event`].
+    /// Broadcasts a user event to the nodes that match `filter`. See [`Core::event`].
     ///
     /// # Errors
-    /// See there.
+    /// Fails if the event is too large, or if too many events are waiting to be sent.
     pub fn event(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -147,83 +146,94 @@ impl Full {
         self.in_core(cx, |core, cx| core.event(cx, name, payload, filter))
     }
 
-    /// A command to events.
+    /// Runs a command on the protocol for user events.
     pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
         self.in_core(cx, |core, cx| core.in_events(cx, f))
     }
 
-    /// As [`History::append`]: an operator `by` asked for this. Nothing but the history follows from it.
+    /// Records in the history that the operator `by` requested the action `what` on `node`. It does not perform the action.
     ///
     /// # Errors
-    /// See there.
+    /// Fails if a name is invalid or the history cannot accept an entry yet. See [`History::append`].
     pub fn append(&mut self, cx: &mut Context<'_, Self>, what: What, node: &str, by: &str) -> Result<EntryId, history::Refused> {
         self.in_own(cx, |history, cx| history.append(cx, what, node, by))
     }
 
-    /// A write to the database, if there is one: what it has of shared keys is within their bounds.
+    /// Writes to the key-value store. Returns `None` if the store is not enabled.
     ///
     /// # Errors
-    /// As [`Kv::write`](kv::Kv::write); nothing was written.
+    /// Fails if a write to a shared key violates the limits or schemas of endpoint state, or if [`Kv::write`](kv::Kv::write)
+    /// fails. Nothing is written in either case.
     pub fn write(
         &mut self,
         cx: &mut Context<'_, Self>,
-        orders: &[kv::Order],
+        mutations: &[kv::Order],
         ack: Option<kv::Ack>,
     ) -> Option<Result<kv::Accepted, kv::Refused>> {
         #[cfg(feature = "state")]
-        if let Err(why) = orders.iter().try_for_each(|order| self.may_write(cx, order)) {
+        if let Err(why) = mutations.iter().try_for_each(|mutation| self.check_shared_write(cx, mutation)) {
             return Some(Err(kv::Refused::Shared(why)));
         }
-        self.in_kv(cx, |kv, cx| kv.write(cx, orders, ack))
+        self.in_kv(cx, |kv, cx| kv.write(cx, mutations, ack))
     }
 }
 
 #[cfg(feature = "state")]
 impl Full {
-    /// With endpoint state, before the start. It persists its generation and what it shares, and begins with what earlier
-    /// processes `restored`; all of the node's rows, as for [`full`](Full::full).
+    /// Adds endpoint state. Call this before the node starts.
+    ///
+    /// The node's generation and the shared keys that it writes are persisted. `restored` is all of the node's stored rows, as
+    /// passed to [`full`](Full::full).
     ///
     /// # Panics
-    /// If the settings are out of their bounds: [`state::Config::check`] them first.
+    /// Panics if `config` fails [`state::Config::check`].
     #[must_use]
     pub fn with_state(mut self, config: Arc<state::Config>, restored: &Restored) -> Full {
         let me = self.swim().me().id();
-        let board = Board {
-            say: |state: &mut State, cx, (key, name)| _ = state.set(cx, key, name),
-            says: |state, peer, (key, name)| state.get(peer, key).is_some_and(|said| said.value == *name),
-            knows: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
-            about: |event, keys| match event {
+        let state_hooks = StateHooks {
+            announce: |state: &mut State, cx, (key, name)| _ = state.set(cx, key, name),
+            has_announced: |state, peer, (key, name)| state.get(peer, key).is_some_and(|current| current.value == *name),
+            has_state: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
+            affected_peer: |event, keys| match event {
                 state::Event::Changed { node, key, .. } => {
                     (key.namespace.is_empty() && keys.contains(&&*key.name)).then_some(*node)
                 }
                 state::Event::Restarted(node) | state::Event::Removed(node) => Some(*node),
                 _ => None,
             },
-            shelf: Shelf {
-                written: |state| (state.take_fresh().into_iter().map(path::done).collect(), state.wants_all()),
-                keep: |state, cx, done, all| state.keep_common(cx, done.into_iter().filter_map(path::kept), all),
-                look: |state, cx, without, full, settled| state.set_home(cx, state::Home { without, mark: KV, full, settled }),
+            shared_keys: SharedKeyHooks {
+                take_writes: |state| (state.take_fresh().into_iter().map(path::to_store).collect(), state.wants_all()),
+                apply_changes: |state, cx, writes, all| {
+                    state.keep_common(cx, writes.into_iter().filter_map(path::from_store), all)
+                },
+                set_store_status: |state, cx, without, full, settled| {
+                    state.set_home(cx, state::Home { without, mark: KV_KEY, full, settled })
+                },
             },
         };
         let state = State::new(me, config).with_session(self.swim().me().record.session());
-        self.add(state.with_internal_values(crate::internal_keys::is_internal).keep(&restored.part::<at::Also<Full>>()), board);
+        self.install_state(
+            state.with_internal_values(crate::internal_keys::is_internal).keep(&restored.part::<at::Also<Full>>()),
+            state_hooks,
+        );
         self
     }
 
-    fn may_write(&mut self, cx: &mut Context<'_, Self>, order: &kv::Order) -> Result<(), String> {
-        let Some(key) = path::key(&order.key) else { return Ok(()) };
+    /// Checks a write to the store against the rules of endpoint state, if its key denotes a shared key.
+    fn check_shared_write(&mut self, cx: &mut Context<'_, Self>, mutation: &kv::Order) -> Result<(), String> {
+        let Some(key) = path::decode(&mutation.key) else { return Ok(()) };
         if self.is_reserved(&key, None) {
             return Err(format!(
                 "{} is reserved for the ring; release slots with `bruit ring drain`, or use another key",
-                order.key
+                mutation.key
             ));
         }
-        let value = order.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
-        let value = value.map_err(|_| format!("{key} is a shared key, which has text"))?;
+        let value = mutation.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
+        let value = value.map_err(|_| format!("invalid value for shared key {key}: must be UTF-8 text"))?;
         self.in_also(cx, |state, cx| state.may_keep(cx, &key, value)).unwrap_or(Ok(()))
     }
 
-    /// Endpoint state, to look at; nothing if this node was made without. Commands go by [`in_also`](Beside::in_also).
+    /// Returns endpoint state, if it is enabled. Use [`in_also`](Beside::in_also) to run commands on it.
     pub fn state(&self) -> Option<&State> {
         self.also()
     }

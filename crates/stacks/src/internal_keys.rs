@@ -5,45 +5,46 @@
 
 use crate::Full;
 use crate::beside::shared::path;
-use crate::beside::{AGGREGATE, GUESTS, KV};
-use crate::sharing::{self, CLAIMS, Standing};
+use crate::beside::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+use crate::sharing::{self, CLAIMS, RingStatus};
 use bruit_state::Key;
 
-/// Whether a shared key is the claim of a ring owner, whose name is a node id.
+/// Returns whether a shared key is the claim of a ring owner, whose name is a node id.
 fn is_claim(key: &Key) -> bool {
     &*key.namespace == CLAIMS && key.name.len() == 16 && key.name.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// Whether peers read this value as the announcement of a built-in protocol.
+/// Returns whether peers read this value as the announcement of a built-in protocol.
 fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
-        KV | AGGREGATE => value == "1",
-        sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<Standing>().is_ok()),
+        KV_KEY | AGGREGATE_KEY => value == "1",
+        sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
         _ => false,
     }
 }
 
-/// Whether schemas must not apply to a value. Any text may be the name of a custom protocol.
+/// Returns whether a value is exempt from schemas. Any text may be the name of a custom protocol.
 pub(crate) fn is_internal(key: &Key, value: &str) -> bool {
-    is_announcement(key, value) || (!key.is_shared() && &*key.name == GUESTS)
+    is_announcement(key, value) || (!key.is_shared() && &*key.name == PROTOCOLS_KEY)
 }
 
 impl Full {
-    /// Whether writing `value` to a key of endpoint state, or removing the key if it is `None`, would change an internal key.
+    /// Returns whether writing `value` to a key of endpoint state, or removing the key if it is `None`, would change an internal
+    /// key.
     pub fn is_reserved(&self, key: &Key, value: Option<&str>) -> bool {
         if key.is_shared() {
             return is_claim(key);
         }
-        if &*key.name == GUESTS {
+        if &*key.name == PROTOCOLS_KEY {
             return self.guest.is_some();
         }
         let current = self.state().and_then(|state| state.get(self.swim().me().id(), &key.name)).map(|current| &*current.value);
         current.into_iter().chain(value).any(|value| is_announcement(key, value))
     }
 
-    /// Whether a key of the key-value store holds an internal key of endpoint state.
+    /// Returns whether a key of the key-value store holds an internal key of endpoint state.
     pub fn is_reserved_in_kv(key: &str) -> bool {
-        path::key(key).is_some_and(|key| is_claim(&key))
+        path::decode(key).is_some_and(|key| is_claim(&key))
     }
 }

@@ -1,9 +1,13 @@
-//! Compositions of protocols, one file each. Drivers run them as one protocol; the wiring is all that is here.
+//! Protocol stacks: compositions of protocols that a driver runs as a single protocol.
+//!
+//! This crate contains the wiring between protocols. [`Core`] is membership and user events, [`Beside`] extends it with further
+//! protocols, and [`Full`] is the stack that an agent runs.
 
-mod bag;
 pub mod beside;
 pub mod carrier;
 mod core;
+mod deprecated;
+mod event_set;
 mod full;
 #[cfg(feature = "state")]
 mod internal_keys;
@@ -17,9 +21,11 @@ pub use beside::Beside;
 pub use bruit_state as state;
 pub use carrier::{Carrier, Spread};
 pub use core::{Core, CoreConfig, Event, Membership, Message, Said, Timer};
-pub use full::{Full, FullEvent, Third};
+#[allow(deprecated)]
+pub use deprecated::Third;
+pub use full::{Full, FullEvent, OptionalState};
 pub use never::Never;
-/// The parts, for whoever sets them up or looks at them.
+/// The protocol crates, for configuring and inspecting the protocols of a stack.
 pub use {
     bruit_aggregate as aggregate, bruit_events as events, bruit_history as history, bruit_hyparview as hyparview, bruit_kv as kv,
     bruit_multicast as multicast, bruit_ring as ring, bruit_rumor as rumor, bruit_swim as swim, bruit_unicast as unicast,

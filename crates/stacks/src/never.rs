@@ -1,7 +1,6 @@
 use bruit_proto::{Context, Malformed, Notation, Origin, PeerId, Protocol, Reader, Wire};
 
-/// No protocol: what stands where a composition has room for one more and there is none. It says nothing, waits for nothing
-/// and is never made.
+/// An uninhabited placeholder for an absent protocol. It has no messages, timers or events, and cannot be constructed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Never {}
 

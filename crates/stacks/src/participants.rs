@@ -1,43 +1,43 @@
-//! Who else speaks a protocol that not all nodes have.
+//! Tracks which members run an optional protocol.
 
-use crate::beside::shared::Shelf;
+use crate::beside::shared::SharedKeyHooks;
 use bruit_proto::{Context, PeerId, Peers, Protocol, Sorted};
 use std::sync::Arc;
 
-/// A protocol, as nodes say that they speak it: a key of endpoint state, and its value there.
-pub(crate) type Spoken = (&'static str, Arc<str>);
+/// The announcement of an optional protocol: a key of endpoint state and its value.
+pub(crate) type Capability = (&'static str, Arc<str>);
 
-/// The members that speak it: the table of peers that it is given.
+/// The members that run an optional protocol. It serves as that protocol's peer table.
 #[derive(Debug, Default)]
 pub(crate) struct Participants {
     peers: Vec<PeerId>,
-    /// Nothing, if this node does not.
-    spoken: Option<Spoken>,
-    introduced: bool,
+    /// The protocol's announcement, or `None` if this node does not run the protocol.
+    capability: Option<Capability>,
+    is_announced: bool,
     /// Every member counts as a participant, whether or not it has announced the protocol.
     pub(crate) includes_all: bool,
 }
 
 impl Participants {
-    pub(crate) fn of(spoken: Spoken) -> Participants {
-        Participants { spoken: Some(spoken), ..Participants::default() }
+    pub(crate) fn new(capability: Capability) -> Participants {
+        Participants { capability: Some(capability), ..Participants::default() }
     }
 
-    pub(crate) fn spoken(&self) -> Option<&Spoken> {
-        self.spoken.as_ref()
+    pub(crate) fn capability(&self) -> Option<&Capability> {
+        self.capability.as_ref()
     }
 
-    /// What nobody was told yet that this node speaks. Once.
-    pub(crate) fn introduce(&mut self) -> Option<Spoken> {
-        self.spoken.clone().filter(|_| !std::mem::replace(&mut self.introduced, true))
+    /// Returns the announcement to publish on the first call, and `None` afterwards.
+    pub(crate) fn take_announcement(&mut self) -> Option<Capability> {
+        self.capability.clone().filter(|_| !std::mem::replace(&mut self.is_announced, true))
     }
 
-    /// Whether this is news.
+    /// Adds a participant. Returns `false` if it was already present.
     pub(crate) fn add(&mut self, peer: PeerId) -> bool {
         self.peers.binary_search(&peer).map_err(|at| self.peers.insert(at, peer)).is_err()
     }
 
-    /// Whether it was there.
+    /// Removes a participant. Returns whether it was present.
     pub(crate) fn remove(&mut self, peer: PeerId) -> bool {
         self.peers.binary_search(&peer).map(|at| self.peers.remove(at)).is_ok()
     }
@@ -61,16 +61,16 @@ impl Peers for Participants {
     }
 }
 
-/// Where nodes say what they speak: a part whose type the composition does not know brings these with it.
-pub(crate) struct Board<R: Protocol> {
-    /// Says that this node speaks something.
-    pub(crate) say: fn(&mut R, &mut Context<'_, R>, &Spoken),
-    /// Whether a peer says so.
-    pub(crate) says: fn(&R, PeerId, &Spoken) -> bool,
-    /// Whether any endpoint state of a peer has arrived.
-    pub(crate) knows: fn(&R, PeerId) -> bool,
-    /// Who may have said something else now, under one of these keys.
-    pub(crate) about: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
-    /// What keeps shared keys in the database.
-    pub(crate) shelf: Shelf<R>,
+/// The operations that the stack needs from endpoint state. They are function pointers because the stack is generic over `R`.
+pub(crate) struct StateHooks<R: Protocol> {
+    /// Announces that this node runs a protocol.
+    pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
+    /// Returns whether a peer has announced a protocol.
+    pub(crate) has_announced: fn(&R, PeerId, &Capability) -> bool,
+    /// Returns whether any endpoint state of a peer has arrived.
+    pub(crate) has_state: fn(&R, PeerId) -> bool,
+    /// Returns the peer whose value for one of the given keys may have changed with an event.
+    pub(crate) affected_peer: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
+    /// The operations that synchronise shared keys with the key-value store.
+    pub(crate) shared_keys: SharedKeyHooks<R>,
 }

@@ -1,16 +1,18 @@
-//! Who shares the ring: what each member says of its part in it, and the ring that follows.
+//! Ring membership: the status that each member publishes, and the hash ring derived from it.
 //!
-//! Each node says in its endpoint state how it stands, and nobody decides for another. So the ring is a function of what all nodes
-//! know, and nothing is voted on. A member that says nothing, as one of an earlier version, owns nothing.
+//! Each node publishes its own ring status in endpoint state. The ring is a pure function of that replicated state, so no
+//! consensus is needed. A member that publishes no status, such as one running an earlier version, owns no slots.
 
 mod claim;
 mod control;
-mod shares;
+mod snapshot;
 
-pub use bruit_ring::{Standing, Unknown};
+#[allow(deprecated)]
+pub use crate::deprecated::sharing::{LongZone, Sharer, Shares, Standing};
+pub use bruit_ring::{Standing as RingStatus, Unknown};
 pub use claim::CLAIMS;
 pub use control::{DRAIN_PORT, RoleListener, drain_message};
-pub use shares::{Hop, MAX_FORWARDS, Route, Shares, Unowned};
+pub use snapshot::{Hop, MAX_FORWARDS, RingSnapshot, Route, Unowned};
 
 use crate::Full;
 use bruit_proto::{Context, PeerId, Record, Tags, mutant};
@@ -22,21 +24,23 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The key of endpoint state under which a node says how it stands and, after a space, where it takes requests.
+/// The endpoint state key under which a node publishes its ring status and, after a space, the address that serves its requests.
 pub const KEY: &str = "ring";
 
-/// The longest name of a zone, in bytes: with a member's name and address it fits into a value of endpoint state.
+/// The maximum length of a zone name, in bytes. With a member's name and address, it must fit into one value of endpoint state.
 pub const MAX_ZONE: usize = 128;
 
-/// How a node takes part in the ring. All nodes have the same `zone` and `on_crash`.
+/// The ring settings of a node. All nodes must have the same `zone` and `on_crash`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The tag that names a member's zone: owners of a key are in distinct ones, as far as there are. Members without it are in one.
+    /// The tag that names a member's zone. The owners of a key are placed in distinct zones where possible. All members without
+    /// the tag count as one zone.
     pub zone: String,
-    /// What a crash does to a member's slots. Who holds some is said in shared keys: these outlive a restart of all nodes where nodes
-    /// have the database and a data directory.
+    /// What happens to a member's slots when it crashes. Held slots are recorded in shared keys, which survive a restart of the
+    /// whole cluster if the nodes have the key-value store and a data directory.
     pub on_crash: OnCrash,
-    /// Where this node takes requests for its keys, for the others to know: [`Sharer::serves`]. An unspecified IP is the node's own.
+    /// The address at which this node serves requests for its keys, published as [`RingMember::serves`]. An unspecified IP
+    /// address stands for the node's advertised one.
     pub serves: Option<SocketAddr>,
 }
 
@@ -46,26 +50,26 @@ impl Default for Config {
     }
 }
 
-/// The caller's mistake: the name of a zone has this many bytes, more than [`MAX_ZONE`].
+/// The error for a zone name that is longer than [`MAX_ZONE`]. It contains the length in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LongZone(pub usize);
+pub struct ZoneTooLong(pub usize);
 
-impl fmt::Display for LongZone {
+impl fmt::Display for ZoneTooLong {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the tag that names the zone has {} bytes; give a member of the ring at most {MAX_ZONE}", self.0)
+        write!(f, "the zone tag is too long: {} bytes, but a ring member may have at most {MAX_ZONE}", self.0)
     }
 }
 
-impl std::error::Error for LongZone {}
+impl std::error::Error for ZoneTooLong {}
 
 impl Config {
-    /// Checks the tags of a node that takes part.
+    /// Validates the tags of a ring member.
     ///
     /// # Errors
-    /// [`LongZone`].
-    pub fn check(&self, tags: &Tags) -> Result<(), LongZone> {
+    /// Returns [`ZoneTooLong`] if the zone name is longer than [`MAX_ZONE`].
+    pub fn check(&self, tags: &Tags) -> Result<(), ZoneTooLong> {
         let size = self.zone_of(tags).len();
-        if size > MAX_ZONE { Err(LongZone(size)) } else { Ok(()) }
+        if size > MAX_ZONE { Err(ZoneTooLong(size)) } else { Ok(()) }
     }
 
     fn zone_of<'a>(&self, tags: &'a Tags) -> &'a str {
@@ -73,33 +77,35 @@ impl Config {
     }
 }
 
-/// A member that takes part.
+/// A member of the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sharer {
-    /// Who and where.
+pub struct RingMember {
+    /// The member's name, addresses and tags.
     pub record: Arc<Record>,
-    /// How it stands.
-    pub standing: Standing,
-    /// Where it takes requests for its keys, if it has said so.
+    /// The member's ring status.
+    pub standing: RingStatus,
+    /// The address at which the member serves requests for its keys, if it has published one.
     pub serves: Option<SocketAddr>,
-    /// Its slots are [held](OnCrash::Hold) for it: it has crashed or stopped, or is back and not ready yet. It serves nothing.
+    /// Whether the member's slots are [held](OnCrash::Hold) for it, because it has crashed or stopped, or has returned and is not
+    /// ready yet. Such a member serves no requests.
     pub held: bool,
 }
 
-impl Sharer {
-    /// Whether it has its slots now.
+impl RingMember {
+    /// Returns whether the member currently owns its slots.
     pub fn owns(&self) -> bool {
         self.held || self.standing.owns() || (mutant("who prepares owns its slots") && self.standing.stays())
     }
 
-    /// Whether it runs, as far as this node knows.
+    /// Returns whether the member is running, according to the local node.
     pub fn is_live(&self) -> bool {
-        !self.held || self.standing == Standing::Joining
+        !self.held || self.standing == RingStatus::Joining
     }
 
-    fn read(record: &Arc<Record>, said: &str) -> Option<Sharer> {
-        let (standing, serves) = said.split_once(' ').map_or((said, None), |(standing, at)| (standing, Some(at)));
-        // Whoever takes them on all interfaces says no address of its own.
+    /// Parses the value that a member published under [`KEY`].
+    fn parse(record: &Arc<Record>, value: &str) -> Option<RingMember> {
+        let (status, serves) = value.split_once(' ').map_or((value, None), |(status, at)| (status, Some(at)));
+        // A member that listens on all interfaces publishes an unspecified IP address. Substitute its advertised one.
         let own = |mut at: SocketAddr| {
             if let Some(own) = record.addresses().first().filter(|_| at.ip().is_unspecified()) {
                 at.set_ip(own.ip());
@@ -107,56 +113,62 @@ impl Sharer {
             at
         };
         let serves = serves.and_then(|at| at.parse().ok()).map(own);
-        Some(Sharer { record: Arc::clone(record), standing: standing.parse().ok()?, serves, held: false })
+        Some(RingMember { record: Arc::clone(record), standing: status.parse().ok()?, serves, held: false })
     }
 }
 
 impl Full {
-    /// Publishes this node's standing; `Leaving` becomes `Left` if it owns nothing. A node that was built
-    /// [with a ring](Full::with_ring) uses [`command_ring`](Full::command_ring) instead.
+    /// Publishes this node's ring status and returns it. `Leaving` becomes `Left` if the node owns no slots.
+    ///
+    /// A node that was built [with a ring](Full::with_ring) uses [`command_ring`](Full::command_ring) instead.
     ///
     /// # Errors
-    /// [`Refused`] if the node has left the cluster, or its endpoint state has no room; it stands as before.
+    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The status is then unchanged.
     ///
     /// # Panics
-    /// If it has no endpoint state.
-    pub fn stand(&mut self, cx: &mut Context<'_, Self>, standing: Standing, config: &Config) -> Result<Standing, Refused> {
-        let owns = self.sharer(self.swim().me().id()).is_some_and(|me| me.standing.owns());
-        let standing = if standing == Standing::Leaving && !owns { Standing::Left } else { standing };
-        self.publish_standing(cx, standing, config)?;
-        Ok(standing)
+    /// Panics if the node has no endpoint state.
+    pub fn set_ring_status(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        status: RingStatus,
+        config: &Config,
+    ) -> Result<RingStatus, Refused> {
+        let owns = self.ring_member(self.swim().me().id()).is_some_and(|me| me.standing.owns());
+        let status = if status == RingStatus::Leaving && !owns { RingStatus::Left } else { status };
+        self.publish_ring_status(cx, status, config)?;
+        Ok(status)
     }
 
-    fn publish_standing(&mut self, cx: &mut Context<'_, Self>, standing: Standing, config: &Config) -> Result<(), Refused> {
-        self.claim(cx, standing, config)?;
-        let value = config.serves.map_or_else(|| standing.to_string(), |at| format!("{standing} {at}"));
+    fn publish_ring_status(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, config: &Config) -> Result<(), Refused> {
+        self.update_claim(cx, status, config)?;
+        let value = config.serves.map_or_else(|| status.to_string(), |at| format!("{status} {at}"));
         self.in_also(cx, |state, cx| state.announce(cx, KEY, &value)).expect("the ring needs endpoint state")?;
         Ok(())
     }
 
-    /// What a member says of its part in the ring; nothing if it takes none.
-    pub fn sharer(&self, node: PeerId) -> Option<Sharer> {
-        let said = self.state()?.get(node, KEY)?;
-        Sharer::read(&self.swim().member(node)?.record, &said.value)
+    /// Returns the ring membership that `node` has published, or `None` if it is not a ring member.
+    pub fn ring_member(&self, node: PeerId) -> Option<RingMember> {
+        let published = self.state()?.get(node, KEY)?;
+        RingMember::parse(&self.swim().member(node)?.record, &published.value)
     }
 
-    /// Who takes part in the ring, by id: live members, this node included, and those whose slots are held.
-    pub fn sharers(&self, config: &Config) -> Vec<Sharer> {
+    /// Returns the ring members, sorted by id: the live ones, including this node, and those whose slots are held.
+    pub fn ring_members(&self, config: &Config) -> Vec<RingMember> {
         let live = self.swim().members().filter(|member| member.is_live() || mutant("the dead keep their slots"));
-        let mut all: BTreeMap<_, _> = live.filter_map(|member| Some((member.id(), self.sharer(member.id())?))).collect();
+        let mut all: BTreeMap<_, _> = live.filter_map(|member| Some((member.id(), self.ring_member(member.id())?))).collect();
         for record in self.claims(config) {
             let id = record.id();
-            let away = Sharer { record: Arc::new(record), standing: Standing::Ready, serves: None, held: true };
-            all.entry(id).and_modify(|live| live.held = live.standing == Standing::Joining).or_insert(away);
+            let absent = RingMember { record: Arc::new(record), standing: RingStatus::Ready, serves: None, held: true };
+            all.entry(id).and_modify(|live| live.held = live.standing == RingStatus::Joining).or_insert(absent);
         }
         all.into_values().collect()
     }
 
-    /// This node goes by this ring now, and [compares](Full::agreement) it with those of the others.
-    pub fn compare_ring(&mut self, shares: &Shares, config: &Config) {
+    /// Sets the ring that this node uses, and [compares](Full::agreement) its version with those of the other members.
+    pub fn compare_ring(&mut self, snapshot: &RingSnapshot, config: &Config) {
         let me = self.swim().me().id();
-        let live = shares.sharers().iter().filter(|sharer| sharer.is_live()).map(|sharer| sharer.record.id());
-        let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: shares.version() };
+        let live = snapshot.members().iter().filter(|member| member.is_live()).map(|member| member.record.id());
+        let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: snapshot.version() };
         self.agreement.get_or_insert_default().set(version, live.filter(|peer| *peer != me));
     }
 }

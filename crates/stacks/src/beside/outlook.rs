@@ -1,18 +1,19 @@
-//! What membership and endpoint state tell the key-value store about members that are not among its peers.
+//! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members that are not among its replicas
+//! may hold data.
 
-use super::{Beside, Rare};
+use super::{Beside, OptionalPart};
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
 use bruit_swim::Status;
 
-/// A member that has answered probes for this long without publishing endpoint state or greeting the store does not run it.
+/// A member that has answered probes for this long without publishing endpoint state or contacting the store does not run it.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The outlook takes a scan of all members. Above this many it is refreshed at intervals instead of in every turn.
+/// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of in every turn.
 const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    /// As [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
+    /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does nothing without the store.
     pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
         let outlook = self.outlook(cx.now);
         self.in_kv(cx, |kv, cx| {
@@ -21,8 +22,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         });
     }
 
-    /// Whether the node has joined a cluster whose members know only their neighbours. Those run no store, and never become live
-    /// members here, so neither the seeds nor the members of an earlier process are worth waiting for.
+    /// Returns whether the node has joined a cluster with partial membership. Its nodes run no store and never become live
+    /// members here, so neither the seeds nor the members known to an earlier process are worth waiting for.
     pub fn has_partial_neighbours(&self) -> bool {
         self.core.view().is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
     }
@@ -31,10 +32,10 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
         let is_among_partial = self.has_partial_neighbours();
         outlook.joining = swim.is_joining() && !is_among_partial;
-        for member in swim.members().skip(1).filter(|member| !self.keepers.contains(member.id())) {
-            let (peer, state) = (member.id(), self.also.as_ref().zip(self.board.as_ref()));
-            let is_known = state.is_some_and(|(also, board)| (board.knows)(also, peer));
-            if is_known && !self.speaks(Rare::Kv, peer) {
+        for member in swim.members().skip(1).filter(|member| !self.kv_peers.contains(member.id())) {
+            let (peer, state) = (member.id(), self.also.as_ref().zip(self.state_hooks.as_ref()));
+            let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));
+            if is_known && !self.participates(OptionalPart::Kv, peer) {
                 continue;
             }
             match member.status {
@@ -48,7 +49,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         outlook
     }
 
-    /// Marks the outlook as outdated, before the store learns of a change in its peers.
+    /// Marks the outlook as outdated. Called before the store is notified of a change in its peers.
     pub(super) fn invalidate_outlook(&mut self) {
         if let Some(kv) = &mut self.kv {
             let mut outlook = kv.outlook();
@@ -57,7 +58,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
     }
 
-    /// Keeps the outlook current while the store depends on it. Returns whether the store has had a turn.
+    /// Keeps the outlook current while the store depends on it. Returns whether the store was polled.
     pub(super) fn refresh_outlook(&mut self, cx: &mut Context<'_, Self>) -> bool {
         let Some(old) = self.kv.as_ref().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else { return false };
         if self.core.swim().len() > SMALL_CLUSTER && cx.now < self.next_outlook {
@@ -74,7 +75,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         outlook != old
     }
 
-    /// The node has joined a cluster, whose members may hold data.
+    /// Notifies the store that the node has joined a cluster, whose members may hold data.
     pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.is_some() {
             let outlook = self.outlook(cx.now);
@@ -85,11 +86,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
     }
 
-    /// A member that greets the store runs it, even if it has no endpoint state to announce that in.
+    /// Adds a member that has contacted the store to its peers, even if that member has no endpoint state to announce the store
+    /// in.
     pub(super) fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(peer) = self.kv.as_mut().and_then(|kv| kv.take_unlisted())
             && self.core.swim().contains(peer)
-            && self.keepers.add(peer)
+            && self.kv_peers.add(peer)
         {
             self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
         }

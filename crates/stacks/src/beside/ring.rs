@@ -1,15 +1,15 @@
-//! Connects ring control to the other parts. That needs endpoint state, whose type a composition does not know.
+//! Connects ring control to the other protocols. That needs endpoint state, whose type the generic stack does not know.
 
 use super::Beside;
 use bruit_proto::{Context, Protocol};
 use bruit_unicast::{Event, Letter};
 
-/// Acts for the ring control of the composition `W`.
+/// Carries out the decisions of ring control in the stack `W`.
 pub(crate) trait RingHost<W: Protocol>: Send {
     /// Returns whether a direct message is accepted, or `None` if it is not addressed to the ring.
-    fn on_letter(&mut self, whole: &mut W, cx: &mut Context<'_, W>, letter: &Letter) -> Option<bool>;
+    fn on_direct_message(&mut self, stack: &mut W, cx: &mut Context<'_, W>, letter: &Letter) -> Option<bool>;
     /// Carries out pending decisions. Returns `false` if endpoint state refused one.
-    fn advance(&mut self, whole: &mut W, cx: &mut Context<'_, W>) -> bool;
+    fn advance(&mut self, stack: &mut W, cx: &mut Context<'_, W>) -> bool;
 }
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
@@ -22,16 +22,16 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     pub(crate) fn advance_ring(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        self.with_ring_host(|host, whole| host.advance(whole, cx)).unwrap_or(true)
+        self.with_ring_host(|host, stack| host.advance(stack, cx)).unwrap_or(true)
     }
 
     pub(super) fn offer_to_ring(&mut self, cx: &mut Context<'_, Self>, event: &Event) -> Option<bool> {
         let Event::Came(_, _, letter) = event else { return None };
-        self.with_ring_host(|host, whole| host.on_letter(whole, cx, letter)).flatten()
+        self.with_ring_host(|host, stack| host.on_direct_message(stack, cx, letter)).flatten()
     }
 
     #[cfg(feature = "state")]
-    pub(crate) fn lend_ring_control<T>(
+    pub(crate) fn with_ring_control<T>(
         &mut self,
         cx: &mut Context<'_, Self>,
         f: impl FnOnce(&mut super::Control, &mut Context<'_, super::Control>) -> T,

@@ -1,111 +1,120 @@
-//! Shared keys of endpoint state live in the database: what is written to them goes there, and what it has of them is shown.
+//! Synchronises the shared keys of endpoint state with the key-value store, which holds them when a node runs both. Writes to
+//! shared keys go to the store, and the store's changes are applied to endpoint state.
 
 use super::Beside;
 use bruit_kv::{Change, Done, Kv, Place, SHARED, Stage};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
-/// For so long some member lacks the database before shared keys are said in endpoint state, too: one that joins gets it meanwhile.
-const NEW: Duration = Duration::from_secs(2);
-/// For so long all have it before shared keys are said there no more.
-const SURE: Duration = Duration::from_secs(10);
-/// How often that is looked at.
-const LOOK: Duration = Duration::from_secs(1);
-/// Changes that are handed over at once.
-const MANY: usize = 1000;
-/// Keys that are, when all are: endpoint state shows no more.
-const MOST: usize = 1 << 16;
+/// How long some member must lack the store before shared keys are also published in endpoint state. The delay gives a joining
+/// member time to become a replica.
+const MIRROR_DELAY: Duration = Duration::from_secs(2);
+/// How long all members must have had the store before shared keys are withdrawn from endpoint state.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
+/// The interval at which the store's status is reported to endpoint state.
+const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of changes passed to endpoint state in one turn.
+const MAX_CHANGES_PER_TURN: usize = 1000;
+/// The maximum number of keys in a full reload. It equals the number that endpoint state can hold.
+const MAX_RELOAD_KEYS: usize = 1 << 16;
 
-/// How far endpoint state knows the database.
+/// The progress of endpoint state in following the key-value store.
 #[derive(Debug, Default)]
-pub(crate) struct Shared {
-    place: Place,
-    /// How often a shared key had changed then; nothing: it was told of none.
-    changes: Option<u64>,
-    looked: Option<Time>,
-    /// Since when some member lacks the database, or since when none does.
-    since: (bool, Time),
+pub(crate) struct SharedKeySync {
+    cursor: Place,
+    /// The store's count of changes to shared keys when endpoint state last caught up. `None` forces a full reload.
+    change_count: Option<u64>,
+    last_report: Option<Time>,
+    /// Whether some member lacks the store, and when that last changed.
+    coverage: (bool, Time),
 }
 
-/// What endpoint state does for the database: a composition does not know its type.
-pub(crate) struct Shelf<R: Protocol> {
-    /// What was written to shared keys since the last call, for the database; and whether it is to tell all that it has.
-    pub(crate) written: fn(&mut R) -> (Vec<Done>, bool),
-    /// What the database has of them now; if it is all, there is nothing else.
-    pub(crate) keep: fn(&mut R, &mut Context<'_, R>, Vec<Done>, bool),
-    /// Which members lack it, whether it is full, and whether all that it has is safe.
-    pub(crate) look: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
+/// The operations on shared keys in endpoint state. They are function pointers because the stack is generic over `R`.
+pub(crate) struct SharedKeyHooks<R: Protocol> {
+    /// Takes the writes to shared keys since the last call, and whether endpoint state requests a full reload.
+    pub(crate) take_writes: fn(&mut R) -> (Vec<Done>, bool),
+    /// Applies changes from the store. The flag marks a full reload, in which keys that are not listed have been deleted.
+    pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<Done>, bool),
+    /// Reports the members that lack the store, whether the store is full, and whether it is synced, persisted and stable.
+    pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
 }
 
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    /// Both ways, at the end of each turn.
-    pub(crate) fn share(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(also), Some(board)) = (&self.kv, &mut self.also, &self.board) else { return };
-        let Shelf { written, keep, look } = board.shelf;
-        let (written, wants_all) = written(also);
-        if wants_all {
-            self.shared.changes = None;
+    /// Synchronises shared keys in both directions. Called at the end of each turn.
+    pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
+        let (Some(_), Some(also), Some(state_hooks)) = (&self.kv, &mut self.also, &self.state_hooks) else { return };
+        let SharedKeyHooks { take_writes, apply_changes, set_store_status } = state_hooks.shared_keys;
+        let (written, needs_reload) = take_writes(also);
+        if needs_reload {
+            self.shared.change_count = None;
         }
-        let later =
+        let newer =
             if written.is_empty() { Vec::new() } else { self.lend_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default() };
-        if !later.is_empty() {
-            self.lend_also(cx, |also, cx| keep(also, cx, later, false));
+        if !newer.is_empty() {
+            self.lend_also(cx, |also, cx| apply_changes(also, cx, newer, false));
         }
-        if let Some((news, all)) = self.kv.as_ref().and_then(|kv| self.shared.news(kv)) {
-            self.lend_also(cx, |also, cx| keep(also, cx, news, all));
+        if let Some((changes, is_reload)) = self.kv.as_ref().and_then(|kv| self.shared.next_changes(kv)) {
+            self.lend_also(cx, |also, cx| apply_changes(also, cx, changes, is_reload));
         }
-        if self.shared.looked.is_none_or(|at| cx.now.since(at) >= LOOK) {
-            self.look_around(cx, look);
+        if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
+            self.report_store_status(cx, set_store_status);
         }
     }
 
-    fn look_around(&mut self, cx: &mut Context<'_, Self>, look: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool)) {
-        self.shared.looked = Some(cx.now);
+    fn report_store_status(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
+    ) {
+        self.shared.last_report = Some(cx.now);
         let (Some(kv), members) = (&self.kv, self.core.swim()) else { return };
-        let has_it = |peer: &PeerId| kv.friends().binary_search(peer).is_ok();
-        let mut without: Vec<PeerId> = (0..members.len()).map(|i| members.get(i)).filter(|peer| !has_it(peer)).collect();
+        let is_replica = |peer: &PeerId| kv.friends().binary_search(peer).is_ok();
+        let mut without: Vec<PeerId> = (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
         without.sort_unstable();
-        let since = self.shared.since(!without.is_empty(), cx.now);
-        if since < NEW {
+        let stable_for = self.shared.track_coverage(!without.is_empty(), cx.now);
+        if stable_for < MIRROR_DELAY {
             without.clear();
         }
-        let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && since >= SURE;
+        let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
         let is_full = kv.base().bytes() >= kv.max();
-        self.lend_also(cx, |also, cx| look(also, cx, without, is_full, settled));
+        self.lend_also(cx, |also, cx| set_store_status(also, cx, without, is_full, settled));
     }
 }
 
-impl Shared {
-    /// For how long some have lacked it, or none.
-    fn since(&mut self, lacks: bool, now: Time) -> Duration {
-        if self.since.0 != lacks {
-            self.since = (lacks, now);
+impl SharedKeySync {
+    /// Records whether some member lacks the store, and returns how long that has been unchanged.
+    fn track_coverage(&mut self, lacks: bool, now: Time) -> Duration {
+        if self.coverage.0 != lacks {
+            self.coverage = (lacks, now);
         }
-        now.since(self.since.1)
+        now.since(self.coverage.1)
     }
 
-    /// What changed since the last call, or all that there is.
-    fn news(&mut self, kv: &Kv) -> Option<(Vec<Done>, bool)> {
+    /// Returns the changes to shared keys since the last call, or all shared keys. The flag is `true` in the second case.
+    fn next_changes(&mut self, kv: &Kv) -> Option<(Vec<Done>, bool)> {
         let (base, changes) = (kv.base(), Some(kv.base().shared().1));
-        if self.changes == changes {
-            self.place = base.place();
+        if self.change_count == changes {
+            self.cursor = base.place();
             return None;
         }
-        let done = |row: &bruit_kv::Row| Done { key: row.key().into(), stamp: row.stamp(), value: Some(row.value().into()) };
-        let news = kv.changes(self.place, SHARED, MANY);
-        let all = news.gap || self.changes.is_none();
-        if all || !news.more {
-            self.changes = changes;
+        let to_write = |row: &bruit_kv::Row| Done { key: row.key().into(), stamp: row.stamp(), value: Some(row.value().into()) };
+        let page = kv.changes(self.cursor, SHARED, MAX_CHANGES_PER_TURN);
+        let is_reload = page.gap || self.change_count.is_none();
+        if is_reload || !page.more {
+            self.change_count = changes;
         }
-        self.place = if all { base.place() } else { news.next };
-        let news = news.changes.into_iter().map(|change| match change {
-            Change::Put(row) => done(&row),
+        self.cursor = if is_reload { base.place() } else { page.next };
+        let writes = page.changes.into_iter().map(|change| match change {
+            Change::Put(row) => to_write(&row),
             Change::Gone(key, stamp) => Done { key: key.into(), stamp, value: None },
         });
-        Some((if all { base.scan(SHARED, None).take(MOST).map(done).collect() } else { news.collect() }, all))
+        Some((
+            if is_reload { base.scan(SHARED, None).take(MAX_RELOAD_KEYS).map(to_write).collect() } else { writes.collect() },
+            is_reload,
+        ))
     }
 }
 
-/// Between shared keys and those of the database.
+/// Conversions between shared keys and the keys of the key-value store.
 #[cfg(feature = "state")]
 pub(crate) mod path {
     use super::{Done, SHARED};
@@ -113,8 +122,9 @@ pub(crate) mod path {
     use bruit_state::{Kept, Key};
     use std::fmt::Write;
 
-    /// `state/NAMESPACE/NAME`. A percent sign, control characters and, in a namespace, a slash are written as in a URL.
-    pub(crate) fn of(key: &Key) -> String {
+    /// Returns the store key `state/NAMESPACE/NAME`. Percent signs, control characters and slashes in the namespace are
+    /// percent-encoded.
+    pub(crate) fn encode(key: &Key) -> String {
         let mut path = String::from(SHARED);
         for (text, slash) in [(&key.namespace, '/'), (&key.name, '%')] {
             for c in text.chars() {
@@ -131,15 +141,15 @@ pub(crate) mod path {
         path
     }
 
-    /// Nothing, if it stands for no shared key.
-    pub(crate) fn key(path: &str) -> Option<Key> {
+    /// Parses a store key. Returns `None` if it does not denote a shared key.
+    pub(crate) fn decode(path: &str) -> Option<Key> {
         let (namespace, name) = path.strip_prefix(SHARED)?.split_once('/')?;
-        let key = Key::shared(&text(namespace)?, &text(name)?);
+        let key = Key::shared(&unescape(namespace)?, &unescape(name)?);
         let fits = |text: &str| (1..=Key::MAX).contains(&text.len());
         (fits(&key.namespace) && fits(&key.name)).then_some(key)
     }
 
-    fn text(escaped: &str) -> Option<String> {
+    fn unescape(escaped: &str) -> Option<String> {
         let (mut bytes, mut rest) = (Vec::new(), escaped.as_bytes());
         while let Some((first, more)) = rest.split_first() {
             let (byte, more) = if *first == b'%' {
@@ -154,15 +164,15 @@ pub(crate) mod path {
         String::from_utf8(bytes).ok()
     }
 
-    pub(crate) fn done((key, kept): (Key, Kept)) -> Done {
-        let value = kept.value.map(|text| text.as_bytes().to_vec());
-        Done { key: of(&key), stamp: Stamp { at: kept.stamp, by: kept.writer }, value }
+    pub(crate) fn to_store((key, write): (Key, Kept)) -> Done {
+        let value = write.value.map(|text| text.as_bytes().to_vec());
+        Done { key: encode(&key), stamp: Stamp { at: write.stamp, by: write.writer }, value }
     }
 
-    /// Nothing, if it is no shared key or no text.
-    pub(crate) fn kept(done: Done) -> Option<(Key, Kept)> {
-        let value = done.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
-        Some((key(&done.key)?, Kept { stamp: done.stamp.at, writer: done.stamp.by, value }))
+    /// Converts a write of the store. Returns `None` if its key is not a shared key or its value is not UTF-8.
+    pub(crate) fn from_store(write: Done) -> Option<(Key, Kept)> {
+        let value = write.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
+        Some((decode(&write.key)?, Kept { stamp: write.stamp.at, writer: write.stamp.by, value }))
     }
 
     #[cfg(test)]
@@ -170,16 +180,16 @@ pub(crate) mod path {
         use super::*;
 
         #[test]
-        fn each_shared_key_has_a_path_of_its_own() {
-            assert_eq!(of(&Key::shared("bucket", "n_val")), "state/bucket/n_val");
+        fn shared_keys_round_trip_through_store_keys() {
+            assert_eq!(encode(&Key::shared("bucket", "n_val")), "state/bucket/n_val");
             for (namespace, name) in [("a/b", "c"), ("a", "b/c"), ("a%2Fb", "c%"), ("é\n", "\u{85}/%")] {
                 let shared = Key::shared(namespace, name);
-                let path = of(&shared);
+                let path = encode(&shared);
                 assert!(!path.chars().any(char::is_control), "{path}");
-                assert_eq!(key(&path), Some(shared));
+                assert_eq!(decode(&path), Some(shared));
             }
-            for none in ["state/", "state/a", "state//b", "state/a/", "state/a/%", "state/a/%zz", "state/a/%FF", "other/a/b"] {
-                assert_eq!(key(none), None, "{none}");
+            for invalid in ["state/", "state/a", "state//b", "state/a/", "state/a/%", "state/a/%zz", "state/a/%FF", "other/a/b"] {
+                assert_eq!(decode(invalid), None, "{invalid}");
             }
         }
     }

@@ -1,10 +1,9 @@
-//! Runs the ring's [`Control`] in a node: feeds it what membership and endpoint state know, and publishes its decisions.
+//! Runs the ring's [`Control`] in a node: feeds it membership and endpoint state, and publishes its decisions.
 
-use super::Config;
+use super::{Config, RingStatus};
 use crate::Full;
 use crate::beside::{RingHost, at};
 use bruit_proto::{Context, Duration, PeerId, Peers, Restored};
-use bruit_ring::Standing;
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
@@ -14,10 +13,10 @@ use std::sync::Arc;
 /// The port of direct messages that drain their receiver. The payload is the duration in milliseconds, in 64 bits.
 pub const DRAIN_PORT: u8 = 1;
 
-/// Receives the node's role whenever it changes, within the turn.
+/// A callback that receives the node's role whenever it changes. It is called during the node's turn.
 pub type RoleListener = Box<dyn FnMut(&Role) + Send>;
 
-/// The payload of a message to [`DRAIN_PORT`].
+/// Returns the payload of a message to [`DRAIN_PORT`].
 pub fn drain_message(within: Duration) -> [u8; 8] {
     u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }
@@ -29,11 +28,11 @@ struct Host {
 }
 
 impl RingHost<Full> for Host {
-    fn on_letter(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &Letter) -> Option<bool> {
+    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &Letter) -> Option<bool> {
         (letter.port == DRAIN_PORT).then(|| {
             let Ok(millis) = letter.payload[..].try_into() else { return false };
             let within = Duration::from_millis(u64::from_be_bytes(millis));
-            full.lend_ring_control(cx, |control, cx| control.command(cx, Standing::Leaving, Some(within))).is_some()
+            full.with_ring_control(cx, |control, cx| control.command(cx, RingStatus::Leaving, Some(within))).is_some()
         })
     }
 
@@ -47,9 +46,9 @@ impl RingHost<Full> for Host {
             full.control_mut().observe(cx.now, discovery);
         }
         let mut is_accepted = true;
-        if let Some(standing) = full.control_mut().next_standing() {
-            is_accepted = full.publish_standing(cx, standing, &self.config).is_ok();
-            full.control_mut().on_published(is_accepted.then_some(standing));
+        if let Some(status) = full.control_mut().next_standing() {
+            is_accepted = full.publish_ring_status(cx, status, &self.config).is_ok();
+            full.control_mut().on_published(is_accepted.then_some(status));
         }
         if is_tick && !full.control_mut().role().has_departed {
             // A refused claim is retried on the next tick.
@@ -66,13 +65,13 @@ impl RingHost<Full> for Host {
 }
 
 impl Full {
-    /// Makes the node a member of the ring. Call it before the start and after [`with_state`](Full::with_state); `restored` is all
-    /// of the node's rows. [`Control::new`] describes `configured`.
+    /// Makes the node a member of the ring. Call this before the node starts and after [`with_state`](Full::with_state).
+    /// `restored` is all of the node's stored rows. [`Control::new`] describes `configured`.
     #[must_use]
     pub fn with_ring(
         mut self,
         config: Arc<Config>,
-        configured: Option<Standing>,
+        configured: Option<RingStatus>,
         restored: &Restored,
         listener: RoleListener,
     ) -> Full {
@@ -81,7 +80,7 @@ impl Full {
         self
     }
 
-    /// For a node that is not a member of the ring, before the start: deletes the command that an earlier process stored, if any.
+    /// Deletes any ring command that an earlier process stored. Call this before starting a node that is not a ring member.
     #[must_use]
     pub fn without_ring(mut self, restored: &Restored) -> Full {
         let restored = restored.part::<at::RingControl<Full>>();
@@ -89,40 +88,40 @@ impl Full {
         self
     }
 
-    /// The node's ring control, if it is a member of the ring.
+    /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
         self.ring_control.as_ref().filter(|_| self.ring_host.is_some())
     }
 
-    /// As [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
+    /// Calls [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
     pub fn set_ring_awaiting_seeds(&mut self, is_awaiting: bool) {
         if let Some(control) = &mut self.ring_control {
             control.set_awaiting_seeds(is_awaiting);
         }
     }
 
-    /// As [`Control::command`].
+    /// Requests a ring status for this node, and returns the status that it will publish. See [`Control::command`].
     ///
     /// # Errors
-    /// [`Refused`] if the node has left the cluster, or its endpoint state has no room. Its standing is unchanged.
+    /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The status is then unchanged.
     ///
     /// # Panics
-    /// If the node was not built [with a ring](Full::with_ring).
+    /// Panics if the node was not built [with a ring](Full::with_ring).
     pub fn command_ring(
         &mut self,
         cx: &mut Context<'_, Self>,
-        standing: Standing,
+        status: RingStatus,
         drain: Option<Duration>,
-    ) -> Result<Standing, Refused> {
+    ) -> Result<RingStatus, Refused> {
         if self.swim().is_leaving() {
             return Err(Refused::Stopped);
         }
         let wanted =
-            self.lend_ring_control(cx, |control, cx| control.command(cx, standing, drain)).expect("a member of the ring");
+            self.with_ring_control(cx, |control, cx| control.command(cx, status, drain)).expect("the node is a ring member");
         if self.advance_ring(cx) {
             return Ok(wanted);
         }
-        self.lend_ring_control(cx, Control::withdraw);
+        self.with_ring_control(cx, Control::withdraw);
         self.advance_ring(cx);
         Err(if self.state().is_some_and(|state| state.is_running()) { Refused::Full } else { Refused::Stopped })
     }
@@ -145,7 +144,7 @@ impl Full {
     }
 
     fn check_ring_health(&mut self, cx: &Context<'_, Self>) {
-        let owns = |peer| self.sharer(peer).is_some_and(|sharer| sharer.standing.owns());
+        let owns = |peer| self.ring_member(peer).is_some_and(|member| member.standing.owns());
         let is_sole_owner = owns(self.swim().me().id()) && !self.live_others().any(owns);
         let differing = self.agreement().and_then(|agreement| agreement.differing(FAULT_DURATION));
         let differing = differing.and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));

@@ -1,4 +1,4 @@
-//! Core beside a protocol of the user's: one node, one table of peers, two conversations.
+//! Tests of `Beside`: Core and a custom protocol in one node, sharing a peer table.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::laws::{Subject, corrupted};
@@ -8,7 +8,7 @@ use bruit_stacks::events::Filter;
 use bruit_stacks::{Core, CoreConfig, Never, swim};
 use std::sync::Arc;
 
-/// Greets each member that comes up; tells who greeted.
+/// A protocol that greets each member that comes up, and emits the sender of each greeting.
 #[derive(Default)]
 struct Greet {
     up: u32,
@@ -35,7 +35,9 @@ impl Protocol for Greet {
         cx.set((), Duration::from_secs(1));
     }
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, _: Hello) {
-        from.peer.into_iter().for_each(|peer| cx.notify(peer));
+        if let Some(peer) = from.peer {
+            cx.notify(peer);
+        }
     }
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
         cx.set((), Duration::from_secs(1));
@@ -53,24 +55,24 @@ fn record(site: u32, session: u64) -> Arc<Record> {
     Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
 }
 
-fn both(site: u32) -> Beside<Greet> {
+fn stack(site: u32) -> Beside<Greet> {
     let seed = u64::from(site);
     Beside::new(seed, Core::new(seed, CoreConfig::default(), record(site, seed)), Greet::default())
 }
 
 #[test]
-fn the_users_own_is_told_who_is_there_and_speaks_to_them() {
+fn custom_protocol_receives_peer_changes_and_exchanges_messages() {
     let ids: Vec<PeerId> = (1..=4).map(|i| record(i, 1).id()).collect();
     let mut site = 0;
     let mut net = Harness::with_ids(ids.clone(), 1, Links::default(), |_| {
         site += 1;
-        both(site)
+        stack(site)
     });
     for i in 2..=4 {
-        net.turn(i, |both, cx| both.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)])));
+        net.turn(i, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)])));
     }
     net.run(Duration::from_secs(3));
-    net.turn(2, |both, cx| both.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all()))).unwrap();
+    net.turn(2, |stack, cx| stack.in_core(cx, |core, cx| core.event(cx, "x", b"", Filter::all()))).unwrap();
     net.run(Duration::from_secs(3));
     for i in 1..=4 {
         assert_eq!(net.site(i).own().up, 3, "node {i}");
@@ -86,7 +88,7 @@ fn the_users_own_is_told_who_is_there_and_speaks_to_them() {
 }
 
 #[test]
-fn messages_find_their_protocol_by_their_tag() {
+fn messages_are_decoded_by_tag() {
     for message in samples() {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -103,19 +105,19 @@ fn samples() -> Vec<Message<Hello, Never>> {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let samples = samples();
     let subject = Subject {
         ids: (1..=5).map(|i| record(i, 1).id()).collect(),
-        make: &both,
-        greet: &|site, both: &mut Beside<Greet>, cx| {
+        make: &stack,
+        greet: &|site, stack: &mut Beside<Greet>, cx| {
             if site > 1 {
-                both.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)]));
+                stack.in_core(cx, |core, cx| core.join(cx, &[PeerId::contact(1)]));
             }
         },
         arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
         timers: 18,
-        holds: &|both| both.core().swim().members().count() + both.core().events().store().len(),
+        holds: &|stack| stack.core().swim().members().count() + stack.core().events().store().len(),
         most: 5_000,
     };
     subject.check();

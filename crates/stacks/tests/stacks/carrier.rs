@@ -1,4 +1,4 @@
-//! Events that others than their own backlog carry: rumors, mail, a tree.
+//! Tests of event dissemination by rumor mongering, direct mail and a spanning tree.
 
 use bruit_kit::Invalid;
 use bruit_proto::harness::{Harness, Links};
@@ -13,7 +13,7 @@ use std::sync::Arc;
 const N: u32 = 24;
 const EVERY: Duration = Duration::from_millis(100);
 
-fn ways() -> [Spread; 3] {
+fn protocols() -> [Spread; 3] {
     [Spread::rumor(EVERY), Spread::mail(EVERY), Spread::tree(EVERY)]
 }
 
@@ -27,18 +27,18 @@ fn core(site: u32, spread: Spread) -> Core {
     Core::new(site.into(), config, record(site, site.into()))
 }
 
-/// `N` nodes that all know all, the way of each by its number; links lose so much, in percent.
-fn joined(loss: u32, way: impl Fn(u32) -> Spread) -> Harness<Core> {
+/// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is the packet loss in percent.
+fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Harness<Core> {
     let ids = (1..=N).map(|i| record(i, 1).id()).collect();
     let links = Links { loss_ppm: loss * 10_000, ..Links::default() };
     let mut site = 0;
     let mut net = Harness::with_ids(ids, 1, links, |_| {
         site += 1;
-        core(site, way(site))
+        core(site, spread(site))
     });
     (2..=N).for_each(|i| join(&mut net, i));
     let known = |core: &Core| core.swim().members().filter(|member| member.is_live()).count() == N as usize;
-    net.run_until(Duration::from_secs(10), |net| (1..=N).all(|i| known(net.site(i)))).expect("all join");
+    net.run_until(Duration::from_secs(10), |net| (1..=N).all(|i| known(net.site(i)))).expect("all nodes join");
     net.run(Duration::from_secs(2));
     (1..=N).for_each(|i| drop(net.events(i)));
     net
@@ -48,7 +48,7 @@ fn join(net: &mut Harness<Core>, i: u32) {
     net.turn(i, |core, cx| core.join(cx, &[PeerId::contact(1)]));
 }
 
-fn say(net: &mut Harness<Core>, i: u32, name: &str) {
+fn broadcast(net: &mut Harness<Core>, i: u32, name: &str) {
     net.turn(i, |core, cx| core.event(cx, name, b"", Filter::all())).unwrap();
 }
 
@@ -56,94 +56,94 @@ fn delivered(events: &[Event]) -> Vec<&str> {
     events.iter().filter_map(|event| if let Event::Delivered(x) = event { Some(&*x.name) } else { None }).collect()
 }
 
-/// How a node has the newest event.
+/// Returns the dissemination state of the newest event at node `i`.
 fn newest(net: &Harness<Core>, i: u32) -> Infection {
     let core = net.site(i);
-    core.events().infections(net.now(), core.swim().members().count() as u32).next_back().expect("it has one")
+    core.events().infections(net.now(), core.swim().members().count() as u32).next_back().expect("the node holds an event")
 }
 
 #[test]
-fn an_event_reaches_every_member_once_and_is_told_no_more_in_the_end() {
-    for (way, loss) in ways().into_iter().flat_map(|way| [(way.clone(), 0), (way, 10)]) {
-        let mut net = joined(loss, |_| way.clone());
-        say(&mut net, 7, "deploy");
-        assert!(matches!(newest(&net, 7).standing, Standing::Infective { left: None }), "{way:?}");
+fn event_is_delivered_once_and_dissemination_stops() {
+    for (spread, loss) in protocols().into_iter().flat_map(|spread| [(spread.clone(), 0), (spread, 10)]) {
+        let mut net = joined(loss, |_| spread.clone());
+        broadcast(&mut net, 7, "deploy");
+        assert!(matches!(newest(&net, 7).standing, Standing::Infective { left: None }), "{spread:?}");
         net.run(Duration::from_secs(8));
         for i in 1..=N {
             let events = net.events(i);
-            assert_eq!(delivered(&events), ["deploy"], "node {i}, {loss} %, {way:?}");
+            assert_eq!(delivered(&events), ["deploy"], "node {i}, {loss} %, {spread:?}");
             let quiet = events.iter().filter(|event| matches!(event, Event::Quiet(_))).count();
-            assert_eq!((quiet, newest(&net, i).standing), (1, Standing::Removed), "node {i}, {loss} %, {way:?}");
+            assert_eq!((quiet, newest(&net, i).standing), (1, Standing::Removed), "node {i}, {loss} %, {spread:?}");
         }
     }
 }
 
-/// What a copy says of its way is true: from its origin in one hop, or down the tree, or by whoever told the rumor.
+/// Direct mail takes one hop from the origin, whereas trees and rumors take several.
 #[test]
-fn who_handed_it_over_and_how_often_is_known() {
-    for (way, hops) in ways().into_iter().zip([2..=12, 1..=1, 2..=4]) {
-        let mut net = joined(0, |_| way.clone());
+fn forwarder_and_hop_count_are_recorded() {
+    for (spread, hops) in protocols().into_iter().zip([2..=12, 1..=1, 2..=4]) {
+        let mut net = joined(0, |_| spread.clone());
         let before: u64 = (1..=N).map(|i| net.site(i).carrier().unwrap().sent()).sum();
-        say(&mut net, 7, "deploy");
+        broadcast(&mut net, 7, "deploy");
         net.run(Duration::from_secs(8));
         let others = || (1..=N).filter(|i| *i != 7);
-        let most = others().map(|i| newest(&net, i).hop).max().unwrap();
-        assert!(hops.contains(&most), "{most} hops, {way:?}");
-        assert!(others().all(|i| newest(&net, i).via.is_some()), "{way:?}");
+        let max_hops = others().map(|i| newest(&net, i).hop).max().unwrap();
+        assert!(hops.contains(&max_hops), "{max_hops} hops, {spread:?}");
+        assert!(others().all(|i| newest(&net, i).via.is_some()), "{spread:?}");
         let sent = (1..=N).map(|i| net.site(i).carrier().unwrap().sent()).sum::<u64>() - before;
-        let least = if matches!(way, Spread::Rumor(_)) { N / 2 } else { N - 1 };
-        assert!(sent >= least.into(), "the carrier sent {sent} copies, {way:?}");
-        if matches!(way, Spread::Mail(_)) {
+        let min_copies = if matches!(spread, Spread::Rumor(_)) { N / 2 } else { N - 1 };
+        assert!(sent >= min_copies.into(), "the carrier sent {sent} copies, {spread:?}");
+        if matches!(spread, Spread::Mail(_)) {
             assert!(others().all(|i| newest(&net, i).via == Some(record(7, 1).id())));
         }
     }
 }
 
 #[test]
-fn nodes_that_are_set_up_otherwise_are_told_nonetheless() {
+fn events_cross_between_different_protocols() {
     let mut net = joined(0, |i| match i % 4 {
         0 => Spread::Backlog,
-        i => ways()[i as usize - 1].clone(),
+        i => protocols()[i as usize - 1].clone(),
     });
     for i in 1..=4 {
-        say(&mut net, i, "deploy");
+        broadcast(&mut net, i, "deploy");
     }
     net.run(Duration::from_secs(8));
     (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)).len(), 4, "node {i}"));
-    let mail = net.site(2).carrier().expect("it has one");
-    assert_eq!((mail.way(), mail.sent()), ("mail", u64::from(N) - 1), "each of them has acknowledged it");
+    let mail = net.site(2).carrier().expect("node 2 has a carrier");
+    assert_eq!((mail.protocol_name(), mail.sent()), ("mail", u64::from(N) - 1), "every member acknowledged the first copy");
 }
 
 #[test]
-fn who_is_answered_by_nobody_of_its_way_falls_silent() {
-    for way in ways() {
-        let mut net = joined(0, |i| if i == 1 { way.clone() } else { Spread::Backlog });
-        say(&mut net, 1, "deploy");
+fn dissemination_stops_when_no_peer_runs_the_same_protocol() {
+    for spread in protocols() {
+        let mut net = joined(0, |i| if i == 1 { spread.clone() } else { Spread::Backlog });
+        broadcast(&mut net, 1, "deploy");
         net.run(Duration::from_secs(8));
-        (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)), ["deploy"], "node {i}, {way:?}"));
-        assert_eq!(newest(&net, 1).standing, Standing::Removed, "{way:?}");
+        (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)), ["deploy"], "node {i}, {spread:?}"));
+        assert_eq!(newest(&net, 1).standing, Standing::Removed, "{spread:?}");
     }
 }
 
 #[test]
-fn a_node_that_joins_is_not_told_what_was() {
-    for way in ways() {
-        let mut net = joined(0, |_| way.clone());
+fn joining_node_does_not_deliver_earlier_events() {
+    for spread in protocols() {
+        let mut net = joined(0, |_| spread.clone());
         net.kill(9);
         net.run(Duration::from_secs(20));
-        say(&mut net, 7, "old");
+        broadcast(&mut net, 7, "old");
         net.run(Duration::from_secs(1));
-        net.restart(9, core(9, way.clone()));
+        net.restart(9, core(9, spread.clone()));
         join(&mut net, 9);
         net.run(Duration::from_secs(5));
-        assert_eq!(delivered(&net.events(9)), [""; 0], "{way:?}");
+        assert_eq!(delivered(&net.events(9)), [""; 0], "{spread:?}");
     }
 }
 
 #[test]
 fn settings_are_checked() {
     assert_eq!(Spread::rumor(Duration::ZERO).check(), Err(Invalid("a cycle must take some time")));
-    assert!(ways().iter().all(|way| way.check().is_ok()));
+    assert!(protocols().iter().all(|spread| spread.check().is_ok()));
 }
 
 fn samples() -> Vec<Message> {
@@ -160,7 +160,7 @@ fn samples() -> Vec<Message> {
 }
 
 #[test]
-fn messages_find_their_protocol_by_their_tag() {
+fn messages_are_decoded_by_tag() {
     bruit_proto::laws::round_trips(&samples());
     for message in samples() {
         let mut out = Vec::new();
@@ -173,12 +173,12 @@ fn messages_find_their_protocol_by_their_tag() {
 }
 
 #[test]
-fn all_laws_hold() {
-    for way in ways() {
+fn passes_conformance_tests() {
+    for spread in protocols() {
         let samples = samples();
         let subject = Subject {
             ids: (1..=5).map(|i| record(i, 1).id()).collect(),
-            make: &|site| core(site, way.clone()),
+            make: &|site| core(site, spread.clone()),
             greet: &|site, core: &mut Core, cx| {
                 if site > 1 {
                     core.join(cx, &[PeerId::contact(1)]);

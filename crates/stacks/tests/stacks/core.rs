@@ -1,4 +1,4 @@
-//! Membership and events together: events go to whom membership knows, and come back by its packets.
+//! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its packets.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::laws::{Subject, corrupted};
@@ -26,7 +26,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// `n` nodes that all know all.
+    /// Returns a converged cluster of `n` nodes. `loss` is the packet loss in percent.
     fn joined(n: u32, loss: u32) -> Cluster {
         let ids = (1..=n).map(|i| record(i, 1, "").id()).collect();
         let mut site = 0;
@@ -39,7 +39,7 @@ impl Cluster {
         (2..=n).for_each(|i| cluster.join(i));
         let all = n as usize;
         let known = |core: &Core| core.swim().members().filter(|member| member.is_live()).count();
-        cluster.net.run_until(Duration::from_secs(10), |net| (1..=n).all(|i| known(net.site(i)) == all)).expect("all join");
+        cluster.net.run_until(Duration::from_secs(10), |net| (1..=n).all(|i| known(net.site(i)) == all)).expect("all nodes join");
         cluster.run(2);
         (1..=n).for_each(|i| drop(cluster.net.events(i)));
         cluster
@@ -53,7 +53,7 @@ impl Cluster {
         self.net.run(Duration::from_secs(seconds));
     }
 
-    fn say(&mut self, i: u32, name: &str, filter: Filter) {
+    fn broadcast(&mut self, i: u32, name: &str, filter: Filter) {
         self.net.turn(i, |core, cx| core.event(cx, name, b"", filter)).unwrap();
     }
 
@@ -67,40 +67,40 @@ impl Cluster {
 fn an_event_reaches_every_member_once() {
     for loss in [0, 10] {
         let mut cluster = Cluster::joined(24, loss);
-        cluster.say(7, "deploy", Filter::all());
+        cluster.broadcast(7, "deploy", Filter::all());
         cluster.run(5);
         (1..=24).for_each(|i| assert_eq!(cluster.delivered(i), ["deploy"], "node {i}"));
     }
 }
 
 #[test]
-fn a_group_is_named_by_the_tags_that_members_have_now() {
+fn filter_matches_current_tags() {
     let mut cluster = Cluster::joined(6, 0);
     let tags: Tags = [("role", "web"), ("zone", "eu")].into_iter().collect();
     cluster.net.turn(3, |core, cx| core.set_tags(cx, tags)).unwrap();
-    cluster.say(1, "reload", Filter::parse(["role=w*"]).unwrap());
+    cluster.broadcast(1, "reload", Filter::parse(["role=w*"]).unwrap());
     cluster.run(2);
-    let told: Vec<u32> = (1..=6).filter(|i| cluster.delivered(*i) == ["reload"]).collect();
-    assert_eq!(told, [2, 3, 4, 6]);
+    let receivers: Vec<u32> = (1..=6).filter(|i| cluster.delivered(*i) == ["reload"]).collect();
+    assert_eq!(receivers, [2, 3, 4, 6]);
 }
 
 #[test]
-fn a_node_that_joins_is_told_what_comes_and_not_what_was() {
+fn joining_node_delivers_only_new_events() {
     let mut cluster = Cluster::joined(6, 0);
-    cluster.say(1, "old", Filter::all());
+    cluster.broadcast(1, "old", Filter::all());
     cluster.run(5);
     (1..=6).for_each(|i| assert_eq!(cluster.delivered(i), ["old"], "node {i}"));
     cluster.net.restart(6, core(6, 99));
     cluster.join(6);
     cluster.run(5);
-    assert_eq!(cluster.net.site(6).events().store().len(), 1, "it holds it");
-    cluster.say(6, "new", Filter::all());
+    assert_eq!(cluster.net.site(6).events().store().len(), 1, "the old event is stored but not delivered");
+    cluster.broadcast(6, "new", Filter::all());
     cluster.run(5);
     (1..=6).for_each(|i| assert_eq!(cluster.delivered(i), ["new"], "node {i}"));
 }
 
 #[test]
-fn what_membership_says_is_passed_on() {
+fn membership_events_are_forwarded() {
     let mut cluster = Cluster::joined(5, 0);
     cluster.net.kill(4);
     cluster.run(20);
@@ -115,7 +115,7 @@ fn what_membership_says_is_passed_on() {
 }
 
 #[test]
-fn messages_find_their_protocol_by_their_tag() {
+fn messages_are_decoded_by_tag() {
     for message in samples() {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -135,7 +135,7 @@ fn samples() -> Vec<Message> {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let samples = samples();
     let subject = Subject {
         ids: (1..=5).map(|i| record(i, 1, "").id()).collect(),

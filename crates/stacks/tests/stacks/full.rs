@@ -1,4 +1,4 @@
-//! Membership, events and history on one disk: what a node is after its process ended.
+//! Tests of `Full`: membership, events and history share one disk and survive a restart.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::laws::{Subject, corrupted};
@@ -40,10 +40,10 @@ fn entries(net: &Harness<Full>, i: u32) -> Vec<String> {
 }
 
 #[test]
-fn all_restart_at_once_without_seeds_and_are_what_they_were() {
+fn cluster_recovers_from_full_restart_without_seeds() {
     let mut net = joined();
-    net.turn(2, |full, cx| full.append(cx, What::Join, "n2", "ops")).expect("a history");
-    net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all())).expect("an event");
+    net.turn(2, |full, cx| full.append(cx, What::Join, "n2", "ops")).expect("the entry is accepted");
+    net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all())).expect("the event is accepted");
     net.run(Duration::from_secs(8));
     let before = entries(&net, 1);
     assert_eq!(before.len(), 1);
@@ -57,23 +57,23 @@ fn all_restart_at_once_without_seeds_and_are_what_they_were() {
     for i in 1..=N {
         assert_eq!(net.site(i).swim().members().filter(|m| m.is_live()).count(), N as usize, "node {i}");
         assert_eq!(entries(&net, i), before, "node {i}");
-        let again = net.events(i).iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
-        assert!(!again, "node {i} is told of the event again");
+        let redelivered = net.events(i).iter().any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
+        assert!(!redelivered, "node {i} delivered the event again");
     }
 }
 
 #[test]
-fn what_each_part_keeps_is_its_own() {
+fn each_protocol_persists_under_its_own_prefix() {
     let mut net = joined();
-    net.turn(1, |full, cx| full.append(cx, What::ForceLeave, "n9", "ops")).expect("a history");
-    net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all())).expect("an event");
+    net.turn(1, |full, cx| full.append(cx, What::ForceLeave, "n9", "ops")).expect("the entry is accepted");
+    net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all())).expect("the event is accepted");
     net.run(Duration::from_secs(5));
-    let lanes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
-    let of = |lane: &[u8]| lanes.iter().filter(|l| l.starts_with(lane)).count();
+    let prefixes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
+    let rows = |prefix: &[u8]| prefixes.iter().filter(|other| other.starts_with(prefix)).count();
     assert_eq!(
-        (of(&[0, 0]), of(&[0, 1]), of(&[1])),
+        (rows(&[0, 0]), rows(&[0, 1]), rows(&[1])),
         (1 + 4, 2, 1),
-        "itself and four members; a stamp and since when it is there; an entry"
+        "swim: the node and four members; events: one event and the time of joining; history: one entry"
     );
     assert!(net.events(1).iter().any(|e| matches!(e, FullEvent::Own(history::Event::Stored(_)))));
 }
@@ -85,7 +85,7 @@ fn samples() -> Vec<<Full as Protocol>::Message> {
 }
 
 #[test]
-fn messages_find_their_protocol_by_their_tag() {
+fn messages_are_decoded_by_tag() {
     for message in samples() {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -94,13 +94,13 @@ fn messages_find_their_protocol_by_their_tag() {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let samples = samples();
     let subject = Subject {
         ids: (1..=N).map(|i| record(i, 1).id()).collect(),
         make: &|site| full(site, site.into(), &BTreeMap::new()),
         greet: &|site, full: &mut Full, cx| {
-            full.append(cx, What::Join, "n", "ops").expect("nobody is known yet");
+            full.append(cx, What::Join, "n", "ops").expect("a node without peers accepts entries");
             if site > 1 {
                 full.join(cx, &[PeerId::contact(1)]);
             }
@@ -114,21 +114,21 @@ fn all_laws_hold() {
     subject.check_composition();
 }
 
-/// What equal histories cost, where failures are looked for: nine bytes now and then on a packet that leaves anyway.
+/// When histories are equal, comparing them only adds nine bytes to some of the failure detector's packets.
 #[test]
-fn the_digest_of_the_history_has_no_packet_of_its_own() {
+fn history_digest_is_always_piggybacked() {
     let mut net = joined();
     net.run(Duration::from_secs(20));
     let before: Vec<u64> = (1..=N).map(|i| net.site(i).history().counters().compared).collect();
     net.record();
     net.run(Duration::from_secs(60));
-    let story = net.story();
-    let packets = story.iter().filter(|line| line.contains("Own(Digest("));
+    let trace = net.story();
+    let packets = trace.iter().filter(|line| line.contains("Own(Digest("));
     let alone: Vec<_> = packets.filter(|line| !line.contains("Swim(")).collect();
     assert!(alone.is_empty(), "{alone:?}");
     for (i, before) in (1..=N).zip(before) {
         let rate = net.site(i).history().counters().compared - before;
         assert!((40..=120).contains(&rate), "node {i}: {rate} in a minute");
     }
-    assert!(!story.iter().any(|line| line.contains("timer Own(Compare)")), "and nobody wakes for it");
+    assert!(!trace.iter().any(|line| line.contains("timer Own(Compare)")), "no timer fires for the comparison");
 }

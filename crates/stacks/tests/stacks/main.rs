@@ -3,9 +3,9 @@
 mod beside;
 mod carrier;
 mod core;
+mod custom_protocol;
 mod full;
-mod guest;
-mod near;
-mod shared;
+mod partial_aggregation;
+mod partial_membership;
+mod shared_keys;
 mod state;
-mod view;

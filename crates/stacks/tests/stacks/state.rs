@@ -1,4 +1,4 @@
-//! Endpoint state beside membership, events and history: what each says of itself, known to all.
+//! Tests of endpoint state as part of the full stack.
 #![cfg(feature = "state")]
 
 use bruit_proto::harness::{Harness, Links};
@@ -19,13 +19,13 @@ fn record(site: u32, session: u64) -> Arc<Record> {
     Arc::new(Record::new(&format!("n{site}"), session, vec![at], Tags::default()).unwrap())
 }
 
-fn without(site: u32, session: u64, disk: &Disk) -> Full {
+fn stateless(site: u32, session: u64, disk: &Disk) -> Full {
     let restored = Restored::new(disk.clone());
     Full::full(session, CoreConfig::default(), history::Config::default(), record(site, session), &restored)
 }
 
 fn full(site: u32, session: u64, disk: &Disk) -> Full {
-    without(site, session, disk).with_state(Arc::default(), &Restored::new(disk.clone()))
+    stateless(site, session, disk).with_state(Arc::default(), &Restored::new(disk.clone()))
 }
 
 fn joined(make: impl Fn(u32) -> Full) -> Harness<Full> {
@@ -41,42 +41,42 @@ fn joined(make: impl Fn(u32) -> Full) -> Harness<Full> {
     net
 }
 
-fn all(site: u32) -> Full {
+fn fresh(site: u32) -> Full {
     full(site, site.into(), &Disk::new())
 }
 
-/// The same with heartbeats, where `detector` decides.
-fn beating(detector: state::Detector) -> Harness<Full> {
+/// Returns a joined cluster whose endpoint state uses `detector`.
+fn with_detector(detector: state::Detector) -> Harness<Full> {
     let config = Arc::new(state::Config { detector, ..state::Config::default() });
-    joined(|i| without(i, i.into(), &Disk::new()).with_state(Arc::clone(&config), &Restored::default()))
+    joined(|i| stateless(i, i.into(), &Disk::new()).with_state(Arc::clone(&config), &Restored::default()))
 }
 
 fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &str, value: &str) -> Option<u64> {
-    full.in_also(cx, |state, cx| state.set(cx, key, value).expect("within its bounds"))
+    full.in_also(cx, |state, cx| state.set(cx, key, value).expect("the write is within the limits"))
 }
 
 fn share(full: &mut Full, cx: &mut Context<'_, Full>, value: &str) -> Option<u64> {
-    full.in_also(cx, |state, cx| state.set_in(cx, "bucket", "n_val", value).expect("within its bounds"))
+    full.in_also(cx, |state, cx| state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits"))
 }
 
-/// What a node shows of a key of another, and of a shared one.
-fn shows(net: &Harness<Full>, i: u32, of: u32) -> (Option<String>, Option<String>) {
-    let state = net.site(i).state().expect("it was made with it");
+/// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key `bucket/n_val`.
+fn values(net: &Harness<Full>, i: u32, of: u32) -> (Option<String>, Option<String>) {
+    let state = net.site(i).state().expect("state is enabled");
     let own = state.get(record(of, 1).id(), "load").map(|value| value.value.to_string());
-    (own, state.get_in("bucket", "n_val").map(|shown| shown.value.value.to_string()))
+    (own, state.get_in("bucket", "n_val").map(|shared| shared.value.value.to_string()))
 }
 
 #[test]
-fn what_one_says_all_know_and_what_it_shared_outlives_its_process() {
-    let mut net = joined(all);
-    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("it is set");
-    net.turn(2, |full, cx| share(full, cx, "3")).expect("it is shared");
+fn values_replicate_and_shared_keys_survive_restart() {
+    let mut net = joined(fresh);
+    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("state is enabled");
+    net.turn(2, |full, cx| share(full, cx, "3")).expect("state is enabled");
     net.run(Duration::from_secs(5));
     for i in 1..=N {
-        assert_eq!(shows(&net, i, 2), (Some("0.7".into()), Some("3".into())), "node {i}");
+        assert_eq!(values(&net, i, 2), (Some("0.7".into()), Some("3".into())), "node {i}");
     }
     let changed = |e: &FullEvent| matches!(e, Event::Also(state::Event::Changed { key, .. }) if &*key.name == "load");
-    assert_eq!(net.events(4).iter().filter(|e| changed(e)).count(), 1, "and is told once");
+    assert_eq!(net.events(4).iter().filter(|e| changed(e)).count(), 1, "the change is reported once");
     (1..=N).for_each(|i| net.kill(i));
     for i in 1..=N {
         let disk = net.disk(i).clone();
@@ -84,49 +84,49 @@ fn what_one_says_all_know_and_what_it_shared_outlives_its_process() {
     }
     net.run(Duration::from_secs(20));
     for i in 1..=N {
-        assert_eq!(shows(&net, i, 2), (None, Some("3".into())), "node {i}");
+        assert_eq!(values(&net, i, 2), (None, Some("3".into())), "node {i}");
     }
 }
 
 #[test]
-fn what_each_part_keeps_is_where_it_was_without_state() {
-    let mut net = joined(all);
-    net.turn(1, |full, cx| share(full, cx, "3")).expect("it is shared");
-    net.turn(1, |full, cx| full.append(cx, history::What::Join, "n1", "ops")).expect("a history");
+fn enabling_state_does_not_move_other_stored_rows() {
+    let mut net = joined(fresh);
+    net.turn(1, |full, cx| share(full, cx, "3")).expect("state is enabled");
+    net.turn(1, |full, cx| full.append(cx, history::What::Join, "n1", "ops")).expect("the entry is accepted");
     net.run(Duration::from_secs(5));
-    let of = |lane: u8| net.disk(1).keys().filter(|key| key[0] == lane).count();
-    assert_eq!((of(1), of(2)), (1, 2), "an entry; a generation and what was shared");
+    let rows = |prefix: u8| net.disk(1).keys().filter(|key| key[0] == prefix).count();
+    assert_eq!((rows(1), rows(2)), (1, 2), "history: one entry; state: the generation and one shared key");
     let disk = net.disk(1).clone();
-    assert_eq!(without(1, 9, &disk).history().book().len(), 1, "a process without state reads what is its own");
+    assert_eq!(stateless(1, 9, &disk).history().book().len(), 1, "a process without state still reads the history");
 }
 
 #[test]
 fn a_node_without_state_is_a_member_like_any_other() {
-    let mut net = joined(|site| if site == 3 { without(3, 3, &Disk::new()) } else { all(site) });
-    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("it is set");
-    assert_eq!(net.turn(3, |full, cx| set(full, cx, "load", "1")), None, "there is nothing to set it in");
+    let mut net = joined(|site| if site == 3 { stateless(3, 3, &Disk::new()) } else { fresh(site) });
+    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("state is enabled");
+    assert_eq!(net.turn(3, |full, cx| set(full, cx, "load", "1")), None, "node 3 has no endpoint state");
     net.run(Duration::from_secs(30));
     for i in 1..=N {
         assert_eq!(net.site(i).swim().members().filter(|m| m.is_live()).count(), N as usize, "node {i}");
         if i != 3 {
-            assert_eq!(shows(&net, i, 2).0, Some("0.7".into()), "node {i}");
+            assert_eq!(values(&net, i, 2).0, Some("0.7".into()), "node {i}");
         }
     }
 }
 
-/// What equal states cost: seven bytes on packets that leave anyway.
+/// When states are equal, comparing them only adds seven bytes to packets that are sent anyway.
 #[test]
-fn the_sum_has_no_packet_of_its_own() {
-    let mut net = joined(all);
+fn state_checksum_is_always_piggybacked() {
+    let mut net = joined(fresh);
     net.run(Duration::from_secs(20));
     net.record();
     net.run(Duration::from_secs(60));
-    let story = net.story();
-    assert!(story.iter().any(|line| line.contains("Also(Sum(")));
+    let trace = net.story();
+    assert!(trace.iter().any(|line| line.contains("Also(Sum(")));
     let (timers, packets): (Vec<_>, Vec<_>) =
-        story.iter().filter(|line| line.contains("Also(") && !line.contains("Swim(")).partition(|line| line.contains("timer"));
+        trace.iter().filter(|line| line.contains("Also(") && !line.contains("Swim(")).partition(|line| line.contains("timer"));
     assert!(packets.is_empty(), "{packets:?}");
-    assert!(timers.len() <= N as usize, "nobody wakes for it, but once to look for the silent: {timers:?}");
+    assert!(timers.len() <= N as usize, "only the expiry timer fires, once per node: {timers:?}");
 }
 
 fn samples() -> Vec<<Full as Protocol>::Message> {
@@ -144,7 +144,7 @@ fn samples() -> Vec<<Full as Protocol>::Message> {
 }
 
 #[test]
-fn messages_find_their_protocol_by_their_tag() {
+fn messages_are_decoded_by_tag() {
     for message in samples() {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -154,13 +154,13 @@ fn messages_find_their_protocol_by_their_tag() {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let samples = samples();
     let subject = Subject {
         ids: (1..=N).map(|i| record(i, 1).id()).collect(),
-        make: &all,
+        make: &fresh,
         greet: &|site, full: &mut Full, cx| {
-            share(full, cx, &site.to_string()).expect("within its bounds");
+            share(full, cx, &site.to_string()).expect("state is enabled");
             if site > 1 {
                 full.join(cx, &[PeerId::contact(1)]);
             }
@@ -177,37 +177,38 @@ fn all_laws_hold() {
     subject.check_composition();
 }
 
-/// By heartbeats: membership is the way in and knows the addresses, phi says who is alive.
+/// Membership handles joins and addresses, while phi determines which nodes are alive.
 #[test]
-fn with_phi_membership_finds_and_phi_decides() {
-    let mut net = beating(state::Detector::Phi);
+fn phi_detector_decides_liveness() {
+    let mut net = with_detector(state::Detector::Phi);
     net.run(Duration::from_secs(60));
-    let alive = |net: &Harness<Full>, i: u32, of: u32| net.site(i).state().expect("it has").is_alive(record(of, 1).id());
+    let alive =
+        |net: &Harness<Full>, i: u32, of: u32| net.site(i).state().expect("state is enabled").is_alive(record(of, 1).id());
     for i in 1..=N {
         assert!((1..=N).all(|of| alive(&net, i, of)), "node {i}");
     }
     net.kill(3);
     net.run(Duration::from_secs(10));
     let dead = |net: &Harness<Full>| net.site(1).swim().member(record(3, 1).id()).is_some_and(|m| !m.is_live());
-    assert!(dead(&net) && alive(&net, 1, 3), "membership is faster, and does not decide");
+    assert!(dead(&net) && alive(&net, 1, 3), "membership detects the failure first, but does not decide");
     net.run(Duration::from_secs(30));
     assert!([1, 2, 4, 5].into_iter().all(|i| !alive(&net, i, 3)));
-    let pulse = net.site(1).state().expect("it has").pulse(record(3, 1).id(), net.now()).expect("its heart was heard");
-    assert!(pulse.phi > 8.0 && !pulse.alive && pulse.silence >= Duration::from_secs(20), "{pulse:?}");
+    let stats = net.site(1).state().expect("state is enabled").pulse(record(3, 1).id(), net.now()).expect("heartbeats arrived");
+    assert!(stats.phi > 8.0 && !stats.alive && stats.silence >= Duration::from_secs(20), "{stats:?}");
 }
 
-/// Membership decides, and where phi is slower that is kept.
+/// Phi detects the failure later than membership, which is recorded as a disagreement.
 #[test]
-fn with_both_membership_decides_and_phi_is_kept_beside_it() {
-    let mut net = beating(state::Detector::Both);
+fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
+    let mut net = with_detector(state::Detector::Both);
     net.run(Duration::from_secs(60));
     net.kill(3);
     net.run(Duration::from_secs(10));
-    let state = net.site(1).state().expect("it has");
+    let state = net.site(1).state().expect("state is enabled");
     let of = record(3, 1).id();
-    let pulse = state.pulse(of, net.now()).expect("its heart was heard");
-    assert!(!state.is_alive(of) && pulse.alive, "{pulse:?}");
-    let last = state.disagreements().last().expect("they disagree");
+    let stats = state.pulse(of, net.now()).expect("heartbeats arrived");
+    assert!(!state.is_alive(of) && stats.alive, "{stats:?}");
+    let last = state.disagreements().last().expect("the detectors disagree");
     assert!(last.node == of && !last.alive, "{last:?}");
 }
 
@@ -227,7 +228,7 @@ fn has_converged(net: &Harness<Full>, owner: u32) -> bool {
 /// number of its predecessor, so that the generations collide.
 #[test]
 fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
-    let mut net = joined(all);
+    let mut net = joined(fresh);
     let disk = Restored::new(net.disk(2).clone());
     for (session, key) in [(70, "a"), (71, "b"), (72, "c"), (73, "d"), (73, "e")] {
         let mut disk: Disk = disk.iter().map(|(key, value)| (key.to_vec(), value.to_vec())).collect();
@@ -243,7 +244,7 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
 
 #[test]
 fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
-    let mut net = joined(all);
+    let mut net = joined(fresh);
     let limit = |net: &mut Harness<Full>, max| {
         let schemas = BTreeMap::from([(state::Key::own("workers"), state::Schema::Int { min: 0, max, max_change_per_s: None })]);
         net.turn(2, |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas)));
@@ -259,7 +260,7 @@ fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
 
 #[test]
 fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
-    let mut net = joined(all);
+    let mut net = joined(fresh);
     publish(&mut net, 2, "role", "primary");
     net.turn(2, |full, cx| full.in_also(cx, |state, cx| state.set_in(cx, "app", "size", "3"))).unwrap().unwrap();
     net.run(Duration::from_secs(5));

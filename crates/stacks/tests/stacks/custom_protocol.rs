@@ -1,4 +1,4 @@
-//! A protocol of a user's own beside all that an agent runs.
+//! Tests of a custom protocol that runs next to the full stack.
 
 use bruit_proto::guest::Guest;
 use bruit_proto::harness::{Harness, Links};
@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 
-/// Whoever comes up is told the oldest version that is known here; all hear the oldest. A timer keeps count of seconds, and what
-/// it knows it keeps.
+/// A protocol that converges on the oldest version in the cluster, by sending its own to each peer that comes up. It persists
+/// that version, and counts seconds with a timer.
 struct Oldest {
     version: u8,
     seconds: u32,
     peers: Vec<(PeerId, Change)>,
-    kept: u32,
+    stored: u32,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -55,7 +55,7 @@ impl Protocol for Oldest {
         }
     }
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        assert_eq!(timer, Timer::Second, "the other one was cancelled");
+        assert_eq!(timer, Timer::Second, "the other timer was cancelled");
         self.seconds += 1;
         cx.set(Timer::Second, Duration::from_secs(1));
     }
@@ -67,7 +67,7 @@ impl Protocol for Oldest {
         }
     }
     fn on_stored(&mut self, _: &mut Context<'_, Self>, _: bruit_proto::Receipt, outcome: Result<(), bruit_proto::Lost>) {
-        self.kept += u32::from(outcome.is_ok());
+        self.stored += u32::from(outcome.is_ok());
     }
 }
 
@@ -89,17 +89,17 @@ fn node(site: u32, guest: Option<Guest>) -> Full {
     }
 }
 
-fn oldest(site: u32, tell: impl FnMut(u8) + Send + 'static) -> Guest {
-    Guest::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), kept: 0 }, tell)
+fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> Guest {
+    Guest::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
 }
 
-/// All of them, of whom those from 2 on have the guest.
-fn cluster(told: &Sender<u8>) -> Harness<Full> {
+/// Returns a cluster in which all nodes except the first run the custom protocol.
+fn cluster(sender: &Sender<u8>) -> Harness<Full> {
     let mut site = 0;
     let mut net = Harness::with_ids((1..=N).map(|i| record(i).id()).collect(), 1, Links::default(), |_| {
         site += 1;
-        let told = told.clone();
-        node(site, (site > 1).then(|| oldest(site, move |version| _ = told.send(version))))
+        let sender = sender.clone();
+        node(site, (site > 1).then(|| oldest(site, move |version| _ = sender.send(version))))
     });
     (2..=N).for_each(|i| net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1)])));
     net.run(Duration::from_secs(20));
@@ -107,48 +107,48 @@ fn cluster(told: &Sender<u8>) -> Harness<Full> {
 }
 
 #[test]
-fn it_speaks_to_its_own_kind_waits_keeps_and_tells() {
-    let (tell, told) = channel();
-    let net = cluster(&tell);
+fn custom_protocol_has_messages_timers_storage_and_events() {
+    let (sender, receiver) = channel();
+    let net = cluster(&sender);
     for i in 2..=N {
-        let guest: &Oldest = net.site(i).guest().expect("it is there");
-        assert_eq!((guest.version, guest.kept > 0, guest.seconds), (12, i > 2, 20), "node {i}");
-        assert!(i == 2 || net.disk(i).keys().any(|key| key == b"\x06version"), "node {i}: under a lane of its own");
+        let guest: &Oldest = net.site(i).guest().expect("the node runs the protocol");
+        assert_eq!((guest.version, guest.stored > 0, guest.seconds), (12, i > 2, 20), "node {i}");
+        assert!(i == 2 || net.disk(i).keys().any(|key| key == b"\x06version"), "node {i}: the key has the protocol's prefix");
     }
-    let told: Vec<u8> = told.try_iter().collect();
-    assert!(told.iter().filter(|version| **version == 12).count() == N as usize - 2, "{told:?}");
+    let emitted: Vec<u8> = receiver.try_iter().collect();
+    assert!(emitted.iter().filter(|version| **version == 12).count() == N as usize - 2, "{emitted:?}");
     assert!(net.site(1).guest::<Oldest>().is_none());
 }
 
-/// Where endpoint state is, nodes say there what they speak.
+/// Nodes announce their custom protocol in endpoint state.
 #[cfg(feature = "state")]
 #[test]
-fn it_hears_of_those_alone_who_speak_its_protocol() {
+fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
     let without = record(1).id();
-    let of = |net: &Harness<Full>, i: u32| net.site(i).guest::<Oldest>().expect("it is there").peers.clone();
+    let changes = |net: &Harness<Full>, i: u32| net.site(i).guest::<Oldest>().expect("the node runs the protocol").peers.clone();
     for i in 2..=N {
-        let up: Vec<PeerId> = of(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
+        let up: Vec<PeerId> = changes(&net, i).into_iter().filter(|x| x.1 == Change::Up).map(|x| x.0).collect();
         assert!(up.len() == N as usize - 2 && !up.contains(&without), "node {i}: {up:?}");
     }
-    // The next process of 5 is of an older version, which does not have it.
+    // Node 5 restarts with an older version that lacks the protocol.
     net.kill(5);
     net.restart(5, node(5, None));
     net.turn(5, |full, cx| full.join(cx, &[PeerId::contact(1)]));
     net.run(Duration::from_secs(30));
     let gone = record(5).id();
     assert!(net.site(2).swim().member(gone).is_some_and(swim::Member::is_live));
-    assert_eq!(of(&net, 2).into_iter().rfind(|x| x.0 == gone).map(|x| x.1), Some(Change::Left));
+    assert_eq!(changes(&net, 2).into_iter().rfind(|x| x.0 == gone).map(|x| x.1), Some(Change::Left));
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
     let mut bytes = Vec::new();
     Version(3).encode(&mut bytes);
-    let hers = Message::decode(&mut Reader::new(&bytes)).expect("a guest's tag");
-    assert!(matches!(hers, Message::Guest(_)) && hers.size() == 2);
-    let samples: Vec<<Full as Protocol>::Message> = vec![Message::Swim(ping), hers, Message::Own(history::Message::Digest(7))];
+    let custom = Message::decode(&mut Reader::new(&bytes)).expect("the tag is in the range for custom protocols");
+    assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
+    let samples: Vec<<Full as Protocol>::Message> = vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
     let subject = Subject {
         ids: (1..=N).map(|i| record(i).id()).collect(),
         make: &|site| node(site, Some(oldest(site, |_| {}))),

@@ -1,4 +1,4 @@
-//! Clusters in which nobody knows everybody, and the way there and back.
+//! Tests of partial membership, and of migrating between it and full membership.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Peers, Record, Restored, Tags};
@@ -14,7 +14,7 @@ fn record(site: u32, session: u64) -> Arc<Record> {
 }
 
 fn core(site: u32, session: u64, membership: Membership, disk: &BTreeMap<Vec<u8>, Vec<u8>>) -> Core {
-    let core = Core::new(session, CoreConfig::default(), record(site, session)).keep(&Restored::new(disk.clone()));
+    let core = Core::new(session, CoreConfig::default(), record(site, session)).with_persistence(&Restored::new(disk.clone()));
     core.with(membership, Arc::default())
 }
 
@@ -45,14 +45,14 @@ fn delivered(net: &mut Harness<Core>, i: u32) -> Vec<String> {
 }
 
 #[test]
-fn an_event_reaches_all_though_nobody_knows_more_than_five() {
+fn event_reaches_all_nodes_with_partial_views() {
     for loss in [0, 50_000] {
         let n = 60;
         let mut net = joined(n, 3, loss, |_| Membership::Partial);
         for i in 1..=n {
             let swim = net.site(i).swim();
             let live = swim.members().filter(|m| m.is_live()).count();
-            assert!((2..=6).contains(&live), "node {i} knows {live} with itself");
+            assert!((2..=6).contains(&live), "node {i} has {live} live members, including itself");
             assert!((30..=120).contains(&swim.cluster_size()), "{}", swim.cluster_size());
         }
         net.turn(7, |core, cx| core.event(cx, "deploy", b"v1", Filter::all())).unwrap();
@@ -60,16 +60,16 @@ fn an_event_reaches_all_though_nobody_knows_more_than_five() {
         net.turn(8, |core, cx| core.event(cx, "reload", b"", web)).unwrap();
         net.run(Duration::from_secs(5));
         for i in 1..=n {
-            let mut heard = delivered(&mut net, i);
-            heard.sort();
+            let mut received = delivered(&mut net, i);
+            received.sort();
             let expected: &[&str] = if i.is_multiple_of(3) { &["deploy", "reload"] } else { &["deploy"] };
-            assert_eq!(heard, expected, "node {i}, {loss} ppm lost");
+            assert_eq!(received, expected, "node {i}, {loss} ppm lost");
         }
     }
 }
 
 #[test]
-fn who_leaves_or_fails_is_replaced() {
+fn departed_neighbours_are_replaced() {
     let n = 30;
     let mut net = joined(n, 5, 0, |_| Membership::Partial);
     (11..=15).for_each(|i| net.turn(i, Core::leave));
@@ -85,45 +85,45 @@ fn who_leaves_or_fails_is_replaced() {
     }
 }
 
-/// All restart one after the other, twice, and back: each event comes to each node once.
+/// Rolling restarts migrate the cluster to partial membership and back. Every node must deliver every event exactly once.
 #[test]
 fn a_running_cluster_changes_its_membership_and_misses_no_event() {
     let n = 12;
     let mut net = joined(n, 8, 0, |_| Membership::Full);
-    let (mut said, mut session) = (Vec::new(), 100);
-    let mut heard: Vec<Vec<String>> = vec![Vec::new(); n as usize + 1];
-    for way in [Membership::Both, Membership::Partial, Membership::Both, Membership::Full] {
+    let (mut sent, mut session) = (Vec::new(), 100);
+    let mut received: Vec<Vec<String>> = vec![Vec::new(); n as usize + 1];
+    for mode in [Membership::Both, Membership::Partial, Membership::Both, Membership::Full] {
         for i in 1..=n {
-            let last = format!("{way:?}-{i}-last");
+            let last = format!("{mode:?}-{i}-last");
             net.turn(i, |core, cx| core.event(cx, &last, b"", Filter::all())).unwrap();
-            said.push(last);
+            sent.push(last);
             net.turn(i, Core::leave);
             net.run(Duration::from_millis(500));
-            heard[i as usize].extend(delivered(&mut net, i));
+            received[i as usize].extend(delivered(&mut net, i));
             net.kill(i);
-            let (from, name) = (1 + i % n, format!("{way:?}-{i}"));
+            let (from, name) = (1 + i % n, format!("{mode:?}-{i}"));
             net.turn(from, |core, cx| core.event(cx, &name, b"", Filter::all())).unwrap();
-            said.push(name);
+            sent.push(name);
             net.run(Duration::from_secs(1));
             session += 1;
             let disk = net.disk(i).clone();
-            net.restart(i, core(i, session, way, &disk));
+            net.restart(i, core(i, session, mode, &disk));
             join(&mut net, i);
             net.run(Duration::from_secs(4));
         }
-        assert!((1..=n).all(|i| net.site(i).membership() == way));
+        assert!((1..=n).all(|i| net.site(i).membership() == mode));
     }
     net.run(Duration::from_secs(20));
-    said.sort();
+    sent.sort();
     for i in 1..=n {
-        let mut all = std::mem::take(&mut heard[i as usize]);
+        let mut all = std::mem::take(&mut received[i as usize]);
         all.extend(delivered(&mut net, i));
-        let missed: Vec<&String> = said.iter().filter(|name| !all.contains(name)).collect();
+        let missed: Vec<&String> = sent.iter().filter(|name| !all.contains(name)).collect();
         assert!(
-            missed.is_empty() && all.len() == said.len(),
-            "node {i} heard {} of {}, and not {missed:?}",
+            missed.is_empty() && all.len() == sent.len(),
+            "node {i} delivered {} of {} events, and missed {missed:?}",
             all.len(),
-            said.len()
+            sent.len()
         );
         assert_eq!(net.site(i).swim().len(), n - 1);
     }

@@ -1,4 +1,4 @@
-//! What a cluster adds up to in which nobody knows everybody.
+//! Tests of aggregation in clusters with partial membership.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Record, Restored, Tags, Time};
@@ -12,8 +12,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 struct Cluster {
     net: Harness<Full>,
-    telling: Receiver<(u32, Event)>,
-    told: BTreeMap<u32, Vec<Event>>,
+    receiver: Receiver<(u32, Event)>,
+    events: BTreeMap<u32, Vec<Event>>,
 }
 
 fn record(site: u32) -> Arc<Record> {
@@ -22,14 +22,14 @@ fn record(site: u32) -> Arc<Record> {
     Arc::new(Record::new(&format!("n{site}"), 1, vec![at], [("role", role)].into_iter().collect::<Tags>()).unwrap())
 }
 
-/// Its number is that of its site.
-fn node(site: u32, tell: Sender<(u32, Event)>, config: &Arc<Config>, profile: Profile) -> Full {
+/// Returns a node whose gauge `load` equals its site number.
+fn node(site: u32, sender: Sender<(u32, Event)>, config: &Arc<Config>, profile: Profile) -> Full {
     let record = record(site);
-    let mut numbers = Aggregate::new(record.clone(), config.clone()).unwrap();
-    numbers.set(Time::ZERO, "load", site.into()).unwrap();
-    let listener = Box::new(move |event| tell.send((site, event)).unwrap());
+    let mut aggregate = Aggregate::new(record.clone(), config.clone()).unwrap();
+    aggregate.set(Time::ZERO, "load", site.into()).unwrap();
+    let listener = Box::new(move |event| sender.send((site, event)).unwrap());
     let full = Full::full(site.into(), CoreConfig::of(profile), history::Config::default(), record, &Restored::default());
-    full.with_membership(Membership::Partial, Arc::default()).with_aggregate(numbers, listener)
+    full.with_membership(Membership::Partial, Arc::default()).with_aggregate(aggregate, listener)
 }
 
 impl Cluster {
@@ -38,46 +38,46 @@ impl Cluster {
     }
 
     fn with(n: u32, seed: u64, links: Links, config: Config, profile: Profile) -> Cluster {
-        let ((tell, telling), mut site, config) = (channel(), 0, Arc::new(config));
+        let ((sender, receiver), mut site, config) = (channel(), 0, Arc::new(config));
         let mut net = Harness::with_ids((1..=n).map(|i| record(i).id()).collect(), seed, links, |_| {
             site += 1;
-            node(site, tell.clone(), &config, profile)
+            node(site, sender.clone(), &config, profile)
         });
         for i in 2..=n {
             net.turn(i, |full, cx| full.join(cx, &[PeerId::contact(1), PeerId::contact(2)]));
             net.run(Duration::from_millis(20));
         }
         net.run(Duration::from_secs(20));
-        Cluster { net, telling, told: BTreeMap::new() }
+        Cluster { net, receiver, events: BTreeMap::new() }
     }
 
-    fn told(&mut self, site: u32) -> Vec<Event> {
-        self.telling.try_iter().for_each(|(site, event)| self.told.entry(site).or_default().push(event));
-        self.told.remove(&site).unwrap_or_default()
+    fn events(&mut self, site: u32) -> Vec<Event> {
+        self.receiver.try_iter().for_each(|(site, event)| self.events.entry(site).or_default().push(event));
+        self.events.remove(&site).unwrap_or_default()
     }
 
-    fn ask(&mut self, site: u32, question: Question) -> Answer {
-        self.told(site);
+    fn query(&mut self, site: u32, query: Question) -> Answer {
+        self.events(site);
         let wait = Duration::from_secs(2);
-        self.net.turn(site, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.ask(cx, question, wait))).unwrap().unwrap();
+        self.net.turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, query, wait))).unwrap().unwrap();
         for _ in 0..2100 {
             self.net.run(Duration::from_millis(1));
-            if let Some(Event::Answered(answer)) = self.told(site).into_iter().next() {
+            if let Some(Event::Answered(answer)) = self.events(site).into_iter().next() {
                 return *answer;
             }
         }
         panic!("no answer");
     }
 
-    /// The sums that a node heard of a question that is kept.
-    fn found(&mut self, site: u32) -> Vec<f64> {
+    /// Returns the sums that a node has received for its standing query since the last call.
+    fn standing_sums(&mut self, site: u32) -> Vec<f64> {
         let sum = |event| if let Event::Found { totals, .. } = event { Some(totals.sum) } else { None };
-        self.told(site).into_iter().filter_map(sum).collect()
+        self.events(site).into_iter().filter_map(sum).collect()
     }
 
-    fn keepers(&self, n: u32) -> Vec<u32> {
-        let keeps = |i: &u32| self.net.is_up(*i) && self.net.site(*i).aggregate().is_some_and(Aggregate::is_keeping);
-        (1..=n).filter(keeps).collect()
+    fn coordinators(&self, n: u32) -> Vec<u32> {
+        let coordinates = |i: &u32| self.net.is_up(*i) && self.net.site(*i).aggregate().is_some_and(Aggregate::is_keeping);
+        (1..=n).filter(coordinates).collect()
     }
 }
 
@@ -86,40 +86,40 @@ fn load() -> Question {
 }
 
 #[test]
-fn everybody_is_counted_once_though_nobody_knows_more_than_five() {
+fn every_node_is_counted_once_with_partial_views() {
     for (seed, loss) in [(1, 0), (2, 0), (3, 50_000), (4, 200_000)] {
         let mut cluster = Cluster::new(100, seed, loss);
         for site in [1, 50, 100] {
-            let answer = cluster.ask(site, load().with_top(2).unwrap());
+            let answer = cluster.query(site, load().with_top(2).unwrap());
             let Totals { answered, count, sum, top, called, .. } = &answer.totals;
             assert_eq!((*answered, *count, *sum), (100, 100, 5050.0), "seed {seed}, {:?}", answer.took);
-            let names: Vec<&str> = top.iter().map(|held| &*called[&held.peer]).collect();
-            assert_eq!((names, called.len()), (vec!["n100", "n99"], 3), "those that are named, and no others");
+            let names: Vec<&str> = top.iter().map(|sample| &*called[&sample.peer]).collect();
+            assert_eq!((names, called.len()), (vec!["n100", "n99"], 3), "only the nodes in the result have their names included");
             assert!(loss > 0 || answer.took <= Duration::from_millis(50), "{:?}", answer.took);
         }
     }
 }
 
-/// Whoever joined exchanges neighbours for two minutes, also while a question is under way.
+/// A node keeps swapping neighbours for two minutes after joining, even while a query is in flight.
 #[test]
-fn who_is_no_neighbour_any_more_still_answers() {
+fn former_neighbour_still_responds() {
     for seed in 1..=3 {
         let mut cluster = Cluster::new(100, seed, 0);
-        for question in 0..60 {
-            let answer = cluster.ask(1 + question, load());
-            assert_eq!((answer.totals.answered, answer.totals.sum), (100, 5050.0), "seed {seed}, question {question}");
+        for query in 0..60 {
+            let answer = cluster.query(1 + query, load());
+            assert_eq!((answer.totals.answered, answer.totals.sum), (100, 5050.0), "seed {seed}, query {query}");
             cluster.net.run(Duration::from_secs(2));
         }
     }
 }
 
 #[test]
-fn a_group_is_asked_too_and_names_are_found() {
+fn filtered_and_name_queries_work() {
     let mut cluster = Cluster::new(30, 5, 0);
     let web = Filter::tags([("role", "web")]).unwrap();
-    let totals = cluster.ask(9, load().within(web)).totals;
+    let totals = cluster.query(9, load().within(web)).totals;
     assert_eq!((totals.answered, totals.outside, totals.sum), (10, 20, 165.0));
-    assert_eq!(cluster.ask(9, Question::names()).totals.names["load"], 30);
+    assert_eq!(cluster.query(9, Question::names()).totals.names["load"], 30);
 }
 
 /// As with full membership, a silent node is awaited until the deadline, but not once its failure is known.
@@ -127,36 +127,36 @@ fn a_group_is_asked_too_and_names_are_found() {
 fn failed_nodes_delay_a_query_only_until_they_are_detected() {
     let mut cluster = Cluster::new(60, 6, 0);
     (31..=35).for_each(|site| cluster.net.kill(site));
-    let answer = cluster.ask(1, load());
+    let answer = cluster.query(1, load());
     assert_eq!((answer.totals.answered, answer.totals.sum), (55, 1830.0 - 165.0));
     assert!(answer.totals.silent() == 5 && answer.took <= Duration::from_secs(2), "{answer:?}");
     cluster.net.run(Duration::from_secs(20));
-    let answer = cluster.ask(1, load());
+    let answer = cluster.query(1, load());
     assert!(answer.totals.nodes() == 55 && answer.took < Duration::from_millis(50), "{answer:?}");
 }
 
-/// One of those who want to know asks for all, and another when that one fails.
+/// One subscriber runs the query on behalf of all, and another takes over when it fails.
 #[test]
-fn a_question_that_is_kept_is_asked_by_one() {
+fn standing_query_has_one_coordinator() {
     let n = 50;
     let mut cluster = Cluster::new(n, 7, 0);
     for i in 1..=n {
-        cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.keep(cx, load()))).unwrap().unwrap();
+        cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load()))).unwrap().unwrap();
     }
     let mut sum = 1275.0;
     for _ in 0..3 {
         cluster.net.run(Duration::from_secs(8));
-        (1..=n).for_each(|i| drop(cluster.found(i)));
+        (1..=n).for_each(|i| drop(cluster.standing_sums(i)));
         cluster.net.run(Duration::from_secs(10));
-        let keepers = cluster.keepers(n);
-        assert_eq!(keepers.len(), 1, "{keepers:?}");
+        let coordinators = cluster.coordinators(n);
+        assert_eq!(coordinators.len(), 1, "{coordinators:?}");
         let up: Vec<u32> = (1..=n).filter(|i| cluster.net.is_up(*i)).collect();
         for i in up {
-            let found = cluster.found(i);
+            let found = cluster.standing_sums(i);
             assert!((9..=11).contains(&found.len()) && found.iter().all(|x| *x == sum), "node {i}: {found:?}, not {sum}");
         }
-        cluster.net.kill(keepers[0]);
-        sum -= f64::from(keepers[0]);
+        cluster.net.kill(coordinators[0]);
+        sum -= f64::from(coordinators[0]);
     }
 }
 
@@ -167,14 +167,14 @@ fn a_standing_query_covers_all_nodes_over_slow_links() {
         let links = Links { delay: (delay, delay + Duration::from_millis(10)), ..Links::default() };
         let mut cluster = Cluster::with(n, seed, links, Config { again: delay, ..Config::default() }, Profile::Wan);
         for i in 1..=n {
-            cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.keep(cx, load()))).unwrap().unwrap();
+            cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load()))).unwrap().unwrap();
         }
         cluster.net.run(Duration::from_secs(15));
-        cluster.told(1);
+        cluster.events(1);
         cluster.net.run(Duration::from_secs(30));
-        let found = cluster.found(1);
+        let found = cluster.standing_sums(1);
         assert!(found.len() >= 10 && found.iter().all(|sum| *sum == 820.0), "seed {seed}: {found:?}");
-        assert_eq!(cluster.keepers(n).len(), 1);
+        assert_eq!(cluster.coordinators(n).len(), 1);
     }
 }
 
@@ -182,11 +182,15 @@ fn a_standing_query_covers_all_nodes_over_slow_links() {
 fn burst(cluster: &mut Cluster, n: u32) -> Vec<(u32, Totals)> {
     let wait = Duration::from_secs(2);
     for site in (0..30).flat_map(|_| 1..=n) {
-        cluster.net.turn(site, |full, cx| full.in_aggregate(cx, |numbers, cx| numbers.ask(cx, load(), wait))).unwrap().unwrap();
+        cluster
+            .net
+            .turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, load(), wait)))
+            .unwrap()
+            .unwrap();
     }
     cluster.net.run(Duration::from_secs(3));
     let totals = |(site, event)| if let Event::Answered(answer) = event { Some((site, answer.totals)) } else { None };
-    let answers: Vec<_> = cluster.telling.try_iter().filter_map(totals).collect();
+    let answers: Vec<_> = cluster.receiver.try_iter().filter_map(totals).collect();
     assert_eq!(answers.len(), 30 * n as usize);
     answers
 }
@@ -218,7 +222,7 @@ fn overload_neither_inflates_counts_nor_affects_later_queries() {
         cluster.net.run(Duration::from_secs(8));
         assert_eq!(counters(&cluster), before, "traffic outlived the queries");
         for site in 1..=n {
-            let totals = cluster.ask(site, load()).totals;
+            let totals = cluster.query(site, load()).totals;
             assert_eq!((totals.answered, totals.silent(), totals.sum), (n, 0, sum), "node {site}");
         }
     }
