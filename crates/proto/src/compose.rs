@@ -2,37 +2,39 @@ use crate::context::{Batch, Receipt, Sink};
 use crate::peer::PeerId;
 use crate::protocol::Protocol;
 use crate::record::Record;
-use crate::stream::{Class, Origin, Path, StreamId, StreamNews};
+use crate::stream::{Class, Origin, Path, StreamEvent, StreamId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a part's words become the whole's.
+/// Maps the messages, timers and events of one part of a composition to those of the composition.
 ///
-/// Implemented by a marker type, not by the part itself: one protocol may be in a composition twice.
+/// A marker type implements this trait, not the part itself, because a composition may contain the same protocol twice.
 pub trait Part {
     /// The composition.
     type Whole: Protocol;
-    /// The part.
+    /// The protocol that this part runs.
     type Of: Protocol;
-    /// What parts say to their composition, queued in its [`Wiring`].
+    /// The enum of all parts' events, which the composition queues in its [`Wiring`].
     type Said;
-    /// The part's number in its composition, below 32.
+    /// The part's index in its composition, below 32. It is also the part's default storage key prefix.
     const LANE: u8;
-    /// A part's message as the whole's.
+    /// Wraps a message of the part in the composition's message type.
     fn message(message: <Self::Of as Protocol>::Message) -> <Self::Whole as Protocol>::Message;
-    /// The way back; `None` if it was another part's.
+    /// Unwraps a message of the composition. Returns `None` if it belongs to another part.
     fn back(message: <Self::Whole as Protocol>::Message) -> Option<<Self::Of as Protocol>::Message>;
-    /// A part's timer as the whole's.
+    /// Wraps a timer of the part in the composition's timer type.
     fn timer(timer: <Self::Of as Protocol>::Timer) -> <Self::Whole as Protocol>::Timer;
-    /// A part's event as something said.
+    /// Wraps an event of the part in the enum of all parts' events.
     fn said(event: <Self::Of as Protocol>::Event) -> Self::Said;
 }
 
-/// Writes the mapping of a [`Part`]: its marker, the whole, the part, the name of its variant, its lane. `Message`, `Timer`
-/// and `Said` where this stands are the whole's enums, with a variant of that name each. The wiring is not written.
+/// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks; [`compose!`](crate::compose) does.
 ///
-/// Of a whole with parameters, what binds them comes first, and last the type of `Said`:
+/// The arguments are the marker, the composition, the part's protocol, the variant name and the part's index. The composition's
+/// enums `Message`, `Timer` and `Said` (the parts' events) must be in scope, each with a variant of that name.
+///
+/// For a generic composition, pass the generic parameters first and the full type of `Said` last:
 /// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, Said<F::Event>)`.
 #[macro_export]
 macro_rules! part {
@@ -61,131 +63,132 @@ macro_rules! part {
     };
 }
 
-/// A protocol made of protocols, as the [`laws`](crate::laws) see it: what a forgotten forward or drain would break.
+/// A protocol composed of other protocols. The [conformance tests](crate::laws) use it to detect a missing forward or drain.
 pub trait Composition: Protocol {
-    /// How many parts it has; their lanes are `0..PARTS`.
+    /// The number of parts. Their indices are `0..PARTS`.
     const PARTS: u8;
-    /// The lanes that were lent a context since the last call, as bits; for the law that every entry reaches every part.
+    /// Returns a bit set of the parts that were invoked since the last call, to check that a callback reaches every part.
     fn reached(&mut self) -> u32;
-    /// Whether nothing that a part said is still waiting; for the law that every entry drains.
+    /// Returns whether all events of the parts have been handled, to check that every callback drains the event queue.
     fn drained(&self) -> bool;
 }
 
-/// What a composition keeps beside its parts: things said, and whose stream and whose receipt is whose.
+/// The routing state of a composition: the parts' queued events, and the part that owns each stream and receipt.
 #[derive(Debug)]
 pub struct Wiring<S> {
-    said: VecDeque<S>,
-    tables: Option<Box<Tables>>,
+    events: VecDeque<S>,
+    owners: Option<Box<Owners>>,
     reached: u32,
-    keys: &'static [(u8, &'static [u8])],
+    prefixes: &'static [(u8, &'static [u8])],
 }
 
-/// Empty in an idle node, so behind a box.
+/// The owning part of each stream and receipt. Boxed, because an idle node has none.
 #[derive(Debug, Default)]
-struct Tables {
+struct Owners {
     streams: Vec<(StreamId, u8)>,
     receipts: Vec<(Receipt, u8)>,
 }
 
 impl<S> Default for Wiring<S> {
     fn default() -> Self {
-        Wiring::keyed(&[])
+        Wiring::with_key_prefixes(&[])
     }
 }
 
 impl<S> Wiring<S> {
-    /// Where these lanes put something else than themselves before their part's keys on the disk.
-    pub fn keyed(keys: &'static [(u8, &'static [u8])]) -> Wiring<S> {
-        Wiring { said: VecDeque::new(), tables: None, reached: 0, keys }
+    /// Creates the routing state with custom storage key prefixes, given by part index. Other parts use their
+    /// index as the prefix.
+    pub fn with_key_prefixes(prefixes: &'static [(u8, &'static [u8])]) -> Wiring<S> {
+        Wiring { events: VecDeque::new(), owners: None, reached: 0, prefixes }
     }
 
-    /// Takes over the streams and receipts of a composition within this one, whose lane `of` is here `lane(of)`.
-    pub fn adopt<T>(&mut self, inner: &mut Wiring<T>, lane: impl Fn(u8) -> u8) {
-        let Some(inner) = &mut inner.tables else { return };
-        let tables = self.tables();
-        for (stream, of) in inner.streams.drain(..) {
-            tables.streams.retain(|x| x.0 != stream);
-            tables.streams.push((stream, lane(of)));
+    /// Takes over the streams and receipts of a nested composition. `outer_index` maps its part indices to this one's.
+    pub fn adopt<T>(&mut self, inner: &mut Wiring<T>, outer_index: impl Fn(u8) -> u8) {
+        let Some(inner) = &mut inner.owners else { return };
+        let owners = self.owners();
+        for (stream, index) in inner.streams.drain(..) {
+            owners.streams.retain(|x| x.0 != stream);
+            owners.streams.push((stream, outer_index(index)));
         }
-        for (receipt, of) in inner.receipts.drain(..) {
-            tables.receipts.retain(|x| x.0 != receipt);
-            tables.receipts.push((receipt, lane(of)));
+        for (receipt, index) in inner.receipts.drain(..) {
+            owners.receipts.retain(|x| x.0 != receipt);
+            owners.receipts.push((receipt, outer_index(index)));
         }
     }
 
-    /// The next thing said, in order.
-    pub fn next_said(&mut self) -> Option<S> {
-        self.said.pop_front()
+    /// Removes and returns the oldest queued event of a part.
+    pub fn next_event(&mut self) -> Option<S> {
+        self.events.pop_front()
     }
 
-    /// Whether everything said was taken.
+    /// Returns whether the event queue is empty.
     pub fn is_drained(&self) -> bool {
-        self.said.is_empty()
+        self.events.is_empty()
     }
 
-    /// An inbound stream belongs to the part that its first message is for. Call before handing a message on.
-    pub fn claim(&mut self, path: Path, lane: u8) {
+    /// Assigns an inbound stream to the part that receives its first message. Call it before dispatching each message.
+    pub fn claim(&mut self, path: Path, index: u8) {
         if let Some(stream) = path.stream()
             && self.owner(stream).is_none()
         {
-            self.tables().streams.push((stream, lane));
+            self.owners().streams.push((stream, index));
         }
     }
 
-    /// The part that a stream belongs to.
+    /// Returns the index of the part that owns `stream`.
     pub fn owner(&self, stream: StreamId) -> Option<u8> {
-        self.tables.as_ref()?.streams.iter().find(|x| x.0 == stream).map(|x| x.1)
+        self.owners.as_ref()?.streams.iter().find(|x| x.0 == stream).map(|x| x.1)
     }
 
-    /// The part to tell news of a stream; a closed one is forgotten.
-    pub fn stream(&mut self, stream: StreamId, what: StreamNews) -> Option<u8> {
+    /// Returns the index of the part that should receive a stream event, and forgets the stream if it has closed.
+    pub fn stream(&mut self, stream: StreamId, event: StreamEvent) -> Option<u8> {
         let owner = self.owner(stream);
-        if let StreamNews::Closed(_) = what {
-            self.tables().streams.retain(|x| x.0 != stream);
+        if let StreamEvent::Closed(_) = event {
+            self.owners().streams.retain(|x| x.0 != stream);
         }
         owner
     }
 
-    /// The part to tell an outcome; the receipt is forgotten.
+    /// Returns the index of the part that owns `receipt`, and forgets the receipt.
     pub fn receipt(&mut self, receipt: Receipt) -> Option<u8> {
-        let receipts = &mut self.tables.as_mut()?.receipts;
+        let receipts = &mut self.owners.as_mut()?.receipts;
         let i = receipts.iter().position(|x| x.0 == receipt)?;
         Some(receipts.swap_remove(i).1)
     }
 
-    /// For [`Composition::reached`].
+    /// Returns and clears the bit set of invoked parts, for [`Composition::reached`].
     pub fn take_reached(&mut self) -> u32 {
         std::mem::take(&mut self.reached)
     }
 
-    pub(crate) fn reach(&mut self, lane: u8) {
-        self.reached |= 1 << lane;
+    pub(crate) fn mark_reached(&mut self, index: u8) {
+        self.reached |= 1 << index;
     }
 
-    fn tables(&mut self) -> &mut Tables {
-        self.tables.get_or_insert_default()
+    fn owners(&mut self) -> &mut Owners {
+        self.owners.get_or_insert_default()
     }
 }
 
-/// The sink that a part is lent: words are mapped, everything else is passed on.
-pub(crate) struct Lent<'a, X: Part> {
+/// The sink of one part. It wraps the part's messages, timers and keys, queues its events, and forwards to the outer sink.
+pub(crate) struct PartSink<'a, X: Part> {
     outer: &'a mut dyn Sink<X::Whole>,
     wiring: &'a mut Wiring<X::Said>,
 }
 
-impl<'a, X: Part> Lent<'a, X> {
+impl<'a, X: Part> PartSink<'a, X> {
     pub(crate) fn new(outer: &'a mut dyn Sink<X::Whole>, wiring: &'a mut Wiring<X::Said>) -> Self {
-        Lent { outer, wiring }
+        PartSink { outer, wiring }
     }
 
     /// Prepends the storage key prefix of the part.
     fn add_prefix(&self, key: &mut Vec<u8>) {
-        let prefix = self.wiring.keys.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
+        let prefix = self.wiring.prefixes.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
         key.splice(..0, prefix.iter().copied());
     }
 }
 
-impl<X: Part> Sink<X::Of> for Lent<'_, X> {
+impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
     fn send(&mut self, to: PeerId, message: <X::Of as Protocol>::Message) {
         self.outer.send(to, X::message(message));
     }
@@ -197,11 +200,11 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
     }
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         let stream = self.outer.open(to, class, deadline);
-        self.wiring.tables().streams.push((stream, X::LANE));
+        self.wiring.owners().streams.push((stream, X::LANE));
         stream
     }
     fn write(&mut self, stream: StreamId, message: <X::Of as Protocol>::Message) -> Result<(), <X::Of as Protocol>::Message> {
-        self.outer.write(stream, X::message(message)).map_err(|m| X::back(m).expect("a sink gives back what it got"))
+        self.outer.write(stream, X::message(message)).map_err(|m| X::back(m).expect("a sink returns the message it was given"))
     }
     fn wake(&mut self, stream: StreamId) {
         self.outer.wake(stream);
@@ -220,7 +223,7 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
             self.add_prefix(key);
         }
         let receipt = self.outer.persist(batch);
-        self.wiring.tables().receipts.push((receipt, X::LANE));
+        self.wiring.owners().receipts.push((receipt, X::LANE));
         receipt
     }
     fn write_ahead(&mut self, mut key: Vec<u8>) {
@@ -230,8 +233,8 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.outer.know(peer, record);
     }
-    fn reject(&mut self, from: Origin, why: &'static str) {
-        self.outer.reject(from, why);
+    fn reject(&mut self, from: Origin, reason: &'static str) {
+        self.outer.reject(from, reason);
     }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);
@@ -240,6 +243,6 @@ impl<X: Part> Sink<X::Of> for Lent<'_, X> {
         self.outer.report(peer, exchange, reason);
     }
     fn notify(&mut self, event: <X::Of as Protocol>::Event) {
-        self.wiring.said.push_back(X::said(event));
+        self.wiring.events.push_back(X::said(event));
     }
 }

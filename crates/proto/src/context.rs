@@ -1,4 +1,4 @@
-use crate::compose::{Lent, Part, Wiring};
+use crate::compose::{Part, PartSink, Wiring};
 use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
@@ -8,128 +8,130 @@ use crate::time::{Time, Wall};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Names one [`Context::persist`]; its outcome comes later.
+/// Identifies one call of [`Context::persist`]. The outcome arrives later, in [`Protocol::on_stored`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Receipt(pub u64);
 
-/// What was to be kept is not: the disk failed or is full.
+/// The error for a batch that could not be persisted because the disk failed or is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lost;
+pub struct PersistError;
 
-/// Keys to put (with a value) or delete (without), all or nothing.
+/// An atomic batch of writes. A key with a value is stored, and a key with `None` is deleted.
 pub type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// Where a turn's effects go. Nodes, harnesses and compositions implement it; protocols see [`Context`].
+/// Receives the effects of a turn. Nodes, harnesses and compositions implement it; protocols use it through [`Context`].
 pub trait Sink<P: Protocol> {
-    /// See [`Context::send`].
+    /// Sends a message to a peer by datagram, for [`Context::send`].
     fn send(&mut self, to: PeerId, message: P::Message);
-    /// See [`Context::send_group`]. Unless it is written there is no group.
+    /// Sends a message by IP multicast, for [`Context::send_group`]. By default the message is dropped.
     fn send_group(&mut self, message: P::Message) {
         let _ = message;
     }
-    /// See [`Context::reply`].
+    /// Sends a message back along `path`, for [`Context::reply`].
     fn reply(&mut self, path: Path, message: P::Message);
-    /// See [`Context::open`].
+    /// Opens a stream to a peer, for [`Context::open`].
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId;
-    /// See [`Context::write`].
+    /// Writes a message to a stream or returns it, for [`Context::write`].
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message>;
-    /// See [`Context::wake`].
+    /// Schedules a call of [`Protocol::fill`] for a stream, for [`Context::wake`].
     fn wake(&mut self, stream: StreamId);
-    /// See [`Context::close`].
+    /// Closes the local side of a stream, for [`Context::close`].
     fn close(&mut self, stream: StreamId);
-    /// See [`Context::set`].
+    /// Sets or reschedules a timer, for [`Context::set`].
     fn set(&mut self, timer: P::Timer, after: Duration);
-    /// See [`Context::cancel`].
+    /// Cancels a timer, for [`Context::cancel`].
     fn cancel(&mut self, timer: P::Timer);
-    /// See [`Context::persist`].
+    /// Starts persisting a batch, for [`Context::persist`].
     fn persist(&mut self, batch: Batch) -> Receipt;
-    /// See [`Context::write_ahead`]. By default the key is dropped.
+    /// Writes a key ahead of later notifications, for [`Context::write_ahead`]. By default the key is dropped.
     fn write_ahead(&mut self, key: Vec<u8>) {
         let _ = key;
     }
-    /// See [`Context::know`].
+    /// Updates or removes a peer's address book entry, for [`Context::set_peer_record`].
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>);
-    /// See [`Context::reject`].
-    fn reject(&mut self, from: Origin, why: &'static str);
-    /// See [`Context::label`]. Ignored by default.
+    /// Counts an invalid message, for [`Context::reject`].
+    fn reject(&mut self, from: Origin, reason: &'static str);
+    /// Names the exchange on a stream, for [`Context::label`]. Ignored by default.
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         let _ = (stream, exchange);
     }
-    /// See [`Context::report`]. Ignored by default.
+    /// Logs a failed exchange, for [`Context::report`]. Ignored by default.
     fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
         let _ = (peer, exchange, reason);
     }
-    /// See [`Context::notify`].
+    /// Emits an event, for [`Context::notify`].
     fn notify(&mut self, event: P::Event);
 }
 
-/// What a protocol may see and do during one turn.
+/// The inputs and effects available to a protocol during one turn (one callback or command).
 pub struct Context<'a, P: Protocol> {
-    /// This node's monotonic time; does not move within a turn.
+    /// The local node's monotonic time. It does not advance within a turn.
     pub now: Time,
-    /// This node's wall clock, for stamps and display.
+    /// The local node's wall-clock time, for timestamps and display.
     pub wall: Wall,
-    /// This protocol's own dice.
+    /// This protocol's deterministic random number generator.
     pub rng: &'a mut Rng,
-    /// Whom one may talk to.
+    /// The peers that this protocol may contact.
     pub peers: &'a dyn Peers,
     pub(crate) sink: &'a mut dyn Sink<P>,
 }
 
 impl<'a, P: Protocol> Context<'a, P> {
-    /// For nodes and harnesses.
+    /// Creates a context. Nodes and harnesses call this; protocols only receive one.
     pub fn new(now: Time, wall: Wall, rng: &'a mut Rng, peers: &'a dyn Peers, sink: &'a mut dyn Sink<P>) -> Self {
         Context { now, wall, rng, peers, sink }
     }
 
-    /// Says `message` to a peer by datagram: it may be lost. A peer that the book does not know counts as lost.
+    /// Sends `message` to a peer by datagram, which may be lost. It is dropped if the address book has no entry for the peer.
     pub fn send(&mut self, to: PeerId, message: P::Message) {
         self.sink.send(to, message);
     }
 
-    /// Says `message` once to all on this node's link: by IP multicast, if the node has a group, and otherwise to nobody. Who
-    /// hears it is not known, so this is never the only way. It must be one [for a group](crate::Wire::for_group).
+    /// Sends `message` once to all nodes on the local link by IP multicast. It is dropped if the node has no multicast group.
+    ///
+    /// The set of receivers is unknown, so a protocol must not rely on this alone. The message must be
+    /// [allowed for multicast](crate::Wire::for_group).
     pub fn send_group(&mut self, message: P::Message) {
         self.sink.send_group(message);
     }
 
-    /// Answers where a message came from: on its stream, or by datagram to the address it came from.
+    /// Replies to a received message: on its stream if it has one, otherwise by datagram to its source address.
     pub fn reply(&mut self, path: Path, message: P::Message) {
         self.sink.reply(path, message);
     }
 
-    /// Starts a conversation with a peer or a contact. [`Class`] says what `deadline`, counted from now, covers.
+    /// Opens a stream to a peer or a contact. `deadline` counts from now, and [`Class`] determines what it covers.
     pub fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         self.sink.open(to, class, deadline)
     }
 
-    /// Says `message` on a stream, or gives it back: its buffer is full, or it is over. Then wait for
-    /// [`fill`](Protocol::fill).
+    /// Writes `message` to a stream. Returns the message if the stream is closed or its buffer is full; in the latter case, wait
+    /// for [`fill`](Protocol::fill).
     pub fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
         self.sink.write(stream, message)
     }
 
-    /// Asks for [`fill`](Protocol::fill) on this stream as soon as it has credit: there is something to say again.
+    /// Requests a call of [`fill`](Protocol::fill) as soon as the stream has send credit. Use it when there is new data to send.
     pub fn wake(&mut self, stream: StreamId) {
         self.sink.wake(stream);
     }
 
-    /// Ends my side of a stream; `Closed(Done)` comes when both sides have.
+    /// Closes the local side of a stream. `Closed(Done)` is delivered once both sides have closed.
     pub fn close(&mut self, stream: StreamId) {
         self.sink.close(stream);
     }
 
-    /// Sets a timer, or moves it.
+    /// Sets a timer to fire after `after`, replacing its previous deadline if it is already set.
     pub fn set(&mut self, timer: P::Timer, after: Duration) {
         self.sink.set(timer, after);
     }
 
-    /// Forgets a timer, set or not.
+    /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel(&mut self, timer: P::Timer) {
         self.sink.cancel(timer);
     }
 
-    /// Asks for a batch to be kept. [`Protocol::on_stored`] says when it is, or that it is lost.
+    /// Starts persisting a batch. [`Protocol::on_stored`] reports the outcome under the returned receipt.
     pub fn persist(&mut self, batch: Batch) -> Receipt {
         self.sink.persist(batch)
     }
@@ -143,14 +145,14 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.sink.write_ahead(key);
     }
 
-    /// Tells the book where a peer is, or to forget it.
-    pub fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
+    /// Updates a peer's entry in the node's address book. `None` removes the entry.
+    pub fn set_peer_record(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.sink.know(peer, record);
     }
 
-    /// Reports a peer's mistake: it is counted and named, never an error of ours.
-    pub fn reject(&mut self, from: Origin, why: &'static str) {
-        self.sink.reject(from, why);
+    /// Reports an invalid message from a peer. The node counts it under `reason`; it is never treated as a local error.
+    pub fn reject(&mut self, from: Origin, reason: &'static str) {
+        self.sink.reject(from, reason);
     }
 
     /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver logs it under this name.
@@ -158,36 +160,37 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.sink.label(stream, exchange);
     }
 
-    /// Reports a failed exchange with a peer to the driver's log, which is rate-limited. Failed streams are reported automatically.
+    /// Reports a failed exchange with a peer to the driver's log, which is rate-limited. Failed streams are
+    /// reported automatically.
     pub fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
         self.sink.report(peer, exchange, reason);
     }
 
-    /// Tells whoever composed this protocol, after the turn.
+    /// Emits an event. The enclosing composition or driver receives it after the turn.
     pub fn notify(&mut self, event: P::Event) {
         self.sink.notify(event);
     }
 
-    /// One peer by this protocol's dice, as [`Peers::one`] says.
-    pub fn one(&mut self, skip: &dyn Fn(PeerId) -> bool) -> Option<PeerId> {
+    /// Picks one random peer by calling [`Peers::one`] with this protocol's RNG.
+    pub fn pick_one(&mut self, skip: &dyn Fn(PeerId) -> bool) -> Option<PeerId> {
         self.peers.one(self.rng, skip)
     }
 
-    /// Picks up to `k` peers with this protocol's dice, as [`Peers::pick`] says.
+    /// Picks up to `k` random peers by calling [`Peers::pick`] with this protocol's RNG.
     pub fn pick(&mut self, k: u32, skip: &dyn Fn(PeerId) -> bool, out: &mut Vec<PeerId>) {
         self.peers.pick(self.rng, k, skip, out);
     }
 
-    /// Lends part `X` a context of its own: its dice, its view of the peers, a sink that wraps ours.
-    pub fn lend<X: Part<Whole = P>, R>(
+    /// Calls `f` with a context for part `X`, which has the given RNG and peers and forwards its effects to this context.
+    pub fn with_part<X: Part<Whole = P>, R>(
         &mut self,
         wiring: &mut Wiring<X::Said>,
         rng: &mut Rng,
         peers: &dyn Peers,
         f: impl FnOnce(&mut Context<'_, X::Of>) -> R,
     ) -> R {
-        wiring.reach(X::LANE);
-        let mut sink = Lent::<X>::new(&mut *self.sink, wiring);
+        wiring.mark_reached(X::LANE);
+        let mut sink = PartSink::<X>::new(&mut *self.sink, wiring);
         f(&mut Context { now: self.now, wall: self.wall, rng, peers, sink: &mut sink })
     }
 }

@@ -1,60 +1,62 @@
-//! A protocol of a type that the composition cannot name: a user's own, beside all that a node runs.
+//! Custom protocols: user-defined protocols that run alongside a node's built-in ones.
 //!
-//! What it says crosses the composition as bytes, its timers as numbers; what it tells goes to whoever brought it.
+//! The composition cannot name the protocol's type, so [`CustomProtocol`] erases it. Messages pass through the composition as
+//! bytes and timers as indices. Events go directly to a callback that the user supplies.
 
-use crate::context::{Batch, Context, Lost, Receipt, Sink};
+use crate::context::{Batch, Context, PersistError, Receipt, Sink};
+pub use crate::deprecated::guest::*;
 use crate::notation::Notation;
 use crate::peer::{Change, PeerId};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::room::{Offer, Room};
-use crate::stream::{Class, Origin, Outlet, Path, StreamId, StreamNews};
+use crate::stream::{Class, Origin, Outlet, Path, StreamEvent, StreamId};
 use crate::wire::{Malformed, Reader, Wire};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first of the tags that are for users' own protocols.
+/// The first message tag that is reserved for custom protocols.
 pub const FIRST_TAG: u8 = 128;
 
-/// A protocol of any type, under the name by which other nodes know that they speak it, too.
-pub struct Guest {
+/// A type-erased protocol, with the name that nodes use to find the peers that also run it.
+pub struct CustomProtocol {
     name: Arc<str>,
-    host: Box<dyn Hosted>,
+    host: Box<dyn ErasedProtocol>,
 }
 
-/// A message as its protocol wrote it, the tag first.
+/// An encoded message of a custom protocol, starting with its tag.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message(Vec<u8>);
 
-/// One of the timers that are set, by its place among them.
+/// A timer of a custom protocol, identified by its index in the table of active timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer(usize);
 
-/// A guest tells its composition nothing.
+/// An uninhabited type: a custom protocol emits no events to its composition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {}
 
-impl Guest {
-    /// Hosts a protocol; what it notifies of goes to `tell`, within the turn. Its messages have tags from [`FIRST_TAG`] on.
-    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, tell: impl FnMut(P::Event) + Send + 'static) -> Guest
+impl CustomProtocol {
+    /// Wraps `protocol`, whose message tags must be at least [`FIRST_TAG`]. Its events go to `on_event` during the turn.
+    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> CustomProtocol
     where
         P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
     {
-        Guest { name: name.into(), host: Box::new(Host { protocol, timers: Vec::new(), tell: Box::new(tell) }) }
+        CustomProtocol { name: name.into(), host: Box::new(Host { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
     }
 
-    /// What it is called.
+    /// Returns the protocol's name.
     pub fn name(&self) -> &Arc<str> {
         &self.name
     }
 
-    /// The protocol, to look at; nothing if it is of another type.
+    /// Returns the wrapped protocol, or `None` if it is not of type `P`.
     pub fn protocol<P: Protocol + 'static>(&self) -> Option<&P> {
         self.host.any().downcast_ref::<Host<P>>().map(|host| &host.protocol)
     }
 
-    /// A command to the protocol; nothing if it is of another type.
+    /// Runs a command on the wrapped protocol. Returns `None` if it is not of type `P`.
     pub fn command<P, R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> Option<R>
     where
         P: Protocol<Message: Wire> + 'static,
@@ -63,62 +65,62 @@ impl Guest {
     }
 }
 
-/// What [`Protocol`] is told, as one thing.
-enum Entry<'a, 'b> {
+/// A [`Protocol`] callback with its arguments.
+enum Callback<'a, 'b> {
     Start,
     Message(Origin, Message),
     Timer(Timer),
     Peer(PeerId, Change),
-    Stream(StreamId, StreamNews),
-    Stored(Receipt, Result<(), Lost>),
+    Stream(StreamId, StreamEvent),
+    Stored(Receipt, Result<(), PersistError>),
     Pause(Duration),
     Fill(Outlet, &'a mut Room<'b, Message>),
 }
 
-trait Hosted: Send {
-    fn enter(&mut self, cx: &mut Context<'_, Guest>, entry: Entry<'_, '_>);
+trait ErasedProtocol: Send {
+    fn dispatch(&mut self, cx: &mut Context<'_, CustomProtocol>, callback: Callback<'_, '_>);
     fn any(&self) -> &dyn Any;
     fn any_mut(&mut self) -> &mut dyn Any;
 }
 
 struct Host<P: Protocol> {
     protocol: P,
-    /// Those that are set; a place is free again when its timer was due.
+    /// The active timers. A slot is freed when its timer fires or is cancelled.
     timers: Vec<Option<P::Timer>>,
-    tell: Box<dyn FnMut(P::Event) + Send>,
+    on_event: Box<dyn FnMut(P::Event) + Send>,
 }
 
 impl<P: Protocol<Message: Wire>> Host<P> {
-    fn turn<R>(&mut self, cx: &mut Context<'_, Guest>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        let Host { protocol, timers, tell } = self;
-        let mut sink = Outward::<P> { outer: &mut *cx.sink, timers, tell };
+    fn turn<R>(&mut self, cx: &mut Context<'_, CustomProtocol>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
+        let Host { protocol, timers, on_event } = self;
+        let mut sink = EncodingSink::<P> { outer: &mut *cx.sink, timers, on_event };
         f(protocol, &mut Context { now: cx.now, wall: cx.wall, rng: &mut *cx.rng, peers: cx.peers, sink: &mut sink })
     }
 }
 
-impl<P> Hosted for Host<P>
+impl<P> ErasedProtocol for Host<P>
 where
     P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
 {
-    fn enter(&mut self, cx: &mut Context<'_, Guest>, entry: Entry<'_, '_>) {
-        match entry {
-            Entry::Start => self.turn(cx, |p, cx| p.on_start(cx)),
-            Entry::Message(from, Message(bytes)) => match P::Message::decode(&mut Reader::new(&bytes)) {
+    fn dispatch(&mut self, cx: &mut Context<'_, CustomProtocol>, callback: Callback<'_, '_>) {
+        match callback {
+            Callback::Start => self.turn(cx, |p, cx| p.on_start(cx)),
+            Callback::Message(from, Message(bytes)) => match P::Message::decode(&mut Reader::new(&bytes)) {
                 Ok(message) => self.turn(cx, |p, cx| p.on_message(cx, from, message)),
-                // Of a later version.
+                // The message may come from a newer version of the protocol.
                 Err(Malformed::UNKNOWN) => {}
-                Err(Malformed(why)) => cx.reject(from, why),
+                Err(Malformed(reason)) => cx.reject(from, reason),
             },
-            Entry::Timer(Timer(place)) => {
-                if let Some(timer) = self.timers.get_mut(place).and_then(Option::take) {
+            Callback::Timer(Timer(slot)) => {
+                if let Some(timer) = self.timers.get_mut(slot).and_then(Option::take) {
                     self.turn(cx, |p, cx| p.on_timer(cx, timer));
                 }
             }
-            Entry::Peer(peer, change) => self.turn(cx, |p, cx| p.on_peer(cx, peer, change)),
-            Entry::Stream(stream, what) => self.turn(cx, |p, cx| p.on_stream(cx, stream, what)),
-            Entry::Stored(receipt, outcome) => self.turn(cx, |p, cx| p.on_stored(cx, receipt, outcome)),
-            Entry::Pause(lost) => self.turn(cx, |p, cx| p.on_pause(cx, lost)),
-            Entry::Fill(to, room) => self.turn(cx, |p, cx| p.fill(cx, to, &mut Room::new(&mut Written(room)))),
+            Callback::Peer(peer, change) => self.turn(cx, |p, cx| p.on_peer(cx, peer, change)),
+            Callback::Stream(stream, event) => self.turn(cx, |p, cx| p.on_stream(cx, stream, event)),
+            Callback::Stored(receipt, outcome) => self.turn(cx, |p, cx| p.on_stored(cx, receipt, outcome)),
+            Callback::Pause(lost) => self.turn(cx, |p, cx| p.on_pause(cx, lost)),
+            Callback::Fill(to, room) => self.turn(cx, |p, cx| p.fill(cx, to, &mut Room::new(&mut EncodingRoom(room)))),
         }
     }
     fn any(&self) -> &dyn Any {
@@ -129,34 +131,34 @@ where
     }
 }
 
-/// The sink that a hosted protocol is lent.
-struct Outward<'a, P: Protocol> {
-    outer: &'a mut dyn Sink<Guest>,
+/// The sink of a wrapped protocol. It encodes messages and maps timers to indices.
+struct EncodingSink<'a, P: Protocol> {
+    outer: &'a mut dyn Sink<CustomProtocol>,
     timers: &'a mut Vec<Option<P::Timer>>,
-    tell: &'a mut (dyn FnMut(P::Event) + Send),
+    on_event: &'a mut (dyn FnMut(P::Event) + Send),
 }
 
-impl<P: Protocol> Outward<'_, P> {
-    fn place(&self, timer: Option<P::Timer>) -> Option<usize> {
+impl<P: Protocol> EncodingSink<'_, P> {
+    fn slot(&self, timer: Option<P::Timer>) -> Option<usize> {
         self.timers.iter().position(|set| *set == timer)
     }
 }
 
-impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
+impl<P: Protocol<Message: Wire>> Sink<P> for EncodingSink<'_, P> {
     fn send(&mut self, to: PeerId, message: P::Message) {
-        self.outer.send(to, Message::of(&message));
+        self.outer.send(to, Message::encoded(&message));
     }
     fn send_group(&mut self, _: P::Message) {
-        // Whether it may travel so is not written in its bytes.
+        // Dropped: the encoded bytes do not record whether the message is allowed for multicast.
     }
     fn reply(&mut self, path: Path, message: P::Message) {
-        self.outer.reply(path, Message::of(&message));
+        self.outer.reply(path, Message::encoded(&message));
     }
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         self.outer.open(to, class, deadline)
     }
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
-        self.outer.write(stream, Message::of(&message)).map_err(|_| message)
+        self.outer.write(stream, Message::encoded(&message)).map_err(|_| message)
     }
     fn wake(&mut self, stream: StreamId) {
         self.outer.wake(stream);
@@ -165,17 +167,17 @@ impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
         self.outer.close(stream);
     }
     fn set(&mut self, timer: P::Timer, after: Duration) {
-        let place = self.place(Some(timer)).or_else(|| self.place(None)).unwrap_or_else(|| {
+        let slot = self.slot(Some(timer)).or_else(|| self.slot(None)).unwrap_or_else(|| {
             self.timers.push(None);
             self.timers.len() - 1
         });
-        self.timers[place] = Some(timer);
-        self.outer.set(Timer(place), after);
+        self.timers[slot] = Some(timer);
+        self.outer.set(Timer(slot), after);
     }
     fn cancel(&mut self, timer: P::Timer) {
-        if let Some(place) = self.place(Some(timer)) {
-            self.timers[place] = None;
-            self.outer.cancel(Timer(place));
+        if let Some(slot) = self.slot(Some(timer)) {
+            self.timers[slot] = None;
+            self.outer.cancel(Timer(slot));
         }
     }
     fn persist(&mut self, batch: Batch) -> Receipt {
@@ -187,8 +189,8 @@ impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         self.outer.know(peer, record);
     }
-    fn reject(&mut self, from: Origin, why: &'static str) {
-        self.outer.reject(from, why);
+    fn reject(&mut self, from: Origin, reason: &'static str) {
+        self.outer.reject(from, reason);
     }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);
@@ -197,58 +199,58 @@ impl<P: Protocol<Message: Wire>> Sink<P> for Outward<'_, P> {
         self.outer.report(peer, exchange, reason);
     }
     fn notify(&mut self, event: P::Event) {
-        (self.tell)(event);
+        (self.on_event)(event);
     }
 }
 
-/// Room for what a hosted protocol writes.
-struct Written<'a, 'b>(&'a mut Room<'b, Message>);
+/// Adapts a [`Room`] of encoded messages to the wrapped protocol's message type.
+struct EncodingRoom<'a, 'b>(&'a mut Room<'b, Message>);
 
-impl<M: Wire> Offer<M> for Written<'_, '_> {
+impl<M: Wire> Offer<M> for EncodingRoom<'_, '_> {
     fn offer(&mut self, message: M) -> Result<(), M> {
-        self.0.offer(Message::of(&message)).map_err(|_| message)
+        self.0.offer(Message::encoded(&message)).map_err(|_| message)
     }
     fn left(&self) -> usize {
         self.0.left()
     }
 }
 
-impl Protocol for Guest {
+impl Protocol for CustomProtocol {
     type Message = Message;
     type Timer = Timer;
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.host.enter(cx, Entry::Start);
+        self.host.dispatch(cx, Callback::Start);
     }
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        self.host.enter(cx, Entry::Message(from, message));
+        self.host.dispatch(cx, Callback::Message(from, message));
     }
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        self.host.enter(cx, Entry::Timer(timer));
+        self.host.dispatch(cx, Callback::Timer(timer));
     }
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        self.host.enter(cx, Entry::Peer(peer, change));
+        self.host.dispatch(cx, Callback::Peer(peer, change));
     }
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        self.host.enter(cx, Entry::Stream(stream, what));
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        self.host.dispatch(cx, Callback::Stream(stream, event));
     }
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
-        self.host.enter(cx, Entry::Stored(receipt, outcome));
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+        self.host.dispatch(cx, Callback::Stored(receipt, outcome));
     }
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.host.enter(cx, Entry::Pause(lost));
+        self.host.dispatch(cx, Callback::Pause(lost));
     }
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
-        self.host.enter(cx, Entry::Fill(to, room));
+        self.host.dispatch(cx, Callback::Fill(to, room));
     }
 }
 
 impl Message {
-    fn of(message: &impl Wire) -> Message {
+    fn encoded(message: &impl Wire) -> Message {
         let mut bytes = Vec::with_capacity(message.size());
         message.encode(&mut bytes);
-        debug_assert!(bytes.first().is_some_and(|tag| *tag >= FIRST_TAG), "tags below {FIRST_TAG} are not for users");
+        debug_assert!(bytes.first().is_some_and(|tag| *tag >= FIRST_TAG), "custom message tags must be at least {FIRST_TAG}");
         Message(bytes)
     }
 }
@@ -268,7 +270,7 @@ impl Wire for Message {
     }
 }
 
-/// Only its protocol can read it, and whoever watches does not have that.
+/// Shows only the size, because tools that display messages do not have the custom protocol's decoder.
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         "unknown"

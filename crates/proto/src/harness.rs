@@ -1,39 +1,41 @@
-//! Runs any protocol, or composition, among N copies of itself in virtual time: no node, no codec, no bytes.
+//! Runs N instances of a protocol or composition in virtual time, without a node and without encoding messages.
 //!
-//! One packet per turn and peer, lost as one; streams are ordered pipes that a cut ends. Sites are numbered `1..=n`
-//! and their ids are those numbers, so [`Upto`] is their table of peers.
+//! The messages that one turn sends to one peer form one packet, which is delivered or lost as a whole. Streams are ordered and
+//! fail if their link is cut. Each instance runs at a *site*. Sites are numbered `1..=n` and use their number as their id, so
+//! their peer table is a [`PeerRange`].
 
 mod beat;
 mod disk;
 mod effect_sink;
 mod pipes;
-mod story;
+mod trace_line;
 
 use crate::context::{Batch, Context, Receipt};
 use crate::mix;
-use crate::peer::{Change, Except, PeerId, Upto};
+use crate::peer::{Change, PeerId, PeerRange, PeerRangeExcept};
 use crate::protocol::Protocol;
 use crate::rng::Rng;
 use crate::room::{FillSink, Offer, Room};
-use crate::stream::{Origin, Outlet, Path, StreamNews, Why};
+use crate::stream::{CloseReason, Origin, Outlet, Path, StreamEvent};
 use crate::time::{Time, Wall};
 use disk::Disk;
 use effect_sink::EffectSink;
 use pipes::{End, Pipes};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use story::{Line, Note};
+use trace_line::Line;
 
 pub use beat::{Beat, Pulse};
+pub(crate) use trace_line::Note;
 
-/// What the links between sites do.
+/// The behaviour of the simulated links between sites.
 #[derive(Clone, Copy, Debug)]
 pub struct Links {
-    /// The shortest and the longest time a packet takes.
+    /// The minimum and maximum packet delay.
     pub delay: (Duration, Duration),
-    /// Packets lost, in a million. Streams lose nothing.
+    /// The packet loss rate, in parts per million. It does not affect streams.
     pub loss_ppm: u32,
-    /// Messages that fit into a packet, piggyback included.
+    /// The number of messages that fit in a packet, including piggybacked ones.
     pub packet: usize,
 }
 
@@ -48,7 +50,7 @@ struct Site<P: Protocol> {
     effects: EffectSink<P>,
     rng: Rng,
     up: bool,
-    /// How far its wall clock is ahead of virtual time.
+    /// How far the site's wall clock is ahead of virtual time.
     clock_ahead: Duration,
 }
 
@@ -56,43 +58,44 @@ fn wall(now: Time, ahead: Duration) -> Wall {
     Wall((now + ahead).0 / 1000)
 }
 
+/// A scheduled simulation event.
 enum Due<P: Protocol> {
     Packet { from: PeerId, to: PeerId, messages: Vec<P::Message> },
     Written { to: End, message: P::Message },
-    Dial { from: End, to: PeerId },
-    Told { to: End, what: StreamNews },
-    Shut { to: End },
-    Late { end: End, quiet: Option<Duration> },
+    Connect { from: End, to: PeerId },
+    Notify { to: End, event: StreamEvent },
+    HalfClose { to: End },
+    Deadline { end: End, idle_timeout: Option<Duration> },
     Stored { site: PeerId, receipt: Receipt, batch: Batch },
 }
 
-/// N copies of a protocol.
+/// A deterministic simulation of N instances of a protocol.
 pub struct Harness<P: Protocol> {
     sites: Vec<Site<P>>,
     disks: Vec<Disk>,
     index: BTreeMap<PeerId, u32>,
     due: BTreeMap<(Time, u64), Due<P>>,
-    order: u64,
+    sequence: u64,
     pipes: Pipes,
     links: Links,
     cuts: Vec<(PeerId, PeerId)>,
-    /// Who is in no table any more.
+    /// The sites that were declared down and removed from all peer tables, sorted.
     gone: Vec<PeerId>,
-    dice: Rng,
+    link_rng: Rng,
     now: Time,
     trace: u64,
-    story: Option<Vec<String>>,
+    trace_lines: Option<Vec<String>>,
     notation: Option<Note<P::Message>>,
 }
 
 impl<P: Protocol> Harness<P> {
-    /// `n` copies, each told to start at time zero; site `i` has the id `i`.
+    /// Creates `n` instances and starts them at time zero. Site `i` has the id `i`.
     pub fn new(n: u32, seed: u64, links: Links, make: impl FnMut(PeerId) -> P) -> Self {
         Harness::with_ids((1..=u64::from(n)).map(PeerId).collect(), seed, links, make)
     }
 
-    /// As [`new`](Harness::new), for protocols that make ids of their own: site `i` has the `i`-th of these, all
-    /// different. [`PeerId::contact`]`(i)` reaches site `i` as well.
+    /// Creates and starts one instance for each of the distinct `ids`, for protocols that derive their own ids. Site `i` has the
+    /// `i`-th id, and [`PeerId::contact`]`(i)` also reaches it.
     pub fn with_ids(ids: Vec<PeerId>, seed: u64, links: Links, mut make: impl FnMut(PeerId) -> P) -> Self {
         let n = ids.len() as u32;
         let site = |i: u32| {
@@ -110,15 +113,15 @@ impl<P: Protocol> Harness<P> {
             disks: (1..=n).map(|_| Disk::default()).collect(),
             index: ids.iter().zip(1..).map(|(id, i)| (*id, i)).collect(),
             due: BTreeMap::new(),
-            order: 0,
+            sequence: 0,
             pipes: Pipes::default(),
             links,
             cuts: Vec::new(),
             gone: Vec::new(),
-            dice: Rng::named(seed, PeerId::NONE, "links"),
+            link_rng: Rng::named(seed, PeerId::NONE, "links"),
             now: Time::ZERO,
             trace: 0,
-            story: None,
+            trace_lines: None,
             notation: None,
         };
         for i in 1..=n {
@@ -127,64 +130,64 @@ impl<P: Protocol> Harness<P> {
         harness
     }
 
-    /// The virtual time.
+    /// Returns the current virtual time.
     pub fn now(&self) -> Time {
         self.now
     }
 
-    /// The copy at site `i`, from 1.
+    /// Returns the protocol instance at site `i`, counted from 1.
     pub fn site(&self, i: u32) -> &P {
         &self.sites[i as usize - 1].protocol
     }
 
-    /// What site `i` said to its composer since the last call.
+    /// Returns the events that site `i` emitted since the last call.
     pub fn events(&mut self, i: u32) -> Vec<P::Event> {
         std::mem::take(&mut self.sites[i as usize - 1].effects.events)
     }
 
-    /// Peers' mistakes that site `i` reported.
+    /// Returns the reasons for which site `i` rejected messages.
     pub fn rejected(&self, i: u32) -> &[&'static str] {
         &self.sites[i as usize - 1].effects.rejected
     }
 
-    /// Timers set at site `i`.
+    /// Returns the number of active timers at site `i`.
     pub fn timers(&self, i: u32) -> usize {
         self.sites[i as usize - 1].effects.timers.len()
     }
 
-    /// A hash over everything that happened so far, in order.
+    /// Returns an order-sensitive hash of all events so far.
     pub fn trace(&self) -> u64 {
         self.trace
     }
 
-    /// Whether site `i` runs.
+    /// Returns whether site `i` is running.
     pub fn is_up(&self, i: u32) -> bool {
         self.sites[i as usize - 1].up
     }
 
-    /// From now on keep one line for each thing that happens.
+    /// Starts recording one trace line for each timer, packet, stream write and stream event.
     pub fn record(&mut self) {
-        self.story = Some(Vec::new());
+        self.trace_lines = Some(Vec::new());
     }
 
-    /// As [`record`](Harness::record), for people to read: given [`Notation::note`](crate::Notation::note), messages stand as
-    /// `bruit decode` prints them.
-    pub fn record_in(&mut self, notation: Note<P::Message>) {
+    /// Starts recording trace lines in a readable form. With [`Notation::note`](crate::Notation::note) as `notation`, messages
+    /// appear as `bruit decode` prints them.
+    pub fn record_with_notation(&mut self, notation: Note<P::Message>) {
         self.notation = Some(notation);
         self.record();
     }
 
-    /// The lines kept since the last call.
-    pub fn story(&mut self) -> Vec<String> {
-        self.story.as_mut().map(std::mem::take).unwrap_or_default()
+    /// Returns the trace lines recorded since the last call.
+    pub fn take_trace_lines(&mut self) -> Vec<String> {
+        self.trace_lines.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// What site `i` has persisted, by key: what its next copy restores.
+    /// Returns the rows that site `i` has persisted, from which a restarted instance can be restored.
     pub fn disk(&self, i: u32) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.disks[i as usize - 1].data
     }
 
-    /// From now on the disk of site `i` loses what it is asked to keep; or no more.
+    /// Sets whether writes to the disk of site `i` fail.
     pub fn break_disk(&mut self, i: u32, broken: bool) {
         self.disks[i as usize - 1].broken = broken;
     }
@@ -194,18 +197,18 @@ impl<P: Protocol> Harness<P> {
         self.sites[i as usize - 1].clock_ahead = ahead;
     }
 
-    /// Stops site `i` without a word: it hears and says nothing, its timers stand still. What is not stored yet is lost.
+    /// Crashes site `i`. It stops sending and receiving, its timers no longer fire, and its pending disk writes are lost.
     pub fn kill(&mut self, i: u32) {
         self.sites[i as usize - 1].up = false;
         let me = self.id(i);
         self.due.retain(|_, due| !matches!(due, Due::Stored { site, .. } if *site == me));
-        for (end, other) in self.pipes.of(self.id(i)) {
+        for (end, other) in self.pipes.at_site(self.id(i)) {
             self.pipes.forget(end);
-            self.later(Duration::from_millis(1), Due::Told { to: other, what: StreamNews::Closed(Why::Reset) });
+            self.schedule(Duration::from_millis(1), Due::Notify { to: other, event: StreamEvent::Closed(CloseReason::Reset) });
         }
     }
 
-    /// Replaces site `i` by a fresh copy and starts it.
+    /// Replaces the instance at site `i` with `protocol` and starts it.
     pub fn restart(&mut self, i: u32, protocol: P) {
         self.kill(i);
         let me = self.id(i);
@@ -216,7 +219,7 @@ impl<P: Protocol> Harness<P> {
         self.turn(i, |p, cx| p.on_start(cx));
     }
 
-    /// Takes site `i` out of all tables of peers, and tells all sites that run that it is down.
+    /// Removes site `i` from all peer tables and delivers [`Change::Down`] to the other running sites.
     pub fn declare_down(&mut self, i: u32) {
         let id = PeerId(u64::from(i));
         if let Err(at) = self.gone.binary_search(&id) {
@@ -229,27 +232,27 @@ impl<P: Protocol> Harness<P> {
         }
     }
 
-    /// Drops everything from `a` to `b`, until [`heal`](Harness::heal). One way; streams break both ways.
+    /// Drops all packets from `a` to `b` until [`heal`](Harness::heal) is called. Streams between them fail in both directions.
     pub fn cut(&mut self, a: u32, b: u32) {
         self.cuts.push((self.id(a), self.id(b)));
     }
 
-    /// Ends all cuts.
+    /// Restores all cut links.
     pub fn heal(&mut self) {
         self.cuts.clear();
     }
 
-    /// A command from outside, typed result and all: `h.turn(1, |core, cx| core.say(cx, b"v2"))`.
+    /// Runs a command at site `i` as one turn and returns its result: `h.turn(1, |kv, cx| kv.put(cx, ..))`.
     pub fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let n = self.sites.len() as u32;
         let now = self.now;
         let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
-        let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
+        let peers = PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         effects.begin(now);
         let result = f(protocol, &mut Context::new(now, wall(now, *clock_ahead), rng, &peers, effects));
         let mut packets = Vec::new();
-        for (to, said) in std::mem::take(&mut effects.out) {
-            let mut packet = Packet(said, self.links.packet);
+        for (to, messages) in std::mem::take(&mut effects.out) {
+            let mut packet = Packet(messages, self.links.packet);
             let mut sink = FillSink(effects);
             let mut cx = Context::new(now, wall(now, *clock_ahead), rng, &peers, &mut sink);
             protocol.fill(&mut cx, Outlet::Packet(to), &mut Room::new(&mut packet));
@@ -259,26 +262,26 @@ impl<P: Protocol> Harness<P> {
         for (to, messages) in packets {
             self.emit(from, to, messages);
         }
-        self.settle_streams(i);
+        self.schedule_operations(i);
         result
     }
 
-    /// Lets virtual time pass.
+    /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
         self.run_while(end, |_| true);
         self.now = end;
     }
 
-    /// Lets virtual time pass until `done` holds, at most `span`; how long it took, if it did.
+    /// Advances virtual time until `done` returns `true`, for at most `span`. Returns the elapsed time, or `None` on timeout.
     pub fn run_until(&mut self, span: Duration, done: impl Fn(&Self) -> bool) -> Option<Duration> {
         let (start, end) = (self.now, self.now + span);
         self.run_while(end, |h| !done(h));
         done(self).then(|| self.now.since(start))
     }
 
-    fn run_while(&mut self, end: Time, go_on: impl Fn(&Self) -> bool) {
-        while go_on(self) {
+    fn run_while(&mut self, end: Time, should_continue: impl Fn(&Self) -> bool) {
+        while should_continue(self) {
             let timer = self
                 .sites
                 .iter()
@@ -297,13 +300,13 @@ impl<P: Protocol> Harness<P> {
             self.now = self.now.max(at);
             match event {
                 Some(key) if key.0 <= at => {
-                    let due = self.due.remove(&key).expect("its key was just seen");
-                    self.happen(due);
+                    let due = self.due.remove(&key).expect("the key was just read from the map");
+                    self.process(due);
                 }
                 _ => {
-                    let i = timer.expect("one of the two is due").1;
-                    let t = self.sites[i as usize - 1].effects.timers.take_due(self.now).expect("it is due");
-                    self.note(i, &Line::Timer(&t));
+                    let i = timer.expect("a timer is due if no event is").1;
+                    let t = self.sites[i as usize - 1].effects.timers.take_due(self.now).expect("the earliest timer is due");
+                    self.trace_event(i, &Line::Timer(&t));
                     self.turn(i, |p, cx| p.on_timer(cx, t));
                 }
             }
@@ -311,19 +314,19 @@ impl<P: Protocol> Harness<P> {
     }
 
     fn emit(&mut self, from: PeerId, to: PeerId, messages: Vec<P::Message>) {
-        assert!(from != to, "said to oneself: {messages:?}");
+        assert!(from != to, "a site sent messages to itself: {messages:?}");
         let known = self.index(to).is_some();
         let to = self.index(to).map_or(to, |i| self.id(i));
-        let lost = self.dice.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
+        let lost = self.link_rng.chance(self.links.loss_ppm) || self.cuts.contains(&(from, to)) || !known;
         let (a, b) = (self.index(from).unwrap_or(0), self.index(to).unwrap_or(0));
-        self.note(a, &Line::Packet(if lost { "-x" } else { "->" }, b, &messages));
+        self.trace_event(a, &Line::Packet(if lost { "-x" } else { "->" }, b, &messages));
         if !lost {
-            let delay = self.dice.between(self.links.delay.0, self.links.delay.1);
-            self.later(delay, Due::Packet { from, to, messages });
+            let delay = self.link_rng.between(self.links.delay.0, self.links.delay.1);
+            self.schedule(delay, Due::Packet { from, to, messages });
         }
     }
 
-    fn happen(&mut self, due: Due<P>) {
+    fn process(&mut self, due: Due<P>) {
         match due {
             Due::Packet { from, to, messages } => {
                 let Some(i) = self.live(to) else { return };
@@ -332,20 +335,22 @@ impl<P: Protocol> Harness<P> {
                     self.turn(i, |p, cx| p.on_message(cx, origin, message));
                 }
             }
-            Due::Dial { from, to } => self.dialled(from, to),
-            Due::Written { to, message } => self.written(to, message),
-            Due::Told { to, what } => self.told(to, what),
-            Due::Shut { to } => {
-                if self.pipes.shut(to) {
+            Due::Connect { from, to } => self.connect(from, to),
+            Due::Written { to, message } => self.deliver_written(to, message),
+            Due::Notify { to, event } => self.notify_stream(to, event),
+            Due::HalfClose { to } => {
+                if self.pipes.half_close(to) {
                     let other = self.pipes.other(to);
-                    self.told(to, StreamNews::Closed(Why::Done));
-                    other.into_iter().for_each(|end| self.told(end, StreamNews::Closed(Why::Done)));
+                    self.notify_stream(to, StreamEvent::Closed(CloseReason::Done));
+                    if let Some(end) = other {
+                        self.notify_stream(end, StreamEvent::Closed(CloseReason::Done));
+                    }
                 }
             }
-            Due::Late { end, quiet } => self.late(end, quiet),
+            Due::Deadline { end, idle_timeout } => self.check_deadline(end, idle_timeout),
             Due::Stored { site, receipt, batch } => {
                 if let Some(i) = self.live(site) {
-                    let outcome = self.disks[i as usize - 1].keep(batch);
+                    let outcome = self.disks[i as usize - 1].write(batch);
                     self.turn(i, |p, cx| p.on_stored(cx, receipt, outcome));
                 }
             }
@@ -366,52 +371,52 @@ impl<P: Protocol> Harness<P> {
         site.or_else(|| self.index.get(&peer).copied())
     }
 
-    fn later(&mut self, after: Duration, due: Due<P>) {
-        self.order += 1;
-        self.due.insert((self.now + after, self.order), due);
+    fn schedule(&mut self, after: Duration, due: Due<P>) {
+        self.sequence += 1;
+        self.due.insert((self.now + after, self.sequence), due);
     }
 
-    fn note(&mut self, site: u32, line: &Line<'_, P>) {
+    fn trace_event(&mut self, site: u32, line: &Line<'_, P>) {
         let exact = format!("{:?} {site} {}", self.now, line.exact());
         self.trace = exact.bytes().fold(self.trace, |h, b| mix(h ^ u64::from(b)));
         let name = |id| self.index(id).map_or_else(|| format!("{id:?}"), |i| i.to_string());
-        let told = self.notation.map_or(exact, |note| format!("{:?} {site} {}", self.now, line.noted(note, &name)));
-        if let Some(story) = &mut self.story {
-            story.push(told);
+        let text = self.notation.map_or(exact, |note| format!("{:?} {site} {}", self.now, line.readable(note, &name)));
+        if let Some(lines) = &mut self.trace_lines {
+            lines.push(text);
         }
     }
 
     fn stream_delay(&mut self) -> Duration {
-        // An ordered lane: a constant delay keeps its order.
+        // A constant delay preserves the order of a stream's messages.
         self.links.delay.1
     }
 
-    /// Turns what a turn did to streams and storage into things to come.
-    fn settle_streams(&mut self, i: u32) {
+    /// Schedules the stream and storage operations of the last turn of site `i`.
+    fn schedule_operations(&mut self, i: u32) {
         let me = self.id(i);
-        let done = self.sites[i as usize - 1].effects.take_done();
+        let operations = self.sites[i as usize - 1].effects.take_operations();
         let delay = self.stream_delay();
-        for (stream, to, class, deadline) in done.opened {
+        for (stream, to, class, deadline) in operations.opened {
             let end = End { site: me, stream };
             self.pipes.open(end, self.now);
-            self.later(delay, Due::Dial { from: end, to });
-            let quiet = (class == crate::Class::Bulk).then_some(deadline);
-            self.later(deadline, Due::Late { end, quiet });
+            self.schedule(delay, Due::Connect { from: end, to });
+            let idle_timeout = (class == crate::Class::Bulk).then_some(deadline);
+            self.schedule(deadline, Due::Deadline { end, idle_timeout });
         }
-        for (stream, message) in done.written {
+        for (stream, message) in operations.written {
             let end = End { site: me, stream };
-            self.note(i, &Line::Written(stream, &message));
+            self.trace_event(i, &Line::Written(stream, &message));
             self.pipes.touch(end, self.now);
-            self.later(delay * 2, Due::Written { to: end, message });
+            self.schedule(delay * 2, Due::Written { to: end, message });
         }
-        for stream in done.closed {
-            self.later(delay * 2, Due::Shut { to: End { site: me, stream } });
+        for stream in operations.closed {
+            self.schedule(delay * 2, Due::HalfClose { to: End { site: me, stream } });
         }
-        for stream in done.woken {
+        for stream in operations.woken {
             self.fill_stream(End { site: me, stream });
         }
-        for (receipt, batch) in done.stored {
-            self.later(Duration::from_millis(1), Due::Stored { site: me, receipt, batch });
+        for (receipt, batch) in operations.stored {
+            self.schedule(Duration::from_millis(1), Due::Stored { site: me, receipt, batch });
         }
     }
 
@@ -420,7 +425,7 @@ impl<P: Protocol> Harness<P> {
         let now = self.now;
         let n = self.sites.len() as u32;
         let Site { protocol, effects, rng, clock_ahead, .. } = &mut self.sites[i as usize - 1];
-        let peers = Except { all: Upto { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
+        let peers = PeerRangeExcept { all: PeerRange { n, me: PeerId(u64::from(i)) }, gone: &self.gone };
         let mut chunk = Packet(Vec::new(), 256);
         let mut sink = FillSink(effects);
         let mut cx = Context::new(now, wall(now, *clock_ahead), rng, &peers, &mut sink);
@@ -428,33 +433,33 @@ impl<P: Protocol> Harness<P> {
         let full = chunk.left() == 0;
         let delay = self.stream_delay() * 2;
         for message in chunk.0 {
-            self.note(i, &Line::Written(end.stream, &message));
-            self.later(delay, Due::Written { to: end, message });
+            self.trace_event(i, &Line::Written(end.stream, &message));
+            self.schedule(delay, Due::Written { to: end, message });
         }
         if full {
             self.fill_stream(end);
         }
     }
 
-    fn dialled(&mut self, from: End, to: PeerId) {
+    fn connect(&mut self, from: End, to: PeerId) {
         let to = self.index(to).map_or(to, |i| self.id(i));
         let cut = self.cuts.contains(&(from.site, to)) || self.cuts.contains(&(to, from.site));
         let delay = self.stream_delay();
         if cut {
-            return; // silence: the deadline ends it
+            return; // The attempt gets no response and ends at its deadline.
         }
         let Some(i) = self.live(to) else {
-            return self.later(delay, Due::Told { to: from, what: StreamNews::Closed(Why::Refused) });
+            return self.schedule(delay, Due::Notify { to: from, event: StreamEvent::Closed(CloseReason::Refused) });
         };
         let stream = self.sites[i as usize - 1].effects.next_stream();
         let end = End { site: to, stream };
         self.pipes.join(from, end, self.now);
-        self.later(delay, Due::Told { to: from, what: StreamNews::Opened });
-        self.later(Duration::from_secs(10), Due::Late { end, quiet: Some(Duration::from_secs(10)) });
+        self.schedule(delay, Due::Notify { to: from, event: StreamEvent::Opened });
+        self.schedule(Duration::from_secs(10), Due::Deadline { end, idle_timeout: Some(Duration::from_secs(10)) });
     }
 
-    /// `from` wrote this; it reaches the other end.
-    fn written(&mut self, from: End, message: P::Message) {
+    /// Delivers a message written at `from` to the other end of the stream.
+    fn deliver_written(&mut self, from: End, message: P::Message) {
         let Some(to) = self.pipes.other(from) else { return };
         if self.cuts.contains(&(from.site, to.site)) || self.cuts.contains(&(to.site, from.site)) {
             return;
@@ -466,32 +471,35 @@ impl<P: Protocol> Harness<P> {
         }
     }
 
-    fn told(&mut self, to: End, what: StreamNews) {
-        if !self.pipes.knows(to) {
+    fn notify_stream(&mut self, to: End, event: StreamEvent) {
+        if !self.pipes.contains(to) {
             return;
         }
         let Some(i) = self.live(to.site) else { return };
-        if let StreamNews::Closed(why) = what {
-            if let Some(other) = self.pipes.other(to).filter(|_| why != Why::Done) {
-                self.later(Duration::from_millis(1), Due::Told { to: other, what: StreamNews::Closed(Why::Reset) });
+        if let StreamEvent::Closed(reason) = event {
+            if let Some(other) = self.pipes.other(to).filter(|_| reason != CloseReason::Done) {
+                self.schedule(
+                    Duration::from_millis(1),
+                    Due::Notify { to: other, event: StreamEvent::Closed(CloseReason::Reset) },
+                );
             }
             self.pipes.forget(to);
         }
-        self.note(i, &Line::Stream(to.stream, what));
-        self.turn(i, |p, cx| p.on_stream(cx, to.stream, what));
-        if what == StreamNews::Opened {
+        self.trace_event(i, &Line::Stream(to.stream, event));
+        self.turn(i, |p, cx| p.on_stream(cx, to.stream, event));
+        if event == StreamEvent::Opened {
             self.fill_stream(to);
         }
     }
 
-    fn late(&mut self, end: End, quiet: Option<Duration>) {
-        let Some(last) = self.pipes.last(end) else { return };
-        match quiet {
+    fn check_deadline(&mut self, end: End, idle_timeout: Option<Duration>) {
+        let Some(last) = self.pipes.last_activity(end) else { return };
+        match idle_timeout {
             Some(span) if self.now.since(last) < span => {
                 let wait = span - self.now.since(last);
-                self.later(wait, Due::Late { end, quiet });
+                self.schedule(wait, Due::Deadline { end, idle_timeout });
             }
-            _ => self.told(end, StreamNews::Closed(Why::Late)),
+            _ => self.notify_stream(end, StreamEvent::Closed(CloseReason::Late)),
         }
     }
 }
@@ -506,7 +514,7 @@ impl<M> Offer<M> for Packet<M> {
         self.0.push(message);
         Ok(())
     }
-    /// Messages have no size here; each counts as 40 bytes.
+    /// Counts 40 bytes for each free message slot, because the harness does not encode messages.
     fn left(&self) -> usize {
         self.1.saturating_sub(self.0.len()) * 40
     }

@@ -1,38 +1,40 @@
-//! What every protocol must pass, whatever it is for. Each law panics with the one thing that broke it.
+//! Conformance tests that every protocol must pass. Each test panics with a description of the violation.
 //!
-//! That nothing is sent to oneself, that a turn says at most [`MAX_PER_TURN`](crate::MAX_PER_TURN) things and that
-//! `fill` does nothing but offer, the harness asserts in every run.
+//! The harness also asserts in every run that a site never sends to itself, that a turn has at most
+//! [`MAX_PER_TURN`](crate::MAX_PER_TURN) effects, and that `fill` only offers messages, sets timers and emits events.
 
 use crate::compose::Composition;
-use crate::context::{Context, Lost, Receipt};
+use crate::context::{Context, PersistError, Receipt};
 use crate::harness::{Harness, Links};
 use crate::peer::{Change, PeerId};
 use crate::protocol::Protocol;
 use crate::rng::Rng;
-use crate::stream::{Origin, Path, StreamId, StreamNews, Why};
+use crate::stream::{CloseReason, Origin, Path, StreamEvent, StreamId};
 use crate::wire::{Reader, Wire};
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// A protocol under law: how many copies of it, how one is made, how they get to know each other, what may be said.
-pub struct Subject<'a, P: Protocol> {
-    /// The id of each copy.
+pub use crate::deprecated::laws::*;
+
+/// The protocol under test: how to create and connect its instances, how to generate messages, and its resource limits.
+pub struct ConformanceTest<'a, P: Protocol> {
+    /// The id of each instance.
     pub ids: Vec<PeerId>,
-    /// Makes the copy at a site, from 1.
+    /// Creates the instance for a site, counted from 1.
     pub make: &'a dyn Fn(u32) -> P,
-    /// First word to each copy after its start, such as a join.
+    /// Runs the first command on each instance after it starts, such as a join.
     pub greet: &'a dyn Fn(u32, &mut P, &mut Context<'_, P>),
-    /// A message that anyone might send.
+    /// Generates an arbitrary message.
     pub arbitrary: &'a dyn Fn(&mut Rng) -> P::Message,
-    /// The most timers that one copy may have set.
+    /// The maximum number of active timers in one instance.
     pub timers: usize,
-    /// How much a copy holds, in pieces of its own choice.
+    /// Measures the size of an instance's state, in a unit of the test's choice.
     pub holds: &'a dyn Fn(&P) -> usize,
-    /// The most that it may hold.
+    /// The maximum size that `holds` may return.
     pub most: usize,
 }
 
-/// A message that differs from one of `samples` in some bytes and still decodes: what a peer with a bug would send.
+/// Returns one of `samples` with up to three bits flipped, such that it still decodes. This models a buggy peer.
 pub fn corrupted<M: Wire>(samples: &[M], rng: &mut Rng) -> M {
     loop {
         let mut bytes = Vec::new();
@@ -47,7 +49,7 @@ pub fn corrupted<M: Wire>(samples: &[M], rng: &mut Rng) -> M {
     }
 }
 
-/// Each message is read as it was written, takes the bytes that it says, and is refused when cut short.
+/// Asserts that each message decodes to itself, reports its encoded size correctly, and fails to decode when truncated.
 pub fn round_trips<M: Wire + Debug + PartialEq>(messages: &[M]) {
     for message in messages {
         let mut bytes = Vec::new();
@@ -60,29 +62,29 @@ pub fn round_trips<M: Wire + Debug + PartialEq>(messages: &[M]) {
     }
 }
 
-/// Whatever can be read is written in the size that it says, and is the same again: 20,000 that [`corrupted`] makes of these.
+/// Asserts that 20,000 [`corrupted`] variants of `samples` report their size correctly and survive another round trip.
 ///
-/// Compared as they are written and as they are shown, for numbers that are none equal nothing.
-pub fn reads_alike<M: Wire + Debug>(samples: &[M]) {
+/// Messages are compared by their encoding and `Debug` output, because NaN does not equal itself.
+pub fn corrupted_round_trips<M: Wire + Debug>(samples: &[M]) {
     let mut rng = Rng::seeded(1);
     for _ in 0..20_000 {
         let message = corrupted(samples, &mut rng);
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
         assert_eq!(bytes.len(), message.size(), "{message:?}");
-        let again = M::decode(&mut Reader::new(&bytes)).expect("it was just written");
-        assert_eq!(format!("{again:?}"), format!("{message:?}"));
+        let decoded = M::decode(&mut Reader::new(&bytes)).expect("an encoded message must decode");
+        assert_eq!(format!("{decoded:?}"), format!("{message:?}"));
         let mut written = Vec::new();
-        again.encode(&mut written);
+        decoded.encode(&mut written);
         assert_eq!(written, bytes, "{message:?}");
     }
 }
 
-impl<P: Protocol> Subject<'_, P> {
-    /// All laws that hold for any protocol.
+impl<P: Protocol> ConformanceTest<'_, P> {
+    /// Runs all conformance tests that apply to any protocol.
     pub fn check(&self) {
-        self.any_message_from_anyone_is_survived();
-        self.the_same_seed_gives_the_same_trace();
+        self.check_arbitrary_messages();
+        self.check_determinism();
     }
 
     fn cluster(&self, seed: u64) -> Harness<P> {
@@ -99,95 +101,95 @@ impl<P: Protocol> Subject<'_, P> {
         cluster
     }
 
-    /// Any message from anyone, by packet or stream, at any time: no panic, few timers, bounded memory.
-    pub fn any_message_from_anyone_is_survived(&self) {
+    /// Delivers arbitrary messages from arbitrary senders, by packet and stream, and asserts that timers and state stay bounded.
+    pub fn check_arbitrary_messages(&self) {
         for seed in 0..4 {
             let mut rng = Rng::named(seed, PeerId::NONE, "law");
             let mut cluster = self.cluster(seed);
             for _ in 0..3000 {
                 let site = 1 + rng.below(self.ids.len() as u32);
                 let message = (self.arbitrary)(&mut rng);
-                let from = self.somebody(&mut rng, site);
+                let from = self.arbitrary_origin(&mut rng, site);
                 cluster.turn(site, |p, cx| p.on_message(cx, from, message));
-                self.disturb(&mut cluster, &mut rng, site);
-                self.is_bounded(&cluster, site);
+                self.inject_event(&mut cluster, &mut rng, site);
+                self.assert_bounded(&cluster, site);
             }
             cluster.run(Duration::from_secs(120));
-            (1..=self.ids.len() as u32).for_each(|site| self.is_bounded(&cluster, site));
+            (1..=self.ids.len() as u32).for_each(|site| self.assert_bounded(&cluster, site));
         }
     }
 
-    fn somebody(&self, rng: &mut Rng, site: u32) -> Origin {
+    fn arbitrary_origin(&self, rng: &mut Rng, site: u32) -> Origin {
         let other = self.ids[(site as usize + rng.below(self.ids.len() as u32 - 1) as usize) % self.ids.len()];
-        let stranger = PeerId(rng.bits() >> 1 | 1);
-        let peer = [Some(other), Some(stranger), None][rng.below(3) as usize];
+        let unknown = PeerId(rng.bits() >> 1 | 1);
+        let peer = [Some(other), Some(unknown), None][rng.below(3) as usize];
         let stream = rng.chance(300_000).then(|| StreamId(1_000_000 + u64::from(rng.below(50))));
         Origin { peer, path: Path::new(other.0, stream) }
     }
 
-    fn disturb(&self, cluster: &mut Harness<P>, rng: &mut Rng, site: u32) {
+    fn inject_event(&self, cluster: &mut Harness<P>, rng: &mut Rng, site: u32) {
         let stream = StreamId(u64::from(rng.below(20)));
         match rng.below(12) {
-            0 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamNews::Closed(Why::Reset))),
-            1 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamNews::Opened)),
+            0 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamEvent::Closed(CloseReason::Reset))),
+            1 => cluster.turn(site, |p, cx| p.on_stream(cx, stream, StreamEvent::Opened)),
             2 => cluster.turn(site, |p, cx| p.on_pause(cx, Duration::from_secs(3))),
-            3 => cluster.turn(site, |p, cx| p.on_stored(cx, Receipt(1), Err(Lost))),
+            3 => cluster.turn(site, |p, cx| p.on_stored(cx, Receipt(1), Err(PersistError))),
             4 => cluster.run(Duration::from_millis(400)),
             _ => {}
         }
     }
 
-    fn is_bounded(&self, cluster: &Harness<P>, site: u32) {
+    fn assert_bounded(&self, cluster: &Harness<P>, site: u32) {
         let (timers, held) = (cluster.timers(site), (self.holds)(cluster.site(site)));
-        assert!(timers <= self.timers, "site {site} has {timers} timers; {} is the most", self.timers);
-        assert!(held <= self.most, "site {site} holds {held} pieces; {} is the most", self.most);
+        assert!(timers <= self.timers, "site {site} has {timers} timers; the limit is {}", self.timers);
+        assert!(held <= self.most, "site {site} has state of size {held}; the limit is {}", self.most);
     }
 
-    /// The same seed gives the same run, another seed another.
-    pub fn the_same_seed_gives_the_same_trace(&self) {
+    /// Asserts that the same seed gives the same trace, and that a different seed gives a different one.
+    pub fn check_determinism(&self) {
         let trace = |seed| {
             let mut cluster = self.cluster(seed);
             cluster.run(Duration::from_secs(20));
             cluster.trace()
         };
-        assert_eq!(trace(1), trace(1), "one seed, two runs");
-        assert_ne!(trace(1), trace(2), "two seeds, one run");
+        assert_eq!(trace(1), trace(1), "the same seed gave different traces");
+        assert_ne!(trace(1), trace(2), "different seeds gave the same trace");
     }
 }
 
-impl<P: Composition> Subject<'_, P> {
-    /// The laws of a composition: every entry drains, and every `on_*` that is for all parts reaches all.
+impl<P: Composition> ConformanceTest<'_, P> {
+    /// Asserts that every callback drains the event queue, and that `on_start`, `on_peer` and `on_pause` reach every part.
     pub fn check_composition(&self) {
         let all = (1u32 << P::PARTS) - 1;
         let peer = self.ids[1];
-        let entry = |name: &str, enter: &dyn Fn(&mut P, &mut Context<'_, P>)| {
+        let check_callback = |name: &str, callback: &dyn Fn(&mut P, &mut Context<'_, P>)| {
             let mut cluster = self.cluster(1);
             cluster.run(Duration::from_secs(2));
             cluster.turn(1, |p, cx| {
                 p.reached();
-                enter(p, cx);
+                callback(p, cx);
                 assert!(p.drained(), "{name} does not drain");
                 assert_eq!(p.reached() & all, all, "{name} does not reach every part");
             });
         };
-        entry("on_start", &|p, cx| p.on_start(cx));
-        entry("on_peer", &|p, cx| p.on_peer(cx, peer, Change::Up));
-        entry("on_pause", &|p, cx| p.on_pause(cx, Duration::from_secs(1)));
-        self.every_turn_drains();
+        check_callback("on_start", &|p, cx| p.on_start(cx));
+        check_callback("on_peer", &|p, cx| p.on_peer(cx, peer, Change::Up));
+        check_callback("on_pause", &|p, cx| p.on_pause(cx, Duration::from_secs(1)));
+        self.check_every_turn_drains();
     }
 
-    fn every_turn_drains(&self) {
+    fn check_every_turn_drains(&self) {
         let mut rng = Rng::seeded(9);
         let mut cluster = self.cluster(1);
         for _ in 0..500 {
             let message = (self.arbitrary)(&mut rng);
-            let from = self.somebody(&mut rng, 1);
+            let from = self.arbitrary_origin(&mut rng, 1);
             cluster.turn(1, |p, cx| {
                 p.on_message(cx, from, message);
                 assert!(p.drained(), "on_message does not drain");
             });
             cluster.run(Duration::from_millis(50));
-            assert!((1..=self.ids.len() as u32).all(|i| cluster.site(i).drained()), "an entry does not drain");
+            assert!((1..=self.ids.len() as u32).all(|i| cluster.site(i).drained()), "a callback does not drain");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The alphabet of bruit.
+//! The interface that bruit's gossip protocols implement.
 //!
-//! A gossip protocol here is a state machine that is *told* things and *may* do a few things back. It cannot read
-//! a clock, roll dice of its own, log, open a socket or touch a disk: time, dice and peers are handed in with every
-//! call, in a [`Context`], and what it wants done goes out through the same [`Context`].
+//! A protocol is a sans-IO state machine. It never reads a clock, seeds an RNG, logs, opens a socket or accesses a disk. Instead,
+//! every callback receives a [`Context`], which supplies the time, an RNG and the peers, and collects the protocol's effects.
+//! The same code therefore runs in a real node and in the deterministic simulator.
 //!
 //! ```text
 //!            on_start  on_message  on_timer  on_peer  on_stream  on_stored  on_pause  fill
@@ -10,24 +10,32 @@
 //!                                               v
 //!  now, wall, rng, peers  ------------->  your Protocol
 //!                                               |
-//!      send  send_group  reply  open  write  wake  close  set  cancel  persist  know  reject  notify
+//!      send  send_group  reply  open  write  wake  close  set  cancel  persist  set_peer_record  reject  notify
 //! ```
 //!
-//! The kinds of thing in this crate, and how they are named:
+//! # Concepts
 //!
-//! * **told**: `on_*` methods of [`Protocol`], each one turn; and [`Protocol::fill`], which offers spare room.
-//! * **done**: methods of [`Context`], verbs without a prefix.
-//! * **commands**: inherent methods of a protocol, `kv.put(cx, ..) -> Result<..>`; each is a turn too.
-//! * **composed**: [`compose!`], of a table of parts; a composition of protocols is a protocol. [`guest::Guest`] is a part of
-//!   any type.
-//! * **run**: [`harness::Harness`] runs N copies of any protocol with no node around it; [`laws`] are what each must pass.
+//! * **Callbacks** are the `on_*` methods of [`Protocol`], and [`Protocol::fill`], which piggybacks messages on outgoing packets.
+//! * **Commands** are a protocol's own methods, which the application calls: `kv.put(cx, ..) -> Result<..>`.
+//! * A **turn** is one callback or command.
+//! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data and emitting events.
+//! * A **composition** combines several protocols, its *parts*, and is itself a protocol. [`compose!`] generates one from a
+//!   table. [`guest::CustomProtocol`] is a part that wraps a protocol of any type.
+//! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`laws`] holds the conformance tests.
 //!
-//! How to write a protocol: declare `Message`, `Timer` and `Event`; keep at most a handful of timers (deadlines per
-//! peer live in your own queue behind one name); answer in the turn that asks; bound everything; prove it with
-//! [`laws`]. `bruit-events` is the one to copy: small, with a push, a piggyback and a stream conversation.
+//! # Writing a protocol
+//!
+//! 1. Declare the `Message`, `Timer` and `Event` types and implement [`Protocol`].
+//! 2. Use only a few timers. Keep per-peer deadlines in your own queue, driven by one timer.
+//! 3. Reply to a request in the turn that receives it.
+//! 4. Bound every queue and table.
+//! 5. Run the conformance tests in [`laws`].
+//!
+//! `bruit-events` is a good example: it is small, and uses direct sends, piggybacking and a stream.
 
 mod compose;
 mod context;
+mod deprecated;
 pub mod guest;
 pub mod harness;
 pub mod laws;
@@ -48,13 +56,14 @@ mod timers;
 mod wire;
 
 pub use compose::{Composition, Part, Wiring};
-pub use context::{Batch, Context, Lost, Receipt, Sink};
+pub use context::{Batch, Context, PersistError, Receipt, Sink};
+pub use deprecated::root::*;
 pub use mix::mix;
 pub use mutant::mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::plant;
 pub use notation::Notation;
-pub use peer::{Change, Except, Nobody, PeerId, Peers, Sorted, Upto};
+pub use peer::{Change, NoPeers, PeerId, PeerRange, PeerRangeExcept, Peers, Sorted};
 pub use protocol::Protocol;
 pub use record::{BadRecord, Record, Tags};
 pub use restored::Restored;
@@ -62,16 +71,16 @@ pub use rng::Rng;
 pub use room::{FillSink, Offer, Room};
 pub use sorted_rows::SortedRows;
 pub use std::time::Duration;
-pub use stream::{Class, Origin, Outlet, Path, StreamId, StreamNews, Why};
+pub use stream::{Class, CloseReason, Origin, Outlet, Path, StreamEvent, StreamId};
 pub use time::{Time, Wall};
 pub use timers::Timers;
 pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
-/// The longest message that every node sends as a datagram, sealed or not, in bytes: 1,150. What is longer needs a stream, or
-/// nodes that are set to larger packets.
+/// The largest message that every node can send in a datagram, encrypted or not: 1,150 bytes. A larger message needs a stream, or
+/// nodes configured with a larger packet size.
 pub const MAX_MESSAGE: usize = 1_150;
 
-/// The most things one turn may say or do, over all peers and streams: 10,000.
+/// The maximum number of messages and other effects in one turn, across all peers and streams: 10,000.
 ///
-/// A turn that says more has lost its bound; its sink asserts.
+/// Exceeding it indicates an unbounded loop or queue in the protocol, so the sink panics.
 pub const MAX_PER_TURN: u32 = 10_000;

@@ -1,4 +1,4 @@
-//! Planted faults, for checking the checkers: nothing of this is compiled without the feature `mutants`.
+//! Injected bugs (mutants), used to verify that invariant checks detect them. They require the `mutants` feature.
 
 #[cfg(feature = "mutants")]
 mod planted {
@@ -8,12 +8,12 @@ mod planted {
         static PLANTED: Cell<&'static str> = const { Cell::new("") };
     }
 
-    /// Plants one named fault in the protocols that run on this thread; the empty name takes it out.
+    /// Enables the named mutant for all protocols on this thread, replacing any other. An empty name disables it.
     pub fn plant(name: &'static str) {
         PLANTED.set(name);
     }
 
-    /// Whether this fault is planted.
+    /// Returns whether the named mutant is enabled.
     pub fn mutant(name: &str) -> bool {
         PLANTED.get() == name
     }
@@ -22,7 +22,7 @@ mod planted {
 #[cfg(feature = "mutants")]
 pub use planted::{mutant, plant};
 
-/// Whether this fault is planted: never, without the feature `mutants`.
+/// Returns whether the named mutant is enabled. Always `false` without the `mutants` feature.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
 pub const fn mutant(_name: &str) -> bool {

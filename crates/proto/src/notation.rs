@@ -1,13 +1,13 @@
 use crate::peer::PeerId;
 
-/// How a message is written down for whoever watches.
+/// Formats messages for people, as in traces and `bruit decode`.
 ///
-/// Messages name peers by id; who watches knows their names. Text that came from the network is as it came: whoever shows it
-/// on a terminal escapes it.
+/// Messages identify peers by id, so the caller supplies their names. Text from the network is not escaped; escape it before
+/// printing it to a terminal.
 pub trait Notation {
-    /// Whose it is and what, as `swim.ping`.
+    /// Returns the protocol and message type, such as `swim.ping`.
     fn kind(&self) -> &'static str;
 
-    /// The message in the notation of the literature, on one line: `ping 12`, `suspect n3:4 by n7`.
+    /// Formats the message on one line in the notation of the literature: `ping 12`, `suspect n3:4 by n7`.
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String;
 }

@@ -2,31 +2,30 @@ use crate::mix;
 use crate::rng::Rng;
 use std::fmt;
 
-/// Who: eight bytes, a hash of the node's name; a dense index in the lab.
+/// The 8-byte id of a node: a hash of its name, or a dense index in the simulator.
 ///
-/// Half of the space, the ids with the top bit set, is for **contacts**: peers known by address only, which is how a
-/// join starts.
+/// Ids with the top bit set identify **contacts**: peers known only by address, such as the seeds of a join.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct PeerId(pub u64);
 
 const CONTACT: u64 = 1 << 63;
 
 impl PeerId {
-    /// Nobody: the id that stands for 'no receiver' in an envelope. No name hashes to it.
+    /// The id that means "no receiver" in an envelope. No name hashes to it.
     pub const NONE: PeerId = PeerId(0);
 
-    /// The id of the node with this name: FNV-1a over its bytes, then [`mix`], without the contact bit.
+    /// Returns the id of the node with this name: FNV-1a of its bytes, then [`mix`], with the contact bit cleared.
     pub fn named(name: &str) -> PeerId {
         let hash = name.bytes().fold(0xCBF2_9CE4_8422_2325_u64, |h, b| (h ^ u64::from(b)).wrapping_mul(0x100_0000_01B3));
         PeerId((mix(hash) & !CONTACT).max(1))
     }
 
-    /// The contact with this number.
+    /// Returns the id of the contact with this number.
     pub const fn contact(number: u64) -> PeerId {
         PeerId(number | CONTACT)
     }
 
-    /// Known by address only.
+    /// Returns whether this id is a contact, a peer known only by address.
     pub const fn is_contact(self) -> bool {
         self.0 & CONTACT != 0
     }
@@ -38,74 +37,75 @@ impl fmt::Debug for PeerId {
     }
 }
 
-/// What happened to a peer, as the membership protocol tells its neighbours.
+/// A change in a peer's membership, as the membership protocol reports it to the node's other protocols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// It is a member now.
+    /// The peer became a member.
     Up,
-    /// It failed.
+    /// The peer was declared dead.
     Down,
-    /// It said goodbye.
+    /// The peer left gracefully.
     Left,
-    /// It is alive and its record changed.
+    /// The peer is alive and its record changed.
     Changed,
-    /// It does not answer somebody. It is a member until it is down.
+    /// The peer is suspected of having failed. It remains a member until it is declared dead.
     Suspected,
 }
 
-/// The peers that one may talk to, self excluded: the literature's peer-sampling service (Jelasity et al. 2007).
+/// The table of peers that a protocol may contact, excluding the local node: a peer-sampling service (Jelasity et al. 2007).
 ///
-/// Full membership, a partial view, or `0..n` in the lab. The table decides the weights, so spatial choice lives here.
+/// It may be the full membership, a partial view, or a range of ids in the simulator. The table chooses the sampling weights, so
+/// topology-aware selection belongs here.
 pub trait Peers {
-    /// How many there are.
+    /// Returns the number of peers.
     fn len(&self) -> u32;
 
-    /// The `i`-th of them, in the table's own order.
+    /// Returns the `i`-th peer, in an order that the table defines.
     ///
     /// # Panics
     /// If `i` is not below [`len`](Peers::len).
     fn get(&self, i: u32) -> PeerId;
 
-    /// Whether this one is among them.
+    /// Returns whether `peer` is in the table.
     fn contains(&self, peer: PeerId) -> bool;
 
-    /// The first peer after `peer` on the ring of ids, going round at the end. `None` in an empty table.
+    /// Returns the successor of `peer` on the ring of ids, wrapping around. Returns `None` if the table is empty.
     fn next(&self, peer: PeerId) -> Option<PeerId>;
 
-    /// The last peer before `peer` on the ring of ids, going round at the start. `None` in an empty table.
+    /// Returns the predecessor of `peer` on the ring of ids, wrapping around. Returns `None` if the table is empty.
     fn previous(&self, peer: PeerId) -> Option<PeerId>;
 
-    /// Whether there are none.
+    /// Returns whether the table is empty.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// How many others the cluster has, in this view or not: for what grows with the cluster, as log n. Of a partial view it is
-    /// an estimate; a table of all members need not say it.
+    /// Returns the number of other nodes in the cluster, including those outside this table, for limits that scale as log n.
+    /// A partial view returns an estimate. The default suits a table of all members.
     fn cluster_size(&self) -> u32 {
         self.len()
     }
 
-    /// Whether this one belongs to the cluster, in this view or not: whom one listens to, and may answer. A table of all members
-    /// need not say it.
+    /// Returns whether `peer` belongs to the cluster, even if it is outside this table. A protocol may accept and answer messages
+    /// from such a peer. The default suits a table of all members.
     fn is_member(&self, peer: PeerId) -> bool {
         self.contains(peer)
     }
 
-    /// Draws a peer. A table that weighs its peers does so here, and nowhere else.
+    /// Draws a random peer. A table with non-uniform weights overrides only this method.
     ///
     /// # Panics
-    /// If there are none.
+    /// If the table is empty.
     fn draw(&self, rng: &mut Rng) -> PeerId {
         self.get(rng.below(self.len()))
     }
 
-    /// One peer that `skip` does not name: the first that [`pick`](Peers::pick) would add.
+    /// Draws one peer for which `skip` returns `false`. It is the first peer that [`pick`](Peers::pick) would add.
     fn one(&self, rng: &mut Rng, skip: &dyn Fn(PeerId) -> bool) -> Option<PeerId> {
         (0..3).filter(|_| !self.is_empty()).map(|_| self.draw(rng)).find(|peer| !skip(*peer))
     }
 
-    /// Adds to `out` peers that are not yet in it and that `skip` does not name, until `out` holds `k`.
+    /// Adds distinct random peers to `out` until it holds `k`, excluding those for which `skip` returns `true`.
     ///
     /// Draws at most `3k` times (memberlist's bound), so in small or mostly skipped tables it may add fewer.
     fn pick(&self, rng: &mut Rng, k: u32, skip: &dyn Fn(PeerId) -> bool, out: &mut Vec<PeerId>) {
@@ -121,16 +121,16 @@ pub trait Peers {
     }
 }
 
-/// The table `1..=n` without one of them: what the harness and the lab's one-protocol runs hand in.
+/// The peer table of the ids `1..=n` except the local node, used by the harness and by single-protocol simulations.
 #[derive(Clone, Copy, Debug)]
-pub struct Upto {
-    /// How many nodes there are in all, self included.
+pub struct PeerRange {
+    /// The number of nodes, including the local one.
     pub n: u32,
-    /// Self, a number in `1..=n`.
+    /// The local node's id, in `1..=n`.
     pub me: PeerId,
 }
 
-impl Peers for Upto {
+impl Peers for PeerRange {
     fn len(&self) -> u32 {
         self.n.saturating_sub(1)
     }
@@ -151,46 +151,46 @@ impl Peers for Upto {
     }
 }
 
-/// [`Upto`] without those that are gone.
+/// A [`PeerRange`] with some peers removed.
 #[derive(Clone, Copy, Debug)]
-pub struct Except<'a> {
-    /// Who is there and who was.
-    pub all: Upto,
-    /// Who is gone, in order: numbers in `1..=n`.
+pub struct PeerRangeExcept<'a> {
+    /// The full range, including the removed peers.
+    pub all: PeerRange,
+    /// The removed peers, sorted, with ids in `1..=n`.
     pub gone: &'a [PeerId],
 }
 
-impl Except<'_> {
-    fn others(&self) -> impl Iterator<Item = PeerId> {
+impl PeerRangeExcept<'_> {
+    fn removed_peers(&self) -> impl Iterator<Item = PeerId> {
         self.gone.iter().copied().filter(|gone| *gone != self.all.me)
     }
-    /// The first that is there, going on by `step` from one that may not be.
-    fn there(&self, from: Option<PeerId>, step: impl Fn(PeerId) -> Option<PeerId>) -> Option<PeerId> {
+    /// Returns the first peer that is not removed, starting at `from` and advancing by `step`.
+    fn first_present(&self, from: Option<PeerId>, step: impl Fn(PeerId) -> Option<PeerId>) -> Option<PeerId> {
         let is_gone = |peer: &PeerId| self.gone.binary_search(peer).is_ok();
         std::iter::successors(from, |peer| step(*peer)).take(self.gone.len() + 1).find(|peer| !is_gone(peer))
     }
 }
 
-impl Peers for Except<'_> {
+impl Peers for PeerRangeExcept<'_> {
     fn len(&self) -> u32 {
-        self.all.len() - self.others().count() as u32
+        self.all.len() - self.removed_peers().count() as u32
     }
     fn get(&self, i: u32) -> PeerId {
         let skip = |i: u32, gone: PeerId| i + u32::from(gone <= self.all.get(i));
-        self.all.get(self.others().fold(i, skip))
+        self.all.get(self.removed_peers().fold(i, skip))
     }
     fn contains(&self, peer: PeerId) -> bool {
         self.all.contains(peer) && self.gone.binary_search(&peer).is_err()
     }
     fn next(&self, peer: PeerId) -> Option<PeerId> {
-        self.there(self.all.next(peer), |peer| self.all.next(peer))
+        self.first_present(self.all.next(peer), |peer| self.all.next(peer))
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
-        self.there(self.all.previous(peer), |peer| self.all.previous(peer))
+        self.first_present(self.all.previous(peer), |peer| self.all.previous(peer))
     }
 }
 
-/// A list of peers in order of their ids, as a table of them.
+/// A peer table backed by a slice that is sorted by id.
 #[derive(Clone, Copy, Debug)]
 pub struct Sorted<'a>(pub &'a [PeerId]);
 
@@ -214,16 +214,16 @@ impl Peers for Sorted<'_> {
     }
 }
 
-/// No peers at all: the outermost table of a stack that brings its own membership.
+/// An empty peer table, passed to a stack that runs its own membership protocol.
 #[derive(Clone, Copy, Debug)]
-pub struct Nobody;
+pub struct NoPeers;
 
-impl Peers for Nobody {
+impl Peers for NoPeers {
     fn len(&self) -> u32 {
         0
     }
     fn get(&self, i: u32) -> PeerId {
-        panic!("peer {i} of nobody")
+        panic!("peer index {i} is out of range for an empty table")
     }
     fn contains(&self, _: PeerId) -> bool {
         false
@@ -241,32 +241,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn upto_is_everyone_else() {
-        let table = Upto { n: 4, me: PeerId(2) };
+    fn peer_range_excludes_the_local_node() {
+        let table = PeerRange { n: 4, me: PeerId(2) };
         assert_eq!((0..3).map(|i| table.get(i).0).collect::<Vec<_>>(), [1, 3, 4]);
         assert_eq!(table.next(PeerId(1)), Some(PeerId(3)));
         assert_eq!(table.next(PeerId(4)), Some(PeerId(1)));
         assert_eq!(table.previous(PeerId(3)), Some(PeerId(1)));
         assert_eq!(table.previous(PeerId(1)), Some(PeerId(4)));
-        assert_eq!((table.next(PeerId(9)), table.previous(PeerId(9))), (Some(PeerId(1)), Some(PeerId(4))), "nobody's id");
+        assert_eq!((table.next(PeerId(9)), table.previous(PeerId(9))), (Some(PeerId(1)), Some(PeerId(4))), "id out of range");
         assert!(!table.contains(PeerId(2)) && !table.contains(PeerId(5)));
     }
 
     #[test]
-    fn who_is_gone_is_in_no_table() {
+    fn removed_peers_are_skipped() {
         let gone = [1, 3, 4].map(PeerId);
-        let of = |me| Except { all: Upto { n: 6, me: PeerId(me) }, gone: &gone };
-        let list = |table: Except<'_>| (0..table.len()).map(|i| table.get(i).0).collect::<Vec<_>>();
+        let of = |me| PeerRangeExcept { all: PeerRange { n: 6, me: PeerId(me) }, gone: &gone };
+        let list = |table: PeerRangeExcept<'_>| (0..table.len()).map(|i| table.get(i).0).collect::<Vec<_>>();
         assert_eq!((list(of(2)), list(of(3))), (vec![5, 6], vec![2, 5, 6]));
         assert_eq!([2, 4, 6].map(|id| of(2).next(PeerId(id)).map(|p| p.0)), [Some(5), Some(5), Some(5)]);
         assert_eq!([2, 5, 6].map(|id| of(2).previous(PeerId(id)).map(|p| p.0)), [Some(6), Some(6), Some(5)]);
         assert!(of(2).contains(PeerId(5)) && !of(2).contains(PeerId(3)) && !of(2).contains(PeerId(2)));
-        let alone = Except { all: Upto { n: 2, me: PeerId(2) }, gone: &gone[..1] };
+        let alone = PeerRangeExcept { all: PeerRange { n: 2, me: PeerId(2) }, gone: &gone[..1] };
         assert_eq!((alone.len(), alone.next(PeerId(2))), (0, None));
     }
 
     #[test]
-    fn a_sorted_list_is_a_ring() {
+    fn sorted_table_wraps_around() {
         let ids = [3, 5, 9].map(PeerId);
         let ring = Sorted(&ids);
         assert_eq!([3, 4, 9].map(|id| ring.next(PeerId(id)).unwrap().0), [5, 5, 3]);
@@ -276,14 +276,14 @@ mod tests {
 
     #[test]
     fn one_is_the_first_that_pick_adds() {
-        let (table, mut a, mut b) = (Upto { n: 6, me: PeerId(1) }, Rng::seeded(1), Rng::seeded(1));
+        let (table, mut a, mut b) = (PeerRange { n: 6, me: PeerId(1) }, Rng::seeded(1), Rng::seeded(1));
         let skip = |peer: PeerId| peer.0 > 2;
         for _ in 0..200 {
             let mut out = Vec::new();
             table.pick(&mut b, 1, &skip, &mut out);
             assert_eq!((table.one(&mut a, &skip), &a), (out.pop(), &b));
         }
-        assert_eq!(Nobody.one(&mut a, &skip), None);
+        assert_eq!(NoPeers.one(&mut a, &skip), None);
     }
 
     #[test]

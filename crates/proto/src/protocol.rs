@@ -1,54 +1,55 @@
-use crate::context::{Context, Lost, Receipt};
+use crate::context::{Context, PersistError, Receipt};
 use crate::peer::{Change, PeerId};
 use crate::room::Room;
-use crate::stream::{Origin, Outlet, StreamId, StreamNews};
+use crate::stream::{Origin, Outlet, StreamEvent, StreamId};
 use std::fmt::Debug;
 use std::time::Duration;
 
 /// A gossip protocol: a state machine without I/O.
 ///
-/// Each method is one *turn*. What a turn says to one peer on the datagram lane leaves as one packet and is lost as
-/// one.
+/// Each method call is one *turn*. The datagram messages that a turn sends to one peer go out as one packet, and are delivered or
+/// lost together.
 pub trait Protocol: Sized {
-    /// What copies of this protocol say to each other: one fact each, the packer makes lists.
+    /// The messages that instances exchange. Each should carry a single update; the node batches them into packets.
     type Message: Debug;
-    /// The *names* of its timers: setting one again moves it, so a stale timer cannot exist. Hold O(1) of them.
+    /// The identifiers of the timers. Setting a timer again reschedules it, so stale timers cannot fire. Use O(1) timers.
     type Timer: Copy + Ord + Debug;
-    /// What it tells whoever composed it.
+    /// The events emitted to the enclosing composition or driver.
     type Event: Debug;
 
-    /// The first call, once: set the first timer here.
+    /// Called once, before any other callback. Set the first timer here.
     fn on_start(&mut self, cx: &mut Context<'_, Self>);
 
-    /// A message came. It may be from anyone and say anything: refuse with [`Context::reject`], never panic.
+    /// Handles a received message. The input is untrusted: report an invalid message with [`Context::reject`], and never panic.
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message);
 
-    /// A timer that was set is due; it is not set any more.
+    /// Handles an expired timer. The timer is no longer set.
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Self::Timer);
 
-    /// The membership says so. [`Context::peers`] already shows it.
+    /// Handles a membership change. [`Context::peers`] already reflects it.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         let _ = (cx, peer, change);
     }
 
-    /// A conversation of ours was answered or is over.
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        let _ = (cx, stream, what);
+    /// Handles the opening or closing of one of this protocol's streams.
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        let _ = (cx, stream, event);
     }
 
-    /// What [`Context::persist`] was asked to keep is safe, or lost. Receipts may come in any order.
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    /// Handles the outcome of a call of [`Context::persist`]. Outcomes may arrive in any order.
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         let _ = (cx, receipt, outcome);
     }
 
-    /// This node stood still for `lost`: whoever was silent meanwhile may just not have been heard.
+    /// Called after the local node was paused for `lost`. Silence from peers during that time is no evidence that they failed.
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         let _ = (cx, lost);
     }
 
-    /// A packet is about to leave, or a stream has credit: offer what is worth it, until `offer` gives one back.
+    /// Piggybacks messages on an outgoing packet, or writes to a stream that has send credit. Offer messages to `room` until it
+    /// returns one.
     ///
-    /// In here a protocol offers, sets timers and notifies; anything else is asserted against.
+    /// This method may only offer messages, set or cancel timers, and emit events. Other effects panic.
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Self::Message>) {
         let _ = (cx, to, room);
     }

@@ -4,44 +4,44 @@ use crate::wire::{Malformed, Reader, Wire, put_bytes, put_varint};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Tags of a node, sorted by key, keys unique.
+/// A node's key-value tags, sorted by key, with unique keys.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tags(Vec<(String, String)>);
 
 impl Tags {
-    /// The most bytes that all keys and values may have together: 512, as in Serf.
+    /// The maximum total size of all keys and values: 512 bytes, as in Serf.
     pub const MAX: usize = 512;
 
-    /// The value of a tag.
+    /// Returns the value of a tag.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|x| x.0 == key).map(|x| x.1.as_str())
     }
 
-    /// All of them, by key.
+    /// Iterates over the tags in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(k, v)| (k.as_str(), v.as_str()))
     }
 
-    /// Bytes of all keys and values.
+    /// Returns the total size of all keys and values, in bytes.
     pub fn size(&self) -> usize {
         self.0.iter().map(|(k, v)| k.len() + v.len()).sum()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no tags.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 }
 
 impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Tags {
-    /// Later values win.
+    /// If a key repeats, its last value wins.
     fn from_iter<I: IntoIterator<Item = (K, V)>>(pairs: I) -> Self {
         let map: std::collections::BTreeMap<String, String> = pairs.into_iter().map(|(k, v)| (k.into(), v.into())).collect();
         Tags(map.into_iter().collect())
     }
 }
 
-/// Who and where a member is: immutable, shared, the same bytes on every node.
+/// A member's name, session, addresses and tags. A record is immutable and has the same encoding on every node.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record {
     name: Box<str>,
@@ -51,7 +51,7 @@ pub struct Record {
     digest: u64,
 }
 
-/// Where a member is: nearly always one address, which needs no memory of its own.
+/// A member's addresses. The common case of a single address needs no allocation.
 #[derive(Clone, PartialEq, Eq)]
 enum Addresses {
     One(SocketAddr),
@@ -60,23 +60,25 @@ enum Addresses {
 
 static NO_TAGS: Tags = Tags(Vec::new());
 
-/// The caller's mistake: no record can be made of this. Nothing was changed.
+/// The error for an invalid name, address list or set of tags in a [`Record`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadRecord {
-    /// A name is 1 to 128 bytes.
+    /// The name is empty or longer than 128 bytes.
     Name(String),
-    /// A member has 1 to 8 addresses.
+    /// The number of addresses is not between 1 and 8.
     Addresses(usize),
-    /// Tags have at most [`Tags::MAX`] bytes together.
+    /// The total size of the tags, in bytes, exceeds [`Tags::MAX`].
     Tags(usize),
 }
 
 impl fmt::Display for BadRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadRecord::Name(name) => write!(f, "name {name:?} has {} bytes; give one of 1 to {}", name.len(), Record::MAX_NAME),
-            BadRecord::Addresses(n) => write!(f, "{n} addresses; advertise 1 to {}", Record::MAX_ADDRESSES),
-            BadRecord::Tags(n) => write!(f, "tags have {n} bytes together; shorten them to {}", Tags::MAX),
+            BadRecord::Name(name) => {
+                write!(f, "invalid node name {name:?}: it is {} bytes long; use 1 to {} bytes", name.len(), Record::MAX_NAME)
+            }
+            BadRecord::Addresses(n) => write!(f, "cannot advertise {n} addresses; use 1 to {}", Record::MAX_ADDRESSES),
+            BadRecord::Tags(n) => write!(f, "tags are too large: {n} bytes in total; shorten them to at most {}", Tags::MAX),
         }
     }
 }
@@ -84,15 +86,15 @@ impl fmt::Display for BadRecord {
 impl std::error::Error for BadRecord {}
 
 impl Record {
-    /// The longest name, in bytes of UTF-8.
+    /// The maximum length of a name, in bytes of UTF-8.
     pub const MAX_NAME: usize = 128;
-    /// The most addresses that a member advertises.
+    /// The maximum number of addresses that a member advertises.
     pub const MAX_ADDRESSES: usize = 8;
 
-    /// A record: name, the random number of this process start, addresses in order of preference, tags.
+    /// Creates a record. `session` is a random number drawn at process start, and `addresses` are in order of preference.
     ///
     /// # Errors
-    /// [`BadRecord`] when one of them is out of its bounds.
+    /// [`BadRecord`] if the name, addresses or tags are outside their limits.
     pub fn new(name: &str, session: u64, addresses: Vec<SocketAddr>, tags: Tags) -> Result<Record, BadRecord> {
         if name.is_empty() || name.len() > Record::MAX_NAME {
             return Err(BadRecord::Name(name.into()));
@@ -119,30 +121,30 @@ impl Record {
         Ok(record)
     }
 
-    /// The same member with other tags.
+    /// Returns a copy of the record with different tags.
     ///
     /// # Errors
-    /// [`BadRecord::Tags`] if they are too long together.
+    /// [`BadRecord::Tags`] if the tags exceed [`Tags::MAX`].
     pub fn with_tags(&self, tags: Tags) -> Result<Record, BadRecord> {
         Record::new(&self.name, self.session, self.addresses().to_vec(), tags)
     }
 
-    /// Its name, unique in the cluster.
+    /// Returns the member's name, which is unique in the cluster.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The id that its name hashes to.
+    /// Returns the member's id, the hash of its name.
     pub fn id(&self) -> PeerId {
         PeerId::named(&self.name)
     }
 
-    /// Which process it is: random at each start.
+    /// Returns the random number that identifies the member's process. It changes at each start.
     pub fn session(&self) -> u64 {
         self.session
     }
 
-    /// Where it is, in order of preference; never empty.
+    /// Returns the member's addresses in order of preference. There is at least one.
     pub fn addresses(&self) -> &[SocketAddr] {
         match &self.addresses {
             Addresses::One(address) => std::slice::from_ref(address),
@@ -150,12 +152,12 @@ impl Record {
         }
     }
 
-    /// Its tags.
+    /// Returns the member's tags.
     pub fn tags(&self) -> &Tags {
         self.tags.as_deref().unwrap_or(&NO_TAGS)
     }
 
-    /// A hash of all of it; equal on every node.
+    /// Returns a hash of the entire record, which is the same on every node.
     pub fn digest(&self) -> u64 {
         self.digest
     }
@@ -211,7 +213,7 @@ impl Wire for Record {
         let addresses = (0..flags & 0x0F).map(|_| address(input, flags & V6 != 0)).collect::<Result<_, _>>()?;
         let mut tags = Tags::default();
         if flags & TAGS != 0 {
-            // A pair takes at least two bytes, so the count is bounded by what is there; sizes are checked below.
+            // A pair takes at least two bytes, so the input length bounds this loop. Sizes are checked below.
             for _ in 0..input.varint()? {
                 let pair = (input.text(Tags::MAX)?.to_owned(), input.text(Tags::MAX)?.to_owned());
                 if tags.0.last().is_some_and(|last| last.0 >= pair.0) || tags.size() > Tags::MAX {
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_the_callers_error() {
+    fn new_rejects_values_outside_the_limits() {
         let at = vec!["10.0.0.1:1".parse().unwrap()];
         assert!(matches!(Record::new("", 1, at.clone(), Tags::default()), Err(BadRecord::Name(_))));
         let long: Tags = [("k", "v".repeat(512))].into_iter().collect();

@@ -2,7 +2,7 @@ use crate::mix;
 use crate::peer::PeerId;
 use std::time::Duration;
 
-/// Seeded dice: a splitmix64 stream, 8 bytes of state, the same numbers on every platform.
+/// A deterministic random number generator: splitmix64, with 8 bytes of state and the same output on every platform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rng {
     state: u64,
@@ -12,8 +12,8 @@ pub struct Rng {
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
 
 impl Rng {
-    /// The stream of one protocol at one node. Other names give unrelated streams, so switching one protocol on does
-    /// not shift another's numbers.
+    /// Creates the random stream of one protocol at one node. Different names give independent streams, so enabling one protocol
+    /// does not change the numbers that another draws.
     pub fn named(seed: u64, node: PeerId, protocol: &str) -> Rng {
         let mut key = mix(seed ^ GOLDEN);
         key = mix(key ^ node.0.wrapping_add(GOLDEN));
@@ -23,28 +23,28 @@ impl Rng {
         Rng { state: key }
     }
 
-    /// A stream from a bare seed, for generators of cases and tests.
+    /// Creates a random stream from a seed alone, for tests and scenario generators.
     pub fn seeded(seed: u64) -> Rng {
         Rng { state: mix(seed ^ GOLDEN) }
     }
 
-    /// Sixty-four dice.
+    /// Returns 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.state = self.state.wrapping_add(GOLDEN);
         mix(self.state)
     }
 
-    /// A number in `0..n`; zero if `n` is zero. Bias below 2^-32.
+    /// Returns a number in `0..n`, or zero if `n` is zero. The bias is below 2^-32.
     pub fn below(&mut self, n: u32) -> u32 {
         ((u128::from(self.bits()) * u128::from(n)) >> 64) as u32
     }
 
-    /// True with probability `ppm` in a million.
+    /// Returns `true` with a probability of `ppm` parts per million.
     pub fn chance(&mut self, ppm: u32) -> bool {
         self.below(1_000_000) < ppm
     }
 
-    /// A duration in `from..to`, or `from` if that is empty. Microsecond grain.
+    /// Returns a duration in `from..to` with microsecond resolution, or `from` if the range is empty.
     pub fn between(&mut self, from: Duration, to: Duration) -> Duration {
         let span = to.saturating_sub(from).as_micros() as u64;
         from + Duration::from_micros(((u128::from(self.bits()) * u128::from(span)) >> 64) as u64)
@@ -55,9 +55,9 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// A one-multiply hash gave one node in 100,000 a stream that lost every packet; every key must look alike.
+    /// Guards against weak seeding: with a single-multiplication hash, one node in 100,000 lost every packet.
     #[test]
-    fn every_node_has_fair_dice() {
+    fn every_node_has_an_unbiased_stream() {
         for node in 0..20_000 {
             let mut rng = Rng::named(1, PeerId(node), "loss");
             let lost = (0..400).filter(|_| rng.chance(100_000)).count();

@@ -7,36 +7,36 @@ use crate::stream::{Class, Origin, Path, StreamId};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Takes messages until it is full. Nodes and harnesses implement it.
+/// A buffer that accepts messages until it is full. Nodes and harnesses implement it.
 pub trait Offer<M> {
-    /// Takes the message, or gives it back: there is no room for it.
+    /// Adds the message, or returns it if it does not fit.
     fn offer(&mut self, message: M) -> Result<(), M>;
-    /// Bytes left. A message of this size may still be refused: its frame counts too.
+    /// Returns the remaining capacity in bytes. A message of this size may still be refused, because framing adds overhead.
     fn left(&self) -> usize;
 }
 
-/// Spare room in a datagram, or a stream's credit.
+/// The space available for piggybacking on a datagram, or the send credit of a stream.
 #[doc(alias = "piggyback")]
 pub struct Room<'a, M>(&'a mut dyn Offer<M>);
 
 impl<'a, M> Room<'a, M> {
-    /// Room in what `offer` stands for.
+    /// Wraps the buffer `offer`.
     pub fn new(offer: &'a mut dyn Offer<M>) -> Self {
         Room(offer)
     }
 
-    /// Takes the message, or gives it back: there is no room for it.
+    /// Adds the message, or returns it if it does not fit.
     pub fn offer(&mut self, message: M) -> Result<(), M> {
         self.0.offer(message)
     }
 
-    /// Bytes left.
+    /// Returns the remaining capacity in bytes.
     pub fn left(&self) -> usize {
         self.0.left()
     }
 
-    /// The same room, for messages of part `X`.
-    pub fn lend<X: Part, R>(&mut self, f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R) -> R
+    /// Calls `f` with a view of this space that accepts the messages of part `X`.
+    pub fn with_part<X: Part, R>(&mut self, f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R) -> R
     where
         X::Whole: Protocol<Message = M>,
     {
@@ -48,41 +48,41 @@ struct Mapped<'a, X: Part>(&'a mut dyn Offer<<X::Whole as Protocol>::Message>);
 
 impl<X: Part> Offer<<X::Of as Protocol>::Message> for Mapped<'_, X> {
     fn offer(&mut self, message: <X::Of as Protocol>::Message) -> Result<(), <X::Of as Protocol>::Message> {
-        self.0.offer(X::message(message)).map_err(|m| X::back(m).expect("a sink gives back what it got"))
+        self.0.offer(X::message(message)).map_err(|m| X::back(m).expect("a sink returns the message it was given"))
     }
     fn left(&self) -> usize {
         self.0.left()
     }
 }
 
-/// The sink that [`fill`](Protocol::fill) gets: it passes on timers and events and asserts against anything else.
+/// The sink used during [`fill`](Protocol::fill). It forwards timers and events, and panics on other effects.
 ///
-/// What `fill` sent would need a packet, which would ask `fill`.
+/// Sending from `fill` would create another packet, which would call `fill` again.
 pub struct FillSink<'a, P: Protocol>(pub &'a mut dyn Sink<P>);
 
-const LAW: &str = "in `fill` a protocol offers, sets timers and notifies, nothing else";
+const FILL_MISUSE: &str = "`fill` may only offer messages, set timers and emit events";
 
 impl<P: Protocol> Sink<P> for FillSink<'_, P> {
     fn send(&mut self, _: PeerId, _: P::Message) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn send_group(&mut self, _: P::Message) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn reply(&mut self, _: Path, _: P::Message) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn open(&mut self, _: PeerId, _: Class, _: Duration) -> StreamId {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn write(&mut self, _: StreamId, _: P::Message) -> Result<(), P::Message> {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn wake(&mut self, _: StreamId) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn close(&mut self, _: StreamId) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn set(&mut self, timer: P::Timer, after: Duration) {
         self.0.set(timer, after);
@@ -91,16 +91,16 @@ impl<P: Protocol> Sink<P> for FillSink<'_, P> {
         self.0.cancel(timer);
     }
     fn persist(&mut self, _: Batch) -> Receipt {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn write_ahead(&mut self, _: Vec<u8>) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn know(&mut self, _: PeerId, _: Option<&Arc<Record>>) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn reject(&mut self, _: Origin, _: &'static str) {
-        panic!("{LAW}");
+        panic!("{FILL_MISUSE}");
     }
     fn notify(&mut self, event: P::Event) {
         self.0.notify(event);

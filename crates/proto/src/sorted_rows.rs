@@ -14,7 +14,7 @@ pub struct SortedRows {
     blocks: Vec<Vec<u8>>,
 }
 
-/// The key and value of the row at `at`, which is advanced to the next row.
+/// Returns the key and value of the row at `at`, and advances `at` to the next row.
 fn next_row<'a>(block: &'a [u8], at: &mut usize) -> Option<(&'a [u8], &'a [u8])> {
     let mut input = Reader::new(&block[*at..]);
     let row = (input.bytes(usize::MAX).ok()?, input.bytes(usize::MAX).ok()?);
@@ -88,22 +88,22 @@ impl SortedRows {
         changes.filter_map(|(key, value)| Some((key, value?))).for_each(|(key, value)| self.push(key, value));
     }
 
-    /// The packed size of all rows, in bytes.
+    /// Returns the packed size of all rows, in bytes.
     pub fn size(&self) -> usize {
         self.blocks.iter().map(Vec::len).sum()
     }
 
-    /// Whether there are no rows.
+    /// Returns whether there are no rows.
     pub fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
 
-    /// All rows, in key order.
+    /// Iterates over the rows in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         self.blocks.iter().flat_map(|block| rows(block))
     }
 
-    /// All values, in key order, to be overwritten in place.
+    /// Iterates over the values in key order, so that they can be overwritten in place.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut [u8]> {
         self.blocks.iter_mut().flat_map(|block| {
             let mut rest = block.as_mut_slice();
@@ -126,12 +126,12 @@ impl SortedRows {
         })
     }
 
-    /// The index of the block in which `key` is or would be.
+    /// Returns the index of the block that contains `key`, or would contain it.
     fn block_of(&self, key: &[u8]) -> usize {
         self.blocks.partition_point(|block| first_key(block) <= key).saturating_sub(1)
     }
 
-    /// The rows whose keys are not less than `from`.
+    /// Iterates over the rows whose keys are not less than `from`.
     pub(crate) fn iter_from(&self, from: Vec<u8>) -> impl Iterator<Item = (&[u8], &[u8])> {
         let blocks = &self.blocks[self.block_of(&from)..];
         blocks.iter().flat_map(|block| rows(block)).skip_while(move |row| *row.0 < *from)

@@ -1,50 +1,50 @@
 use crate::peer::PeerId;
 
-/// One conversation. Numbers are this node's own and never used twice.
+/// Identifies a stream. Ids are local to a node and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct StreamId(pub u64);
 
-/// What kind of conversation, which decides what its deadline means.
+/// The kind of a stream, which determines the meaning of its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// One exchange; the deadline covers all of it, the dial included.
+    /// A request and its response. The deadline covers the entire exchange, including connecting.
     Ask,
-    /// A transfer on a connection of its own; the deadline is the longest silence.
+    /// A bulk transfer on a dedicated connection. The deadline is an idle timeout.
     Bulk,
 }
 
-/// Why a conversation ended.
+/// The reason why a stream closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
-    /// Both sides closed.
+pub enum CloseReason {
+    /// Both sides closed the stream normally.
     Done,
     /// The deadline passed.
     Late,
-    /// Nobody there would take it.
+    /// The connection was refused.
     Refused,
-    /// It broke in the middle, or there was no route to the peer.
+    /// The connection broke, or there was no route to the peer.
     Reset,
 }
 
-/// What happened to a conversation. Every [`open`](crate::Context::open) ends in exactly one `Closed`.
+/// A change in a stream's state. Every call of [`open`](crate::Context::open) results in exactly one `Closed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StreamNews {
-    /// The other side answered the dial. Told to the opener alone, who speaks first.
+pub enum StreamEvent {
+    /// The connection is established. Only the side that opened the stream receives this event, and that side writes first.
     Opened,
-    /// It is over; its id means nothing any more.
-    Closed(Why),
+    /// The stream has closed, and its id is no longer valid.
+    Closed(CloseReason),
 }
 
-/// Where the room that [`fill`](crate::Protocol::fill) offers leads.
+/// The destination of the messages offered during [`fill`](crate::Protocol::fill).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outlet {
-    /// A datagram about to leave to this peer.
+    /// A datagram that is about to be sent to this peer.
     Packet(PeerId),
-    /// A conversation that can take more.
+    /// A stream that has send credit.
     Stream(StreamId),
 }
 
-/// How to answer; opaque, but for the conversation it may belong to.
+/// The return path of a received message. To a protocol it is opaque, except for the stream it may refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {
     route: u64,
@@ -53,38 +53,38 @@ pub struct Path {
 }
 
 impl Path {
-    /// For nodes and harnesses: `route` is a number that the maker understands.
+    /// Creates a path, for use by nodes and harnesses. The meaning of `route` is up to the caller.
     pub const fn new(route: u64, stream: Option<StreamId>) -> Path {
         Path { route, stream, group: false }
     }
 
-    /// For nodes and harnesses: the message came by a group datagram, which others on the link heard as well.
+    /// Marks the path as that of an IP multicast datagram, which other nodes on the link also received.
     #[must_use]
     pub const fn by_group(self) -> Path {
         Path { group: true, ..self }
     }
 
-    /// Whether the message was said to a group; the answer goes to its sender alone.
+    /// Returns whether the message arrived by IP multicast. A reply still goes to the sender only.
     pub const fn is_group(self) -> bool {
         self.group
     }
 
-    /// The maker's number.
+    /// Returns the `route` that was passed to [`new`](Path::new).
     pub const fn route(self) -> u64 {
         self.route
     }
 
-    /// The conversation that the message came on, if it came on one.
+    /// Returns the stream on which the message arrived, or `None` for a datagram.
     pub const fn stream(self) -> Option<StreamId> {
         self.stream
     }
 }
 
-/// Where a message came from.
+/// The sender and return path of a received message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Who says it said it: a claim in the open, verified once packets are sealed.
+    /// The sender's id. It is authenticated only if packets are encrypted.
     pub peer: Option<PeerId>,
-    /// How to answer.
+    /// The path for replies.
     pub path: Path,
 }

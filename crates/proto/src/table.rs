@@ -1,28 +1,46 @@
-//! A composition as a table of its parts.
+//! The macro that generates a composition from a table of its parts.
 
-/// Writes what follows from a table of parts: the enums `Message`, `Timer` and `Said`, each part's place in the whole, what lends
-/// it a context, the forwards of [`Protocol`](crate::Protocol) and, where tags are given, the layout of messages.
+/// Generates a composition from a table of parts.
+///
+/// The macro defines the enums `Message`, `Timer` and `Said` (the parts' events), a marker type and an accessor method for each
+/// part, and a [`Protocol`](crate::Protocol) implementation that forwards each callback to the parts.
 ///
 /// ```text
 /// compose! {
 ///     impl [] Node, tells Event, says [], seats at, fills [Events, Beat];
-///     //            part           lent by     stands in   its dice   its peers   tags, lane on the disk
-///     /// Of events.
-///     Events: Events = in_events,  [events],   [dice.0],   [outer],    [32..=47],  0;
+///     //    protocol   accessor    field       RNG         peers       tags        index
+///     /// User events.
+///     Events: Events = in_events,  [events],   [rngs.0],   [outer],    [32..=47],  0;
 ///     ..
 /// }
 /// ```
 ///
-/// * `impl [PARAMETERS] TYPE`: the whole, a struct with a field `wiring: Wiring<Said>`; what it `tells`; and its enums' parameters:
-///   `says [Own = Q]`, where a part is of the type `Q` and its row begins with `Own: <Own = Q>`.
-/// * `seats`: the module of the places, as `at::Events<Node>`. `fills`: who is offered a packet's spare room, in this order.
-/// * its peers: another field, or `outer`, those of the whole; `[view or swim]`, an optional field, and another where that is not
-///   there; `[by swim.everybody()]`, a call that returns them.
-/// * after the lane: `under [0, 1]`, if the part's keys on the disk begin otherwise than with its lane; `optional`, if it stands in
-///   an `Option` and a node may do without it; `optional by METHOD`, if its messages go there instead of to it.
+/// The header has these clauses:
 ///
-/// What is not written is who hears what of whom: `fn drain(&mut self, cx)`, which every entry ends in, takes what parts said
-/// from the wiring and says what follows. It stays one exhaustive `match` by hand.
+/// * `impl [PARAMETERS] TYPE`: the composition, a struct with a field `wiring: Wiring<Said>`.
+/// * `tells TYPE`: the composition's event type.
+/// * `says [Own = Q]`: the type parameters of the generated enums. Here one part has the generic type `Q`, and its row begins
+///   with `Own: <Own = Q>`. A following `and NAME(TYPE)` adds a variant to `Said` for the events of a nested composition.
+/// * `seats MODULE`: the module for the marker types, such as `at::Events<Node>`.
+/// * `fills [PARTS]`: the parts that may piggyback on packets, in order of priority.
+/// * `on the wire` (optional): also implements [`Wire`](crate::Wire) and [`Notation`](crate::Notation) for `Message`, using the
+///   tag range in each row.
+///
+/// The peers column is one of:
+///
+/// * `[outer]`: the composition's own peers.
+/// * `[swim]`: a field.
+/// * `[view or swim]`: an optional field, with a fallback.
+/// * `[by swim.full_membership()]`: a method call that returns the peers.
+///
+/// The index may be followed by:
+///
+/// * `under [0, 1]`: the part's storage key prefix, if it is not the index.
+/// * `optional`: the field is an `Option`, and a node may run without the part.
+/// * `optional by METHOD`: as `optional`, but the part's messages are passed to that method of the composition.
+///
+/// Routing events between parts is left to the composition. It must define `fn drain(&mut self, cx)`, which is called at the end
+/// of every callback, takes the parts' events from the wiring, and handles them in one exhaustive `match`.
 #[macro_export]
 macro_rules! compose {
     (
@@ -35,29 +53,29 @@ macro_rules! compose {
             [$($field:tt)+], [$($dice:tt)+], [$($peers:tt)+], [$($tag:pat)?], $lane:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
         )+
     ) => {
-        /// A part's message; which one's, its tag says.
+        /// A message of one of the parts. On the wire, its tag identifies the part.
         #[derive(Clone, Debug, PartialEq)]
         pub enum Message<$($open),*> {
             $($(#[$doc])* $part($(<$of as $crate::Protocol>::Message)? $($free)?),)+
         }
 
-        /// A part's timer.
+        /// A timer of one of the parts.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Timer<$($open),*> {
             $($(#[$doc])* $part($(<$of as $crate::Protocol>::Timer)? $($free)?),)+
         }
 
-        /// What the parts say.
+        /// An event of one of the parts.
         #[derive(Debug)]
         pub enum Said<$($open),*> {
             $($(#[$doc])* $part($(<$of as $crate::Protocol>::Event)? $($free)?),)+
             $(
-                /// What was said in there was heard by its parts already.
+                /// An event of a nested composition, which has already routed it among its own parts.
                 $extra($what),
             )?
         }
 
-        /// The places of the parts in a whole.
+        /// The marker types that identify the parts of the composition.
         pub mod $seats {
             $($(#[$doc])* #[derive(Debug)] pub struct $part<W>(std::marker::PhantomData<W>);)+
         }
@@ -70,7 +88,7 @@ macro_rules! compose {
         $crate::compose!(@wire [$($wire)?] [$($open)*] $($part [$($tag)?])+);
 
         impl<$($bound)*> $whole {
-            /// Where on the disk parts keep what does not begin with their lane.
+            /// The storage key prefixes of the parts that do not use their index as the prefix.
             const KEYS: &'static [(u8, &'static [u8])] = &[$($(($lane, &[$($key),+]),)?)+];
 
             $($crate::compose! {
@@ -110,9 +128,9 @@ macro_rules! compose {
                 self.drain(cx);
             }
 
-            fn on_stream(&mut self, cx: &mut $crate::Context<'_, Self>, stream: $crate::StreamId, what: $crate::StreamNews) {
-                match self.wiring.stream(stream, what) {
-                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stream(cx, stream, what)),)+
+            fn on_stream(&mut self, cx: &mut $crate::Context<'_, Self>, stream: $crate::StreamId, event: $crate::StreamEvent) {
+                match self.wiring.stream(stream, event) {
+                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stream(cx, stream, event)),)+
                     _ => {}
                 }
                 self.drain(cx);
@@ -122,7 +140,7 @@ macro_rules! compose {
                 &mut self,
                 cx: &mut $crate::Context<'_, Self>,
                 receipt: $crate::Receipt,
-                outcome: Result<(), $crate::Lost>,
+                outcome: Result<(), $crate::PersistError>,
             ) {
                 match self.wiring.receipt(receipt) {
                     $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
@@ -141,12 +159,12 @@ macro_rules! compose {
                     $crate::Outlet::Packet(_) => None,
                     $crate::Outlet::Stream(stream) => Some(self.wiring.owner(stream)),
                 };
-                for lane in [$(<$seats::$first<Self> as $crate::Part>::LANE),*] {
-                    if owner.is_some_and(|owner| owner != Some(lane)) {
+                for index in [$(<$seats::$first<Self> as $crate::Part>::LANE),*] {
+                    if owner.is_some_and(|owner| owner != Some(index)) {
                         continue;
                     }
-                    match lane {
-                        $($lane => room.lend::<$seats::$part<Self>, _>(|room| {
+                    match index {
+                        $($lane => room.with_part::<$seats::$part<Self>, _>(|room| {
                             _ = self.$lend(cx, |part, cx| part.fill(cx, to, room));
                         }),)+
                         _ => {}
@@ -163,10 +181,10 @@ macro_rules! compose {
                 parts
             };
             fn reached(&mut self) -> u32 {
-                // What is not there misses nothing.
-                let mut there = 0;
-                $(there |= u32::from($crate::compose!(@there [$($how)?] self, [$($field)+])) << $lane;)+
-                self.wiring.take_reached() | !there
+                // An absent optional part counts as reached.
+                let mut present = 0;
+                $(present |= u32::from($crate::compose!(@there [$($how)?] self, [$($field)+])) << $lane;)+
+                self.wiring.take_reached() | !present
             }
             fn drained(&self) -> bool {
                 self.wiring.is_drained()
@@ -189,7 +207,7 @@ macro_rules! compose {
                 let start = *input;
                 $(if matches!(tag, $tag) {
                     match $crate::Wire::decode(input) {
-                        // Parts may share tags: then it may be the next one's.
+                        // Parts may share tags, so try the next part.
                         Err($crate::Malformed::UNKNOWN) => *input = start,
                         decoded => return decoded.map(Message::$part),
                     }
@@ -220,7 +238,9 @@ macro_rules! compose {
     (@hear [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
         if $me.$lend($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
             $cx.reject($from, "for a protocol that is not here");
-            $from.path.stream().into_iter().for_each(|stream| $cx.close(stream));
+            if let Some(stream) = $from.path.stream() {
+                $cx.close(stream);
+            }
         }
     };
     (@hear [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
@@ -248,7 +268,7 @@ macro_rules! compose {
         ) -> Option<T> {
             let part = self.$($field)+.as_mut()?;
             let peers = $crate::compose!(@peers self, cx, $peers);
-            Some(cx.lend::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(part, cx)))
+            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(part, cx)))
         }
     };
     (@lend $how:tt $lend:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($dice:tt)+], $peers:tt) => {
@@ -258,7 +278,7 @@ macro_rules! compose {
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> T {
             let peers = $crate::compose!(@peers self, cx, $peers);
-            cx.lend::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(&mut self.$($field)+, cx))
+            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(&mut self.$($field)+, cx))
         }
     };
 }

@@ -2,23 +2,23 @@ use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// Monotonic time of one node, in microseconds since an epoch of its own.
+/// A node's monotonic time, in microseconds since a node-local epoch.
 ///
-/// Two nodes' times never compare: the lab gives every node another epoch.
+/// Times of different nodes are not comparable. The simulator gives every node a different epoch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Time(pub u64);
 
-/// Wall-clock time of one node, in milliseconds since 1970-01-01 UTC, for display and for stamps; never for deadlines.
+/// A node's wall-clock time, in milliseconds since 1970-01-01 UTC. Use it for display and timestamps, never for deadlines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Wall(pub u64);
 
 impl Time {
     /// The node's epoch.
     pub const ZERO: Time = Time(0);
-    /// Later than any deadline.
+    /// A time later than any deadline.
     pub const MAX: Time = Time(u64::MAX);
 
-    /// How long ago `earlier` was; zero if it is still to come.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     pub const fn since(self, earlier: Time) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
@@ -33,7 +33,7 @@ impl Add<Duration> for Time {
 
 impl Sub<Duration> for Time {
     type Output = Time;
-    /// Stops at the epoch.
+    /// Saturates at the epoch.
     fn sub(self, d: Duration) -> Time {
         Time(self.0.saturating_sub(u64::try_from(d.as_micros()).unwrap_or(u64::MAX)))
     }

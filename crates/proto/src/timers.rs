@@ -1,17 +1,18 @@
 use crate::time::Time;
 
-/// Entries that need no memory of their own: the most that a quiet protocol has set.
+/// The number of timers stored without allocating. An idle protocol sets at most this many.
 const INLINE: usize = 3;
 
-/// A table of named deadlines, earliest first: the first few inline, the rest in a box.
+/// A table of named deadlines, earliest first. The first few are stored inline and the rest on the heap.
 ///
-/// A protocol holds O(1) timers, most often one; a tree measured 2.4 times slower and 540 bytes more per node.
+/// A protocol sets O(1) timers, usually one. A tree was measured to be 2.4 times slower and 540 bytes larger per node.
 #[derive(Clone, Debug)]
 pub struct Timers<T> {
-    /// Filled from the front; times and names apart, or padding would take as much as the names.
+    /// The inline deadlines, filled from the front. Storing them in pairs with the names would add as much
+    /// padding as the names take.
     times: [Time; INLINE],
     names: [Option<T>; INLINE],
-    #[expect(clippy::box_collection, reason = "8 bytes while empty, which is nearly always, where a Vec takes 24")]
+    #[expect(clippy::box_collection, reason = "nearly always empty, and then takes 8 bytes instead of a Vec's 24")]
     rest: Option<Box<Vec<(Time, T)>>>,
 }
 
@@ -22,7 +23,7 @@ impl<T> Default for Timers<T> {
 }
 
 impl<T: Copy + Ord> Timers<T> {
-    /// Sets a timer, or moves it.
+    /// Sets a timer to fire at `at`, replacing its previous deadline if it is already set.
     pub fn set(&mut self, timer: T, at: Time) {
         self.cancel(timer);
         let mut new = (at, timer);
@@ -41,10 +42,10 @@ impl<T: Copy + Ord> Timers<T> {
         rest.insert(i, new);
     }
 
-    /// Forgets a timer, set or not.
+    /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel(&mut self, timer: T) {
-        if let Some(gone) = self.names.iter().position(|name| *name == Some(timer)) {
-            for i in gone..INLINE - 1 {
+        if let Some(index) = self.names.iter().position(|name| *name == Some(timer)) {
+            for i in index..INLINE - 1 {
                 self.put(i, self.inline(i + 1));
             }
             let next = self.rest.as_mut().and_then(|rest| (!rest.is_empty()).then(|| rest.remove(0)));
@@ -54,12 +55,12 @@ impl<T: Copy + Ord> Timers<T> {
         }
     }
 
-    /// When to wake next, and why.
+    /// Returns the earliest deadline and its timer.
     pub fn next(&self) -> Option<(Time, T)> {
         self.inline(0)
     }
 
-    /// Takes the earliest timer that is due, if one is. Ties go by name.
+    /// Removes and returns the earliest timer if it is due. Timers with equal deadlines are ordered by name.
     pub fn take_due(&mut self, now: Time) -> Option<T> {
         let (at, timer) = self.next()?;
         (at <= now).then(|| {
@@ -68,13 +69,13 @@ impl<T: Copy + Ord> Timers<T> {
         })
     }
 
-    /// All that are set, earliest first.
+    /// Iterates over the active timers, earliest first.
     pub fn iter(&self) -> impl Iterator<Item = (Time, T)> {
         let rest = self.rest.iter().flat_map(|rest| rest.iter().copied());
         (0..INLINE).filter_map(|i| self.inline(i)).chain(rest)
     }
 
-    /// How many are set.
+    /// Returns the number of active timers.
     pub fn len(&self) -> usize {
         self.names.iter().flatten().count() + self.rest.as_ref().map_or(0, |rest| rest.len())
     }
@@ -88,7 +89,7 @@ impl<T: Copy + Ord> Timers<T> {
         self.names[i] = entry.map(|e| e.1);
     }
 
-    /// Whether none is set.
+    /// Returns whether no timer is set.
     pub fn is_empty(&self) -> bool {
         self.names[0].is_none()
     }
@@ -99,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fires_in_order_and_moves() {
+    fn timers_fire_in_order_and_can_be_rescheduled() {
         let mut t = Timers::default();
         t.set('a', Time(30));
         t.set('b', Time(10));
@@ -113,9 +114,9 @@ mod tests {
         assert!(t.is_empty());
     }
 
-    /// Inline and boxed entries are one order, whatever is set, moved and cancelled.
+    /// Inline and heap entries stay in one sorted order under any sequence of `set` and `cancel`.
     #[test]
-    fn is_a_sorted_list() {
+    fn behaves_like_a_sorted_list() {
         let (mut t, mut model, mut rng) = (Timers::default(), Vec::new(), crate::Rng::seeded(4));
         for _ in 0..20_000 {
             let (name, at) = (rng.below(9), Time(u64::from(rng.below(50))));

@@ -1,20 +1,23 @@
 use std::fmt;
 
-/// A message's native layout: pure, and no allocation by a length read from the wire.
+/// The binary encoding of a message. Implementations must be pure, and must not allocate based on an unchecked length.
 pub trait Wire: Sized {
-    /// Appends the layout.
+    /// Appends the encoded message to `out`.
     fn encode(&self, out: &mut Vec<u8>);
-    /// Takes one message off the front.
+    /// Decodes one message from the front of `input`.
     ///
     /// # Errors
-    /// [`Malformed`] names what is wrong; how much was read is then undefined.
+    /// [`Malformed`] if the input is invalid. The position of `input` is then unspecified.
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed>;
-    /// Whether it may travel by a [group datagram](crate::Context::send_group), which anyone may record and play again, and
-    /// which all that hear it would answer at once: news that is taken once, and asks for nothing. Nodes refuse any other.
+    /// Returns whether the message may be sent by [IP multicast](crate::Context::send_group). Nodes reject
+    /// other multicast messages.
+    ///
+    /// An attacker can replay a multicast datagram, and all receivers would reply at once. Return `true` only for messages that
+    /// are idempotent and need no reply.
     fn for_group(&self) -> bool {
         false
     }
-    /// How many bytes [`encode`](Wire::encode) appends.
+    /// Returns the number of bytes that [`encode`](Wire::encode) appends.
     fn size(&self) -> usize {
         let mut out = Vec::new();
         self.encode(&mut out);
@@ -22,12 +25,12 @@ pub trait Wire: Sized {
     }
 }
 
-/// The peer's mistake: these bytes are no message. Nothing was changed by them.
+/// The error for bytes from a peer that are not a valid message, with the reason. Such bytes change no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed(pub &'static str);
 
 impl Malformed {
-    /// What a decoder answers to a tag that it does not know: such a message is skipped, not refused.
+    /// The error for an unknown tag. Such a message is skipped instead of rejected.
     pub const UNKNOWN: Malformed = Malformed("unknown message");
 }
 
@@ -39,66 +42,66 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
-/// Reads from the front of a slice; every read is checked.
+/// A bounds-checked cursor over a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Reads these bytes.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Reader(bytes)
     }
 
-    /// What is left.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> &'a [u8] {
         self.0
     }
 
-    /// Whether nothing is left.
+    /// Returns whether all bytes have been read.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The next byte, left where it is.
+    /// Returns the next byte without consuming it.
     pub fn peek(&self) -> Option<u8> {
         self.0.first().copied()
     }
 
-    /// The next `n` bytes.
+    /// Reads `n` bytes.
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], Malformed> {
         let (head, tail) = self.0.split_at_checked(n).ok_or(Malformed("truncated"))?;
         self.0 = tail;
         Ok(head)
     }
 
-    /// The next `N` bytes.
+    /// Reads `N` bytes into an array.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or(Malformed("truncated"))?;
         self.0 = tail;
         Ok(*head)
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self) -> Result<u8, Malformed> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// Two bytes, big-endian.
+    /// Reads a big-endian `u16`.
     pub fn u16(&mut self) -> Result<u16, Malformed> {
         Ok(u16::from_be_bytes(self.array()?))
     }
 
-    /// Four bytes, big-endian.
+    /// Reads a big-endian `u32`.
     pub fn u32(&mut self) -> Result<u32, Malformed> {
         Ok(u32::from_be_bytes(self.array()?))
     }
 
-    /// Eight bytes, big-endian.
+    /// Reads a big-endian `u64`.
     pub fn u64(&mut self) -> Result<u64, Malformed> {
         Ok(u64::from_be_bytes(self.array()?))
     }
 
-    /// A LEB128 number of at most ten bytes, in its shortest form.
+    /// Reads a LEB128 varint of at most ten bytes. It must be in its shortest form.
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -115,7 +118,7 @@ impl<'a> Reader<'a> {
         Err(Malformed("number too large"))
     }
 
-    /// A length, then that many bytes, at most `max`.
+    /// Reads a byte string of at most `max` bytes, prefixed by its length as a varint.
     pub fn bytes(&mut self, max: usize) -> Result<&'a [u8], Malformed> {
         let n = self.varint()?;
         if n > max as u64 {
@@ -124,13 +127,13 @@ impl<'a> Reader<'a> {
         self.take(n as usize)
     }
 
-    /// As [`bytes`](Reader::bytes), in UTF-8.
+    /// Reads a UTF-8 string of at most `max` bytes, prefixed by its length as a varint.
     pub fn text(&mut self, max: usize) -> Result<&'a str, Malformed> {
         std::str::from_utf8(self.bytes(max)?).map_err(|_| Malformed("not UTF-8"))
     }
 }
 
-/// Appends a LEB128 number.
+/// Appends a LEB128 varint.
 pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -139,12 +142,12 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// How many bytes [`put_varint`] appends: 1 to 10.
+/// Returns the number of bytes that [`put_varint`] appends: 1 to 10.
 pub const fn varint_size(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
 }
 
-/// Appends a length, then the bytes.
+/// Appends a byte string, prefixed by its length as a varint.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -165,14 +168,14 @@ mod tests {
     }
 
     #[test]
-    fn varints_have_one_form() {
+    fn non_canonical_varints_are_rejected() {
         assert!(Reader::new(&[0x80, 0x00]).varint().is_err());
         assert!(Reader::new(&[0xFF; 10]).varint().is_err());
         assert!(Reader::new(&[0x80]).varint().is_err());
     }
 
     #[test]
-    fn a_length_beyond_its_bound_is_refused_before_it_is_used() {
+    fn oversized_length_is_rejected_before_reading() {
         assert_eq!(Reader::new(&[0xFF, 0xFF, 0xFF, 0xFF, 0x0F]).bytes(16), Err(Malformed("longer than its bound")));
     }
 }

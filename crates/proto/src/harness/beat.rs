@@ -3,19 +3,19 @@ use crate::protocol::Protocol;
 use crate::stream::Origin;
 use std::time::Duration;
 
-/// Does nothing but make packets, in whose spare room others ride: pings a random peer each second, and the ping is answered.
+/// A protocol that only generates packets for others to piggyback on. It pings a random peer each second and acknowledges pings.
 #[derive(Debug, Default)]
 pub struct Beat {
-    /// Pings nobody any more.
+    /// Whether pinging is disabled.
     pub off: bool,
 }
 
-/// What it says.
+/// A message of [`Beat`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pulse {
-    /// Are you there?
+    /// A request for an acknowledgement.
     Ping,
-    /// Yes.
+    /// The reply to a ping.
     Ack,
 }
 

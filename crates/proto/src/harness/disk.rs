@@ -1,7 +1,7 @@
-use crate::context::{Batch, Lost};
+use crate::context::{Batch, PersistError};
 use std::collections::BTreeMap;
 
-/// What a site keeps over a restart.
+/// The simulated storage of a site, which survives restarts.
 #[derive(Default)]
 pub(super) struct Disk {
     pub(super) data: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -9,9 +9,9 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    pub(super) fn keep(&mut self, batch: Batch) -> Result<(), Lost> {
+    pub(super) fn write(&mut self, batch: Batch) -> Result<(), PersistError> {
         if self.broken {
-            return Err(Lost);
+            return Err(PersistError);
         }
         for (key, value) in batch {
             match value {

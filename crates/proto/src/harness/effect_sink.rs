@@ -10,21 +10,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A site's sink: what a turn did, until the harness settles it.
+/// The sink of a site. It collects the effects of a turn until the harness applies them.
 pub(super) struct EffectSink<P: Protocol> {
     pub(super) me: PeerId,
     pub(super) timers: Timers<P::Timer>,
     pub(super) out: BTreeMap<PeerId, Vec<P::Message>>,
     pub(super) events: Vec<P::Event>,
     pub(super) rejected: Vec<&'static str>,
-    done: Done<P>,
+    operations: Operations<P>,
     now: Time,
     streams: u64,
     receipts: u64,
-    said: u32,
+    /// The number of messages, opened streams and events in the current turn.
+    effect_count: u32,
 }
 
-pub(super) struct Done<P: Protocol> {
+/// The stream and storage operations of a turn.
+pub(super) struct Operations<P: Protocol> {
     pub(super) opened: Vec<(StreamId, PeerId, Class, Duration)>,
     pub(super) written: Vec<(StreamId, P::Message)>,
     pub(super) closed: Vec<StreamId>,
@@ -32,9 +34,9 @@ pub(super) struct Done<P: Protocol> {
     pub(super) stored: Vec<(Receipt, Batch)>,
 }
 
-impl<P: Protocol> Default for Done<P> {
+impl<P: Protocol> Default for Operations<P> {
     fn default() -> Self {
-        Done { opened: vec![], written: vec![], closed: vec![], woken: vec![], stored: vec![] }
+        Operations { opened: vec![], written: vec![], closed: vec![], woken: vec![], stored: vec![] }
     }
 }
 
@@ -46,21 +48,21 @@ impl<P: Protocol> EffectSink<P> {
             out: BTreeMap::new(),
             events: Vec::new(),
             rejected: Vec::new(),
-            done: Done::default(),
+            operations: Operations::default(),
             now: Time::ZERO,
             streams: 0,
             receipts: 0,
-            said: 0,
+            effect_count: 0,
         }
     }
 
     pub(super) fn begin(&mut self, now: Time) {
         self.now = now;
-        self.said = 0;
+        self.effect_count = 0;
     }
 
-    pub(super) fn take_done(&mut self) -> Done<P> {
-        std::mem::take(&mut self.done)
+    pub(super) fn take_operations(&mut self) -> Operations<P> {
+        std::mem::take(&mut self.operations)
     }
 
     pub(super) fn next_stream(&mut self) -> StreamId {
@@ -77,8 +79,8 @@ impl<P: Protocol> EffectSink<P> {
     }
 
     fn count(&mut self) {
-        self.said += 1;
-        assert!(self.said <= MAX_PER_TURN, "more than {MAX_PER_TURN} things in one turn");
+        self.effect_count += 1;
+        assert!(self.effect_count <= MAX_PER_TURN, "more than {MAX_PER_TURN} effects in one turn");
     }
 }
 
@@ -90,26 +92,26 @@ impl<P: Protocol> Sink<P> for EffectSink<P> {
     fn reply(&mut self, path: Path, message: P::Message) {
         self.count();
         match path.stream() {
-            Some(stream) => self.done.written.push((stream, message)),
+            Some(stream) => self.operations.written.push((stream, message)),
             None => self.out.entry(PeerId(path.route())).or_default().push(message),
         }
     }
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         self.count();
         let stream = self.next_stream();
-        self.done.opened.push((stream, to, class, deadline));
+        self.operations.opened.push((stream, to, class, deadline));
         stream
     }
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
         self.count();
-        self.done.written.push((stream, message));
+        self.operations.written.push((stream, message));
         Ok(())
     }
     fn wake(&mut self, stream: StreamId) {
-        self.done.woken.push(stream);
+        self.operations.woken.push(stream);
     }
     fn close(&mut self, stream: StreamId) {
-        self.done.closed.push(stream);
+        self.operations.closed.push(stream);
     }
     fn set(&mut self, timer: P::Timer, after: Duration) {
         self.timers.set(timer, self.now + after);
@@ -119,12 +121,12 @@ impl<P: Protocol> Sink<P> for EffectSink<P> {
     }
     fn persist(&mut self, batch: Batch) -> Receipt {
         self.receipts += 1;
-        self.done.stored.push((Receipt(self.receipts), batch));
+        self.operations.stored.push((Receipt(self.receipts), batch));
         Receipt(self.receipts)
     }
     fn know(&mut self, _: PeerId, _: Option<&Arc<Record>>) {}
-    fn reject(&mut self, _: Origin, why: &'static str) {
-        self.rejected.push(why);
+    fn reject(&mut self, _: Origin, reason: &'static str) {
+        self.rejected.push(reason);
     }
     fn notify(&mut self, event: P::Event) {
         self.count();

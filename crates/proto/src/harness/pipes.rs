@@ -2,7 +2,7 @@ use crate::peer::PeerId;
 use crate::stream::StreamId;
 use crate::time::Time;
 
-/// One side of a conversation.
+/// One end of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
     pub(super) site: PeerId,
@@ -11,27 +11,27 @@ pub(super) struct End {
 
 struct Pipe {
     ends: [Option<End>; 2],
-    shut: [bool; 2],
-    last: Time,
+    half_closed: [bool; 2],
+    last_activity: Time,
 }
 
-/// All conversations of a harness.
+/// All streams of a harness.
 #[derive(Default)]
 pub(super) struct Pipes(Vec<Pipe>);
 
 impl Pipes {
     pub(super) fn open(&mut self, end: End, now: Time) {
-        self.0.push(Pipe { ends: [Some(end), None], shut: [false; 2], last: now });
+        self.0.push(Pipe { ends: [Some(end), None], half_closed: [false; 2], last_activity: now });
     }
 
     pub(super) fn join(&mut self, from: End, to: End, now: Time) {
         if let Some((pipe, _)) = self.find(from) {
             pipe.ends[1] = Some(to);
-            pipe.last = now;
+            pipe.last_activity = now;
         }
     }
 
-    pub(super) fn knows(&self, end: End) -> bool {
+    pub(super) fn contains(&self, end: End) -> bool {
         self.0.iter().any(|p| p.ends.contains(&Some(end)))
     }
 
@@ -46,19 +46,19 @@ impl Pipes {
 
     pub(super) fn touch(&mut self, end: End, now: Time) {
         if let Some((pipe, _)) = self.find(end) {
-            pipe.last = now;
+            pipe.last_activity = now;
         }
     }
 
-    pub(super) fn last(&self, end: End) -> Option<Time> {
-        self.0.iter().find(|p| p.ends.contains(&Some(end))).map(|p| p.last)
+    pub(super) fn last_activity(&self, end: End) -> Option<Time> {
+        self.0.iter().find(|p| p.ends.contains(&Some(end))).map(|p| p.last_activity)
     }
 
-    /// `end` closed its side and the other side has seen it; whether both have now, and `end` is to be told.
-    pub(super) fn shut(&mut self, end: End) -> bool {
+    /// Records that the half-close of `end` has reached the other side. Returns whether the stream is now fully closed.
+    pub(super) fn half_close(&mut self, end: End) -> bool {
         let Some((pipe, side)) = self.find(end) else { return false };
-        pipe.shut[side] = true;
-        pipe.shut[1 - side] || pipe.ends[1 - side].is_none()
+        pipe.half_closed[side] = true;
+        pipe.half_closed[1 - side] || pipe.ends[1 - side].is_none()
     }
 
     pub(super) fn forget(&mut self, end: End) {
@@ -68,7 +68,7 @@ impl Pipes {
         self.0.retain(|p| p.ends != [None, None]);
     }
 
-    pub(super) fn of(&self, site: PeerId) -> Vec<(End, End)> {
+    pub(super) fn at_site(&self, site: PeerId) -> Vec<(End, End)> {
         let at = |e: Option<End>| e.filter(|e| e.site == site);
         let both = |p: &Pipe| match p.ends {
             [a, b] if at(a).is_some() => Some((a?, b?)),

@@ -1,30 +1,30 @@
-use crate::{PeerId, Protocol, StreamId, StreamNews};
+use crate::{PeerId, Protocol, StreamEvent, StreamId};
 
-/// Writes a message down, as [`Notation::note`](crate::Notation::note) does.
-pub(super) type Note<M> = fn(&M, &dyn Fn(PeerId) -> String) -> String;
+/// A function that formats a message, such as [`Notation::note`](crate::Notation::note).
+pub(crate) type Note<M> = fn(&M, &dyn Fn(PeerId) -> String) -> String;
 
-/// What a site does or is told: a line of a story.
+/// One event at a site, as a line of the trace.
 pub(super) enum Line<'a, P: Protocol> {
     Timer(&'a P::Timer),
-    /// With the arrow that says whether it is lost, and the site that it is for.
+    /// An arrow (`->` if delivered, `-x` if lost), the destination site and the messages.
     Packet(&'static str, u32, &'a [P::Message]),
     Written(StreamId, &'a P::Message),
-    Stream(StreamId, StreamNews),
+    Stream(StreamId, StreamEvent),
 }
 
 impl<P: Protocol> Line<'_, P> {
-    /// With every field, as Rust prints it.
+    /// Formats the line with `Debug`, including every field.
     pub(super) fn exact(&self) -> String {
         match self {
             Line::Timer(timer) => format!("timer {timer:?}"),
             Line::Packet(arrow, to, messages) => format!("{arrow} {to} {messages:?}"),
             Line::Written(stream, message) => format!("=> {stream:?} {message:?}"),
-            Line::Stream(stream, news) => format!("stream {stream:?} {news:?}"),
+            Line::Stream(stream, event) => format!("stream {stream:?} {event:?}"),
         }
     }
 
-    /// For people. Nodes go by `name`.
-    pub(super) fn noted(&self, note: Note<P::Message>, name: &dyn Fn(PeerId) -> String) -> String {
+    /// Formats the line in readable notation. `name` supplies the names of nodes.
+    pub(super) fn readable(&self, note: Note<P::Message>, name: &dyn Fn(PeerId) -> String) -> String {
         let words = |exact: String| exact.to_lowercase().replace('(', " ").replace(')', "");
         match self {
             Line::Timer(_) => words(self.exact()),
@@ -33,7 +33,7 @@ impl<P: Protocol> Line<'_, P> {
                 format!("{arrow} {to}: {}", notes.join("; "))
             }
             Line::Written(stream, message) => format!("=> stream {}: {}", stream.0, note(message, name)),
-            Line::Stream(stream, news) => words(format!("stream {} {news:?}", stream.0)),
+            Line::Stream(stream, event) => words(format!("stream {} {event:?}", stream.0)),
         }
     }
 }
