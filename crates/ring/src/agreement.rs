@@ -1,47 +1,51 @@
-//! Whether members have the same ring. Nothing depends on it: it is for whoever has to find out why they have not.
+//! Detects members whose rings differ. This is a diagnostic for operators; routing does not depend on it.
 //!
-//! Once a second a node piggybacks its [`Version`] on a packet that leaves anyway, as Ringpop does with its checksum. A member whose
-//! version differs is asked each second until it is the same. So while all agree, it costs 13 bytes a second and no packet.
+//! Once a second, a node piggybacks its [`Version`] on an outgoing packet, as Ringpop does with its checksum. A member whose
+//! version differs is polled each second until it matches. While all members agree, the cost is 13 bytes a
+//! second and no extra packets.
 
 use bruit_proto::{Context, Duration, Malformed, Notation, Origin, Outlet, PeerId, Protocol, Reader, Room, Time, Wire};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
 
-const EVERY: Duration = Duration::from_secs(1);
-/// Members that differ and are asked in a second, those first that have differed longest. Of a node that is set up otherwise all do.
-const ASKED: usize = 8;
+/// The interval between piggybacked versions, and between polls of members that differ.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of members polled per interval, longest difference first. If this node is misconfigured,
+/// all members differ.
+const MAX_POLLED: usize = 8;
 
-/// What a crash does to the slots of a member.
+/// The policy for the slots of a crashed member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnCrash {
-    /// They go to others as soon as it is known: for caches and jobs, as in Ringpop.
+    /// Reassigns the slots as soon as the crash is detected. This suits caches and jobs, as in Ringpop.
     #[default]
     Move,
-    /// They stay its own until it is back or an operator drains it: for data that is costly to move, as in Dynamo and Riak.
+    /// Keeps the slots assigned until the member returns or is drained. This suits data that is costly to
+    /// move, as in Dynamo and Riak.
     Hold,
 }
 
-/// Which ring a node has.
+/// A summary that identifies a node's ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// [`SLOTS`](crate::SLOTS) of its program.
+    /// The value of [`SLOTS`](crate::SLOTS) in the node's build.
     pub slots: u16,
-    /// Its setting.
+    /// The node's crash policy.
     pub on_crash: OnCrash,
-    /// [`Ring::hash`](crate::Ring::hash).
+    /// The [hash](crate::Ring::hash) of the slot assignment.
     pub hash: u64,
 }
 
-/// Why another member's ring is not this node's.
+/// The way in which another member's ring differs from the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Difference {
-    /// It has this many slots.
+    /// The member's ring has this number of slots.
     Slots(u16),
-    /// It has the other setting of [`OnCrash`].
+    /// The member has a different [`OnCrash`] policy.
     OnCrash,
-    /// It knows other owners, or other zones of them.
+    /// The member sees a different set of owners, or different zones for them.
     Owners,
 }
 
@@ -49,10 +53,12 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Difference::Slots(slots) => {
-                write!(f, "its ring has {slots} slots, not {}: run the same version on both", crate::SLOTS)
+                write!(f, "its ring has {slots} slots instead of {}; run the same version on both nodes", crate::SLOTS)
             }
-            Difference::OnCrash => f.write_str("one moves the slots of a crashed member, one holds them: set both alike"),
-            Difference::Owners => f.write_str("it knows other members, or other zones of them: compare the members of both"),
+            Difference::OnCrash => {
+                f.write_str("one node moves the slots of a crashed member and the other holds them; use the same setting on both")
+            }
+            Difference::Owners => f.write_str("it sees different members or zones; compare the member lists of both nodes"),
         }
     }
 }
@@ -69,42 +75,43 @@ impl Version {
     }
 }
 
-/// What a member has reported last.
+/// The latest ring version received from a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Its ring.
+    /// The member's ring version.
     pub version: Version,
-    /// When, in this node's time.
+    /// The local time at which it was received.
     pub at: Time,
-    /// How that differed from this node's, and since when all its reports have.
+    /// The difference from the local ring, if any, and the time since which all of the member's reports have differed.
     pub differs: Option<(Difference, Time)>,
 }
 
-/// Tag 116, or 117 if it asks; slots in 16 bits; 0 to move or 1 to hold; the hash in 64 bits.
+/// A ring version on the wire: tag 116 (117 for a request), the slot count in 16 bits, 0 for move or 1 for
+/// hold, and the 64-bit hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The sender's.
+    /// The sender's ring version.
     pub version: Version,
-    /// Whether the receiver is to answer with its own.
+    /// Whether the receiver should reply with its own version.
     pub asks: bool,
 }
 
-const TELLS: u8 = 116;
-const ASKS: u8 = 117;
+const REPORT_TAG: u8 = 116;
+const REQUEST_TAG: u8 = 117;
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.asks { ASKS } else { TELLS });
+        out.push(if self.asks { REQUEST_TAG } else { REPORT_TAG });
         out.extend(self.version.slots.to_be_bytes());
         out.push(u8::from(self.version.on_crash == OnCrash::Hold));
         out.extend(self.version.hash.to_be_bytes());
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
-        let tag @ (TELLS | ASKS) = input.u8()? else { return Err(Malformed::UNKNOWN) };
+        let tag @ (REPORT_TAG | REQUEST_TAG) = input.u8()? else { return Err(Malformed::UNKNOWN) };
         let slots = input.u16()?;
         let on_crash = *[OnCrash::Move, OnCrash::Hold].get(usize::from(input.u8()?)).ok_or(Malformed("an unknown setting"))?;
-        Ok(Message { version: Version { slots, on_crash, hash: input.u64()? }, asks: tag == ASKS })
+        Ok(Message { version: Version { slots, on_crash, hash: input.u64()? }, asks: tag == REQUEST_TAG })
     }
 }
 
@@ -118,41 +125,41 @@ impl Notation for Message {
     }
 }
 
-/// Its timer: members that differ are asked again.
+/// The timer for polling members whose rings differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ask;
 
-/// One node's comparison of its ring with those of others.
+/// The protocol that compares the local ring with those of other members.
 #[derive(Debug, Default)]
 pub struct Agreement {
-    own: Option<Version>,
-    /// The other live members of the ring; nothing is kept of anybody else.
+    local: Option<Version>,
+    /// The latest report of each other live ring member. Reports from other nodes are ignored.
     reports: BTreeMap<PeerId, Option<Report>>,
-    /// When the version is piggybacked next.
-    next: Time,
-    asking: bool,
+    /// The earliest time at which the version is piggybacked again.
+    next_piggyback: Time,
+    is_poll_scheduled: bool,
 }
 
 impl Agreement {
-    /// This node has this ring now, in which these others take part.
+    /// Sets the local ring version and the other members of the ring.
     pub fn set(&mut self, version: Version, others: impl IntoIterator<Item = PeerId>) {
-        self.own = Some(version);
+        self.local = Some(version);
         self.reports = others.into_iter().map(|peer| (peer, self.reports.remove(&peer).flatten())).collect();
     }
 
-    /// Asks a member for its version, by datagram.
-    pub fn ask(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if let Some(version) = self.own {
+    /// Sends a datagram that requests a member's ring version.
+    pub fn request_version(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if let Some(version) = self.local {
             cx.send(peer, Message { version, asks: true });
         }
     }
 
-    /// What members have reported, by id.
+    /// Iterates over the latest reports, ordered by member id.
     pub fn reports(&self) -> impl Iterator<Item = (PeerId, Report)> {
         self.reports.iter().filter_map(|(peer, report)| Some((*peer, (*report)?)))
     }
 
-    /// A member whose reports have differed for this long.
+    /// Returns a member whose reports have differed for at least `span`, if there is one.
     pub fn differing(&self, span: Duration) -> Option<(PeerId, Difference)> {
         self.reports().find_map(|(peer, report)| {
             let (difference, since) = report.differs?;
@@ -160,9 +167,9 @@ impl Agreement {
         })
     }
 
-    fn ask_later(&mut self, cx: &mut Context<'_, Self>) {
-        if !std::mem::replace(&mut self.asking, true) {
-            cx.set(Ask, EVERY);
+    fn schedule_poll(&mut self, cx: &mut Context<'_, Self>) {
+        if !std::mem::replace(&mut self.is_poll_scheduled, true) {
+            cx.set(Ask, INTERVAL);
         }
     }
 }
@@ -179,36 +186,36 @@ impl Protocol for Agreement {
             cx.close(stream);
             return cx.reject(from, "versions of the ring go by datagram");
         }
-        let Some(own) = self.own else { return };
+        let Some(local) = self.local else { return };
         if asks {
-            cx.reply(from.path, Message { version: own, asks: false });
+            cx.reply(from.path, Message { version: local, asks: false });
         }
         let Some(report) = from.peer.and_then(|peer| self.reports.get_mut(&peer)) else { return };
         let since = report.and_then(|last| last.differs).map_or(cx.now, |(_, since)| since);
-        let differs = own.difference(&version).map(|difference| (difference, since));
+        let differs = local.difference(&version).map(|difference| (difference, since));
         *report = Some(Report { version, at: cx.now, differs });
         if differs.is_some() {
-            self.ask_later(cx);
+            self.schedule_poll(cx);
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, _: Ask) {
-        self.asking = false;
+        self.is_poll_scheduled = false;
         let mut differing: Vec<_> = self.reports().filter_map(|(peer, report)| Some((report.differs?.1, peer))).collect();
         differing.sort_unstable();
-        for (_, peer) in differing.into_iter().take(ASKED) {
-            self.ask(cx, peer);
-            self.ask_later(cx);
+        for (_, peer) in differing.into_iter().take(MAX_POLLED) {
+            self.request_version(cx, peer);
+            self.schedule_poll(cx);
         }
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
-        if let (Outlet::Packet(peer), Some(version)) = (to, self.own)
-            && cx.now >= self.next
+        if let (Outlet::Packet(peer), Some(version)) = (to, self.local)
+            && cx.now >= self.next_piggyback
             && self.reports.contains_key(&peer)
             && room.offer(Message { version, asks: false }).is_ok()
         {
-            self.next = cx.now + EVERY;
+            self.next_piggyback = cx.now + INTERVAL;
         }
     }
 }

@@ -1,27 +1,27 @@
-//! The state machine that decides a node's [`Standing`].
+//! The state machine that decides a node's [`RingStatus`].
 //!
-//! It takes commands, observations of the cluster and timers, and yields the standing to publish. Three rules hold:
+//! It takes commands, observations of the cluster and timers, and yields the status to publish. Three rules hold:
 //!
 //! * A node owns no slots before it has discovered the cluster. Otherwise it would own all of them.
-//! * A node with a configured standing stores a command before it acts on it. The command survives restarts until the configured
-//!   standing changes, or another command returns to it.
-//! * A drain ends at its deadline, also across a restart.
+//! * A node with a configured status stores a command before it acts on it. The command survives restarts until the configured
+//!   status changes, or another command returns to it.
+//! * A drain ends at its deadline, even across a restart.
 
 use crate::agreement::Difference;
-use crate::standing::Standing;
+use crate::status::RingStatus;
 use bruit_proto::{
-    Context, Duration, Lost, Malformed, Notation, Origin, PeerId, Protocol, Reader, Receipt, Restored, Time, Wall, Wire,
+    Context, Duration, Malformed, Notation, Origin, PeerId, PersistError, Protocol, Reader, Receipt, Restored, Time, Wall, Wire,
 };
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// A fault is reported once it has lasted this long. A crash is known to all members sooner.
+/// A fault is reported once it has lasted this long. All members detect a crash in less time.
 pub const FAULT_DURATION: Duration = Duration::from_secs(5);
 /// The interval between health checks, and between retries of a refused write.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node without seeds waits to be contacted, and how long any node waits for the state of members that publish none.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// A command takes effect after this long even if the disk has not answered.
+/// A command takes effect after this long even if the disk write has not completed.
 const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer drains are shortened to this, a century, so that clocks do not overflow.
 const MAX_DRAIN: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -49,10 +49,10 @@ pub enum Health {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Role {
-    /// The standing that was configured or last commanded.
-    pub wanted: Standing,
-    /// The standing that other members see. It stays `Joining` until the node has discovered the cluster.
-    pub published: Standing,
+    /// The status that was configured or last commanded.
+    pub wanted: RingStatus,
+    /// The status that other members see. It stays `Joining` until the node has discovered the cluster.
+    pub published: RingStatus,
     /// Whether the node has left the cluster, or is leaving it.
     pub has_departed: bool,
     /// The condition of its ring.
@@ -61,20 +61,20 @@ pub struct Role {
 
 impl Default for Role {
     fn default() -> Role {
-        Role { wanted: Standing::Joining, published: Standing::Joining, has_departed: false, health: Health::Well }
+        Role { wanted: RingStatus::Joining, published: RingStatus::Joining, has_departed: false, health: Health::Well }
     }
 }
 
-/// What a node knows of the other members.
+/// A node's progress in discovering the other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// It is alone, and is not in its first attempts to join.
+    /// The node is alone and is not making its initial join attempts.
     Alone,
-    /// It is alone, and is in its first attempts to join.
+    /// The node is alone and is making its initial join attempts.
     Joining,
-    /// It knows live members, but lacks the endpoint state of some.
+    /// The node has live peers, but lacks the endpoint state of some.
     Partial,
-    /// It knows live members and their endpoint state.
+    /// The node has live peers and their endpoint state.
     Complete,
 }
 
@@ -116,17 +116,17 @@ impl Notation for NoMessage {
 /// A command as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Command {
-    /// The configured standing that it overrides.
-    configured: Standing,
-    standing: Standing,
+    /// The configured status that the command overrides.
+    configured: RingStatus,
+    status: RingStatus,
     /// When a drain began, and its duration.
     drain: Option<(Wall, Duration)>,
 }
 
 impl Command {
-    /// One byte for each standing. A drain adds its start in milliseconds and its duration in microseconds, 64 bits each.
+    /// Encodes each status in one byte. A drain adds its start in milliseconds and its duration in microseconds, 64 bits each.
     fn encode(&self) -> Vec<u8> {
-        let mut out = vec![self.configured as u8, self.standing as u8];
+        let mut out = vec![self.configured as u8, self.status as u8];
         if let Some((start, duration)) = self.drain {
             out.extend(start.0.to_be_bytes());
             out.extend((duration.as_micros() as u64).to_be_bytes());
@@ -135,18 +135,18 @@ impl Command {
     }
 
     fn decode(bytes: &[u8]) -> Option<Command> {
-        let standing = |at: usize| Standing::ALL.get(usize::from(*bytes.get(at)?)).copied();
+        let status = |at: usize| RingStatus::ALL.get(usize::from(*bytes.get(at)?)).copied();
         let number = |at: usize| Some(u64::from_be_bytes(*bytes.get(at..)?.first_chunk()?));
         let drain = number(2).zip(number(10)).map(|(start, micros)| (Wall(start), Duration::from_micros(micros).min(MAX_DRAIN)));
-        Some(Command { configured: standing(0)?, standing: standing(1)?, drain })
+        Some(Command { configured: status(0)?, status: status(1)?, drain })
     }
 }
 
-/// Decides a node's standing. Its host [observes](Control::observe) the cluster for it, and publishes the
-/// [next standing](Control::next_standing).
+/// Decides a node's ring status. The host passes in [observations](Control::observe) of the cluster, and publishes the
+/// [next status](Control::next_status).
 #[derive(Debug)]
 pub struct Control {
-    configured: Option<Standing>,
+    configured: Option<RingStatus>,
     role: Role,
     /// When the current drain began, and its duration.
     drain: Option<(Wall, Duration)>,
@@ -169,12 +169,12 @@ pub struct Control {
 }
 
 impl Control {
-    /// Creates the state machine from what earlier processes stored. Without a `configured` standing the node starts as
+    /// Creates the state machine from what earlier processes stored. Without a `configured` status the node starts as
     /// `Joining`, and commands are neither stored nor restored.
-    pub fn new(configured: Option<Standing>, restored: &Restored) -> Control {
+    pub fn new(configured: Option<RingStatus>, restored: &Restored) -> Control {
         let stored = restored.get(COMMAND_KEY);
         let command = stored.and_then(Command::decode).filter(|command| Some(command.configured) == configured);
-        let wanted = command.map(|command| command.standing).or(configured).unwrap_or(Standing::Joining);
+        let wanted = command.map(|command| command.status).or(configured).unwrap_or(RingStatus::Joining);
         Control {
             configured,
             role: Role { wanted, ..Role::default() },
@@ -194,7 +194,7 @@ impl Control {
         }
     }
 
-    /// The node's current role.
+    /// Returns the node's current role.
     pub fn role(&self) -> &Role {
         &self.role
     }
@@ -204,41 +204,41 @@ impl Control {
         self.is_awaiting_seeds = is_awaiting;
     }
 
-    /// Replaces the wanted standing, and returns it. `Leaving` becomes `Left` after `drain`, or at once if the node owns nothing.
-    pub fn command(&mut self, cx: &mut Context<'_, Self>, standing: Standing, drain: Option<Duration>) -> Standing {
-        let owns = self.role.published.owns() || self.role.wanted == Standing::Leaving;
-        let standing = match standing {
-            Standing::Leaving if !owns || drain == Some(Duration::ZERO) => Standing::Left,
-            standing => standing,
+    /// Replaces the wanted status, and returns it. `Leaving` becomes `Left` after `drain`, or at once if the node owns nothing.
+    pub fn command(&mut self, cx: &mut Context<'_, Self>, status: RingStatus, drain: Option<Duration>) -> RingStatus {
+        let owns = self.role.published.owns() || self.role.wanted == RingStatus::Leaving;
+        let status = match status {
+            RingStatus::Leaving if !owns || drain == Some(Duration::ZERO) => RingStatus::Left,
+            status => status,
         };
-        let drain = drain.filter(|_| standing == Standing::Leaving).map(|duration| duration.min(MAX_DRAIN));
+        let drain = drain.filter(|_| status == RingStatus::Leaving).map(|duration| duration.min(MAX_DRAIN));
         match drain {
             Some(duration) => cx.set(Timer::Drained, duration),
             None => cx.cancel(Timer::Drained),
         }
-        (self.role.wanted, self.drain) = (standing, drain.map(|duration| (cx.wall, duration)));
+        (self.role.wanted, self.drain) = (status, drain.map(|duration| (cx.wall, duration)));
         (self.is_commanded, self.was_refused) = (true, false);
         if self.configured.is_some() {
             self.store(cx);
             self.is_blocked = true;
             cx.set(Timer::StoreTimeout, STORE_TIMEOUT);
         }
-        standing
+        status
     }
 
     fn store(&mut self, cx: &mut Context<'_, Self>) {
         let overridden = self.configured.filter(|configured| *configured != self.role.wanted);
-        let command = overridden.map(|configured| Command { configured, standing: self.role.wanted, drain: self.drain });
+        let command = overridden.map(|configured| Command { configured, status: self.role.wanted, drain: self.drain });
         self.storing = Some(cx.persist(vec![(COMMAND_KEY.to_vec(), command.as_ref().map(Command::encode))]));
         self.needs_store = false;
     }
 
-    /// Whether the node has discovered the cluster, or that there is none. It is then free to own slots.
+    /// Returns whether the node has discovered the cluster, or determined that there is none. It may then own slots.
     pub fn is_discovered(&self) -> bool {
         self.is_discovered
     }
 
-    /// Takes what the node knows of other members. Only needed until it [is discovered](Control::is_discovered).
+    /// Records the progress of discovery. Only needed until [`is_discovered`](Control::is_discovered) returns `true`.
     pub fn observe(&mut self, now: Time, discovery: Discovery) {
         let has_no_seeds = !self.is_awaiting_seeds && self.role.wanted.owns();
         self.is_discovered |= (has_no_seeds && self.is_commanded)
@@ -250,18 +250,18 @@ impl Control {
             };
     }
 
-    /// The standing to publish now, if any. The host reports the outcome to [`on_published`](Control::on_published).
-    pub fn next_standing(&self) -> Option<Standing> {
+    /// Returns the status to publish now, if any. The host reports the outcome to [`on_published`](Control::on_published).
+    pub fn next_status(&self) -> Option<RingStatus> {
         let is_withheld = self.role.wanted.owns() && !self.is_discovered;
-        let standing = if is_withheld { Standing::Joining } else { self.role.wanted };
-        let is_new = !self.has_published || standing != self.role.published;
-        (is_new && !self.is_blocked && !self.was_refused && !self.role.has_departed).then_some(standing)
+        let status = if is_withheld { RingStatus::Joining } else { self.role.wanted };
+        let is_new = !self.has_published || status != self.role.published;
+        (is_new && !self.is_blocked && !self.was_refused && !self.role.has_departed).then_some(status)
     }
 
-    /// Records that `standing` was published. `None` means that it was refused, and it is retried on the next tick.
-    pub fn on_published(&mut self, standing: Option<Standing>) {
-        match standing {
-            Some(standing) => (self.role.published, self.has_published) = (standing, true),
+    /// Records that `status` was published. `None` means that it was refused, and it is retried on the next tick.
+    pub fn on_published(&mut self, status: Option<RingStatus>) {
+        match status {
+            Some(status) => (self.role.published, self.has_published) = (status, true),
             None => self.was_refused = true,
         }
     }
@@ -271,12 +271,12 @@ impl Control {
         self.command(cx, self.role.published, None);
     }
 
-    /// Records that the node is leaving the cluster. Its standing no longer changes.
+    /// Records that the node is leaving the cluster. Its status no longer changes.
     pub fn on_departure(&mut self) {
         self.role.has_departed = true;
     }
 
-    /// Whether the periodic checks are due. Returns `true` once per tick.
+    /// Returns `true` once per tick, when the periodic checks are due.
     pub fn take_tick(&mut self) -> bool {
         std::mem::take(&mut self.is_tick_due)
     }
@@ -303,7 +303,7 @@ impl Protocol for Control {
         if let Some((start, duration)) = self.drain {
             // A clock that was set back extends the drain by its duration at most.
             match duration.saturating_sub(Duration::from_millis(cx.wall.0.saturating_sub(start.0))) {
-                Duration::ZERO => (self.role.wanted, self.drain, self.needs_store) = (Standing::Left, None, true),
+                Duration::ZERO => (self.role.wanted, self.drain, self.needs_store) = (RingStatus::Left, None, true),
                 remaining => cx.set(Timer::Drained, remaining),
             }
         }
@@ -325,12 +325,12 @@ impl Protocol for Control {
                 }
                 cx.set(Timer::Tick, TICK_INTERVAL);
             }
-            Timer::Drained => _ = self.command(cx, Standing::Left, None),
+            Timer::Drained => _ = self.command(cx, RingStatus::Left, None),
             Timer::StoreTimeout => self.is_blocked = false,
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         if self.storing.take_if(|storing| *storing == receipt).is_some() {
             // A failing disk must not keep an operator from draining the node. The write is retried on each tick.
             (self.is_blocked, self.needs_store) = (false, outcome.is_err());

@@ -1,4 +1,4 @@
-//! Who owns a key: a pure function of the members.
+//! Consistent hashing: maps each key to its owners as a pure function of the member set.
 //!
 //! ```
 //! use bruit_proto::PeerId;
@@ -8,26 +8,31 @@
 //! assert_eq!(ring.owner(slot("user-17")), Some(PeerId::named("web-3")));
 //! ```
 //!
-//! Nodes hear of changes in different orders, and nothing is voted on. So the ring may depend on nothing but the set of members, which
-//! rules out jump hashing (its members are numbered) and AnchorHash (it remembers who went when).
+//! Nodes receive membership updates in different orders, and there is no consensus. The ring must therefore depend only on the
+//! set of members. That rules out jump hashing, which numbers the members, and AnchorHash, which depends on
+//! the order of removals.
 //!
-//! 1. A key is in one of 16,384 [slots](slot), which all keep their number for ever.
-//! 2. Each pair of a slot and a member has a weight, a hash of both: rendezvous hashing (Thaler, Ravishankar 1998, "Using name-based
-//!    mappings to increase hit rates"). The heaviest would own the slot, but by chance some would own half as much again as others.
-//! 3. So **slots are given away from the heaviest pair of all to the lightest**, and who has a twentieth more than its share takes no
-//!    more. That is the one stable matching of slots and members (Gale, Shapley 1962, "College admissions and the stability of
-//!    marriage"), so it has no order of events in it, and few slots move when a member comes or goes.
-//! 4. Second and third owners follow by the same rule, in zones that the slot does not have yet. `docs/ring.md` has it all in a form
-//!    that other languages can compute, with test vectors.
+//! 1. Each key hashes to one of 16,384 [slots](slot). This mapping never changes.
+//! 2. Each (slot, member) pair has a weight, a hash of both: rendezvous hashing (Thaler, Ravishankar 1998, "Using name-based
+//!    mappings to increase hit rates"). If the heaviest member always won, some members would own 50% more slots than others.
+//! 3. Instead, **pairs are assigned from the heaviest to the lightest**, and a member that is 5% above its fair share gets no
+//!    more slots. The result is the unique stable matching of slots and members (Gale, Shapley 1962, "College admissions and the
+//!    stability of marriage"). It is independent of history, and few slots move when a member joins or leaves.
+//! 4. Second and third owners are chosen by the same rule, from zones that the slot does not use yet.
+//!
+//! `docs/ring.md` specifies the algorithm for implementations in other languages, with test vectors.
 
 pub mod agreement;
 mod assign;
+mod candidates;
 pub mod control;
-mod heavy;
+mod deprecated;
 mod moves;
 mod ring;
-mod standing;
+mod status;
 
+#[allow(deprecated)]
+pub use deprecated::{EVEN, Standing, Unknown};
 pub use moves::Move;
-pub use ring::{EVEN, Ring, SLOTS, TooMany, slot};
-pub use standing::{Standing, Unknown};
+pub use ring::{BALANCED_OWNERS, Ring, SLOTS, TooMany, slot};
+pub use status::{RingStatus, UnknownStatus};

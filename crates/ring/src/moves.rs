@@ -1,19 +1,19 @@
 use crate::ring::{Ring, SLOTS};
 use bruit_proto::PeerId;
 
-/// A slot that another member owns from now on.
+/// The assignment of a slot to a new owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// Which.
+    /// The slot number.
     pub slot: u16,
-    /// Whose place is taken; the first owner where nobody gives up the slot; nobody if the ring was empty.
+    /// The owner that is replaced, or the previous first owner if no owner is removed. `None` if the ring was empty.
     pub from: Option<PeerId>,
-    /// Who owns it now.
+    /// The new owner.
     pub to: PeerId,
 }
 
 impl Ring {
-    /// What changes from this ring to the next, if each slot has that many owners: one move for each owner that is new to a slot.
+    /// Returns the changes from this ring to `next`, with `owners` owners per slot: one move for each new owner of a slot.
     pub fn moves<'a>(&'a self, next: &'a Ring, owners: usize) -> impl Iterator<Item = Move> + 'a {
         let list = move |ring: &Ring, slot| ring.owners(slot).take(owners).collect::<Vec<_>>();
         (0..SLOTS).flat_map(move |slot| {

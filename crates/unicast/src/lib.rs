@@ -1,103 +1,105 @@
-//! A message to one member: delivered at most once, and acknowledged.
+//! Direct messages between members, acknowledged and delivered at most once.
 //!
 //! ```text
-//!   send ── a stream of its own: Letter ──> Event::Came ──> the receiver takes it, or has no room
-//!   Event::Done <──────────────── Ack ───── answer
+//!   send ── DirectMessage, on a new stream ──> Event::Came ──> the receiver accepts or refuses it
+//!   Event::Done <──────────────── Ack ──────── acknowledge
 //! ```
 //!
-//! The stream repairs losses, so nothing is sent twice and a receiver remembers nothing. Letters that are under way at the same time
-//! may overtake each other.
+//! The stream retransmits lost data, so a message is never sent twice and the receiver needs no deduplication state. Messages
+//! that are in flight at the same time may arrive out of order.
 
+mod deprecated;
 mod message;
 
-pub use message::{Letter, Message};
+#[allow(deprecated)]
+pub use deprecated::{DEADLINE, Letter};
+pub use message::{DirectMessage, Message};
 
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Protocol, StreamId, StreamNews};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, Protocol, StreamEvent, StreamId};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
 
-/// A letter is acknowledged within this: TCP has sent a lost dial three times by then.
-pub const DEADLINE: Duration = Duration::from_secs(5);
-/// Letters of one node that are under way: a quarter of the streams that it may open, and 2 MiB.
+/// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to connect.
+pub const ACK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The maximum number of messages that a node has in flight: a quarter of the streams that it may open, and up to 2 MiB.
 pub const MAX_PENDING: usize = 64;
 
-/// Why a letter was not acknowledged. Only after [`Unanswered`](Undelivered::Unanswered) may it have been delivered.
+/// The reason why a message was not acknowledged. It may still have been delivered only if the reason is
+/// [`Unanswered`](Undelivered::Unanswered).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Undelivered {
-    /// Its payload has this many bytes, more than [`Letter::MAX`].
+    /// The payload's size in bytes, which exceeds [`DirectMessage::MAX`].
     TooLarge(usize),
-    /// The receiver is no live member.
+    /// The receiver is not a live member.
     NotLive,
-    /// [`MAX_PENDING`] others are under way.
+    /// [`MAX_PENDING`] other messages are in flight.
     Busy,
-    /// The receiver does not read letters, or is too far behind.
+    /// The receiver has no open inbox, or its inbox is full.
     Refused,
-    /// The receiver cannot be reached, has not answered within [`DEADLINE`], or does not know this protocol.
+    /// The receiver is unreachable, did not respond within [`ACK_TIMEOUT`], or does not support this protocol.
     Unanswered,
 }
 
 impl fmt::Display for Undelivered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Undelivered::TooLarge(size) => write!(f, "a message of {size} bytes; send at most {}", Letter::MAX),
+            Undelivered::TooLarge(size) => write!(f, "message is too large: {size} bytes; send at most {}", DirectMessage::MAX),
             Undelivered::NotLive => f.write_str("no live member has this name"),
-            Undelivered::Busy => write!(f, "{MAX_PENDING} messages are under way; wait for one of them"),
-            Undelivered::Refused => f.write_str("the member has no inbox open, or a full one"),
-            Undelivered::Unanswered => {
-                f.write_str("no acknowledgement: the member cannot be reached, or is of an earlier version")
-            }
+            Undelivered::Busy => write!(f, "too many messages in flight (limit {MAX_PENDING}); wait for one to complete"),
+            Undelivered::Refused => f.write_str("message refused: the member has no open inbox, or its inbox is full"),
+            Undelivered::Unanswered => f.write_str("no acknowledgement: the member is unreachable or runs an older version"),
         }
     }
 }
 
 impl std::error::Error for Undelivered {}
 
-/// What it tells.
+/// An event emitted by [`Unicast`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A letter came on this stream, from this member, who waits for the [answer](Unicast::answer).
-    Came(StreamId, PeerId, Letter),
-    /// What became of a letter that was [sent](Unicast::send); once for each.
+    /// A message arrived on this stream from this member. The sender waits for a call of [`Unicast::acknowledge`].
+    Came(StreamId, PeerId, DirectMessage),
+    /// The outcome of a call of [`Unicast::send`], emitted once for each message.
     Done(StreamId, Result<(), Undelivered>),
 }
 
-/// One node's letters.
+/// The direct message protocol of one node.
 #[derive(Debug, Default)]
 pub struct Unicast {
-    /// Those whose streams are not open yet.
-    unsent: Vec<(StreamId, Letter)>,
+    /// The messages whose streams are still connecting.
+    unsent: Vec<(StreamId, DirectMessage)>,
     pending: BTreeSet<StreamId>,
 }
 
 impl Unicast {
-    /// Sends a letter; the id by which [`Event::Done`] names it.
+    /// Sends a message and returns the id under which [`Event::Done`] reports the outcome.
     ///
     /// # Errors
-    /// [`Undelivered`] if it is too large, for no live peer, or one too many; nothing was sent.
-    pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, letter: Letter) -> Result<StreamId, Undelivered> {
-        letter.check()?;
+    /// [`Undelivered`] if the message is too large, `to` is not a live peer, or too many are in flight. Nothing is sent then.
+    pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, message: DirectMessage) -> Result<StreamId, Undelivered> {
+        message.check()?;
         if !cx.peers.contains(to) {
             return Err(Undelivered::NotLive);
         }
         if self.pending.len() == MAX_PENDING {
             return Err(Undelivered::Busy);
         }
-        let stream = cx.open(to, Class::Ask, DEADLINE);
+        let stream = cx.open(to, Class::Ask, ACK_TIMEOUT);
         self.pending.insert(stream);
-        self.unsent.push((stream, letter));
+        self.unsent.push((stream, message));
         Ok(stream)
     }
 
-    /// Tells the sender of a letter that [came](Event::Came) whether it was taken.
-    pub fn answer(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
-        // The sender of a stream that is over knows that by itself.
+    /// Replies to a [received](Event::Came) message, reporting whether it was accepted.
+    pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
+        // If the stream has already closed, the sender detects that on its side.
         _ = cx.write(stream, Message::Ack { taken });
         cx.close(stream);
     }
 
-    /// How many letters are under way.
+    /// Returns the number of messages in flight.
     pub fn pending(&self) -> usize {
         self.pending.len()
     }
@@ -119,8 +121,8 @@ impl Protocol for Unicast {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "letters go by stream") };
         match (message, from.peer) {
-            // It may have joined a moment ago: who is not of the cluster, the node's label and keys keep out.
-            (Message::Letter(letter), Some(peer)) => return cx.notify(Event::Came(stream, peer, letter)),
+            // The sender may have just joined, so membership is not checked. The cluster label and keys exclude outsiders.
+            (Message::Letter(direct), Some(peer)) => return cx.notify(Event::Came(stream, peer, direct)),
             (Message::Letter(_), None) => cx.reject(from, "a letter without a sender"),
             (Message::Ack { taken }, _) => self.finish(cx, stream, if taken { Ok(()) } else { Err(Undelivered::Refused) }),
         }
@@ -131,16 +133,16 @@ impl Protocol for Unicast {
         match timer {}
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, news: StreamNews) {
-        let unsent = self.unsent.extract_if(.., |(of, _)| *of == stream).next();
-        match (news, unsent) {
-            (StreamNews::Opened, Some((_, letter))) => {
-                // The largest fits into an empty stream.
-                _ = cx.write(stream, Message::Letter(letter));
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        let unsent = self.unsent.extract_if(.., |(id, _)| *id == stream).next();
+        match (event, unsent) {
+            (StreamEvent::Opened, Some((_, direct))) => {
+                // The write cannot fail: the largest message fits in an empty stream buffer.
+                _ = cx.write(stream, Message::Letter(direct));
                 cx.close(stream);
             }
-            (StreamNews::Opened, None) => {}
-            (StreamNews::Closed(_), _) => self.finish(cx, stream, Err(Undelivered::Unanswered)),
+            (StreamEvent::Opened, None) => {}
+            (StreamEvent::Closed(_), _) => self.finish(cx, stream, Err(Undelivered::Unanswered)),
         }
     }
 }

@@ -1,48 +1,48 @@
 use crate::Undelivered;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_bytes};
 
-/// What one member sends another.
+/// An application message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Letter {
-    /// For which of the receiver's inboxes it is.
+pub struct DirectMessage {
+    /// The number of the receiver's inbox.
     pub port: u8,
-    /// Any bytes, at most [`Letter::MAX`].
+    /// The payload, of at most [`DirectMessage::MAX`] bytes.
     pub payload: Vec<u8>,
 }
 
-impl Letter {
-    /// The most bytes of a payload: half of what a stream buffers.
+impl DirectMessage {
+    /// The maximum payload size in bytes: half of a stream's buffer.
     pub const MAX: usize = 32 * 1024;
 
-    /// Checks its bound.
+    /// Checks the payload size.
     ///
     /// # Errors
-    /// [`Undelivered::TooLarge`].
+    /// [`Undelivered::TooLarge`] if the payload exceeds [`DirectMessage::MAX`].
     pub fn check(&self) -> Result<(), Undelivered> {
-        if self.payload.len() > Letter::MAX { Err(Undelivered::TooLarge(self.payload.len())) } else { Ok(()) }
+        if self.payload.len() > DirectMessage::MAX { Err(Undelivered::TooLarge(self.payload.len())) } else { Ok(()) }
     }
 }
 
-/// What copies of [`Unicast`](crate::Unicast) say to each other.
+/// A wire message of [`Unicast`](crate::Unicast).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Tag 118, the port, the payload's length as a varint, the payload.
-    Letter(Letter),
-    /// Tag 119, then 1 or 0.
+    /// A direct message. Encoded as tag 118, the port, the payload's length as a varint, and the payload.
+    Letter(DirectMessage),
+    /// The receiver's reply. Encoded as tag 119, then 1 if accepted or 0 if refused.
     Ack {
-        /// Whether the letter is in an inbox.
+        /// Whether the message was placed in an inbox.
         taken: bool,
     },
 }
 
-const LETTER: u8 = 118;
+const DIRECT_MESSAGE: u8 = 118;
 const ACK: u8 = 119;
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Letter(Letter { port, payload }) => {
-                out.extend([LETTER, *port]);
+            Message::Letter(DirectMessage { port, payload }) => {
+                out.extend([DIRECT_MESSAGE, *port]);
                 put_bytes(out, payload);
             }
             Message::Ack { taken } => out.extend([ACK, u8::from(*taken)]),
@@ -51,7 +51,9 @@ impl Wire for Message {
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         match input.u8()? {
-            LETTER => Ok(Message::Letter(Letter { port: input.u8()?, payload: input.bytes(Letter::MAX)?.into() })),
+            DIRECT_MESSAGE => {
+                Ok(Message::Letter(DirectMessage { port: input.u8()?, payload: input.bytes(DirectMessage::MAX)?.into() }))
+            }
             ACK => match input.u8()? {
                 taken @ 0..=1 => Ok(Message::Ack { taken: taken == 1 }),
                 _ => Err(Malformed("neither taken nor refused")),
@@ -71,7 +73,7 @@ impl Notation for Message {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Message::Letter(Letter { port, payload }) => format!("letter to port {port}, {} B", payload.len()),
+            Message::Letter(DirectMessage { port, payload }) => format!("letter to port {port}, {} B", payload.len()),
             Message::Ack { taken } => if *taken { "taken" } else { "refused" }.into(),
         }
     }

@@ -1,7 +1,7 @@
-//! Members compare their rings.
+//! Tests of the comparison of rings between members.
 
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::{Agreement, Difference, Message, OnCrash, Version};
@@ -10,7 +10,7 @@ const OURS: Version = Version { slots: SLOTS, on_crash: OnCrash::Move, hash: 7 }
 const LONG: Duration = Duration::from_secs(5);
 
 #[test]
-fn a_difference_is_named_once_it_has_lasted_and_until_it_ends() {
+fn persistent_difference_is_reported_until_it_is_resolved() {
     for (theirs, difference) in [
         (Version { hash: 8, ..OURS }, Difference::Owners),
         (Version { on_crash: OnCrash::Hold, ..OURS }, Difference::OnCrash),
@@ -19,7 +19,7 @@ fn a_difference_is_named_once_it_has_lasted_and_until_it_ends() {
         let mut net = Harness::new(2, 1, Links::default(), |_| Agreement::default());
         net.turn(1, |node, _| node.set(OURS, [PeerId(2)]));
         net.turn(2, |node, _| node.set(theirs, [PeerId(1)]));
-        net.turn(2, |node, cx| node.ask(cx, PeerId(1)));
+        net.turn(2, |node, cx| node.request_version(cx, PeerId(1)));
         net.run(LONG / 2);
         assert_eq!(net.site(1).differing(LONG), None);
         net.run(LONG);
@@ -31,16 +31,16 @@ fn a_difference_is_named_once_it_has_lasted_and_until_it_ends() {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let samples = [true, false].map(|asks| Message { version: OURS, asks });
     round_trips(&samples);
-    reads_alike(&samples);
-    Subject {
+    corrupted_round_trips(&samples);
+    ConformanceTest {
         ids: (1..=3).map(PeerId).collect(),
         make: &|_| Agreement::default(),
         greet: &|site, node: &mut Agreement, cx: &mut Context<'_, Agreement>| {
             node.set(Version { hash: site.into(), ..OURS }, (1..=3).map(PeerId));
-            node.ask(cx, PeerId(u64::from(site % 3 + 1)));
+            node.request_version(cx, PeerId(u64::from(site % 3 + 1)));
         },
         arbitrary: &|rng| corrupted(&samples, rng),
         timers: 1,

@@ -1,8 +1,8 @@
-//! The precedence between stored commands and the configured standing.
+//! The precedence between stored commands and the configured status.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, Restored};
-use bruit_ring::Standing::{Joining, Left, Ready};
+use bruit_ring::RingStatus::{Joining, Left, Ready};
 use bruit_ring::control::Control;
 
 #[test]
@@ -23,8 +23,8 @@ fn a_command_takes_effect_only_after_it_is_stored() {
     let mut net = Harness::new(1, 1, Links::default(), |_| Control::new(Some(Ready), &Restored::default()));
     net.turn(1, |control, cx| {
         control.command(cx, Left, None);
-        assert_eq!(control.next_standing(), None);
+        assert_eq!(control.next_status(), None);
     });
     net.run(Duration::from_secs(2));
-    assert_eq!(net.site(1).next_standing(), Some(Left));
+    assert_eq!(net.site(1).next_status(), Some(Left));
 }

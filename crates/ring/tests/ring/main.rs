@@ -1,6 +1,6 @@
 //! Integration tests of `bruit-ring`.
 
 mod agreement;
+mod assignment;
 mod control;
-mod rule;
 mod vectors;

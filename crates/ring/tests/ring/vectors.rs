@@ -1,4 +1,4 @@
-//! The vectors of `docs/ring.md`, for whoever computes the ring in another language.
+//! Checks the test vectors that `docs/ring.md` provides for implementations in other languages.
 
 use bruit_proto::PeerId;
 use bruit_ring::{Ring, slot};
@@ -6,7 +6,7 @@ use bruit_ring::{Ring, slot};
 const NODES: [(&str, &str); 4] = [("n1", "a"), ("n2", "b"), ("n3", "b"), ("n4", "c")];
 
 #[test]
-fn the_page_shows_the_ring_as_it_is() {
+fn documented_vectors_match_the_ring() {
     let ring = Ring::new(NODES.map(|(name, zone)| (PeerId::named(name), zone))).unwrap();
     let name = |id| NODES.iter().find(|node| PeerId::named(node.0) == id).unwrap().0;
     let row = |key: &str| {
