@@ -104,14 +104,6 @@ impl Verdict {
         }
     }
 
-    /// Removes the violations of a rule that is known to fail, and counts them under a name of their own.
-    pub(crate) fn tolerating(mut self, rule: Option<Rule>) -> Verdict {
-        if let Some(violations) = rule.and_then(|rule| self.violations.remove(&rule)) {
-            self.checks.add("known-failures", violations.len() as u64);
-        }
-        self
-    }
-
     /// One paragraph for each violated rule.
     pub(crate) fn describe(&self) -> Vec<String> {
         let paragraph = |(rule, violations): (&Rule, &BTreeMap<_, String>)| {

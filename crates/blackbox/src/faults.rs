@@ -296,7 +296,7 @@ impl<'a> Nemesis<'a> {
         self.cx.suspend_clients();
         self.workloads.iter().for_each(|workload| workload.settle(self.cx, is_last));
         self.check_processes()?;
-        if self.cx.history.inspect(|history| check::run(history).tolerating(self.cx.known_failure).violations.is_empty()) {
+        if self.cx.history.inspect(|history| check::run(history).violations.is_empty()) {
             Ok(())
         } else {
             Err(Interrupt::Violation)

@@ -1,6 +1,5 @@
 //! The command line.
 
-use crate::check::Rule;
 use crate::selection::{Feature, Selection};
 use crate::{plan, sandbox};
 use clap::builder::PossibleValuesParser;
@@ -31,8 +30,6 @@ pub(crate) struct Options {
     pub(crate) bruit: PathBuf,
     pub(crate) seed: u64,
     pub(crate) selection: Selection,
-    /// A rule whose violations are counted, but fail no round.
-    pub(crate) known_failure: Option<Rule>,
     /// Set if the machine cannot simulate power cuts.
     pub(crate) skip_power_cuts: bool,
     /// The time after which no further episode starts.
@@ -61,7 +58,6 @@ impl Options {
         Options {
             mode,
             selection,
-            known_failure: matches.contains_id("known-failure").then_some(Rule::EventLoss),
             skip_power_cuts: matches.get_flag("skip-power-cuts"),
             bruit: matches.remove_one("bruit").expect("required"),
             seed: matches.remove_one("seed").expect("has a default"),
@@ -100,7 +96,6 @@ fn command() -> Command {
             option("episodes", "NAME,...", "Run only these kinds of episode")
                 .value_delimiter(',')
                 .value_parser(PossibleValuesParser::new(plan::episode_names())),
-            option("known-failure", "RULE", "Count violations of this rule without failing").value_parser(["event-loss"]),
             option("for", "TIME", "Start no episode after this time, such as 2m").value_parser(humantime::parse_duration),
             option("rounds", "N", "Run at most this many rounds [default: 1 without --for]").value_parser(positive()),
             option("jobs", "N", "Rounds that run at the same time").default_value("1").value_parser(positive()),

@@ -29,7 +29,7 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     }
     let cluster = Cluster::create(&options.bruit, plan.layout)?;
     let began = SystemTime::now();
-    let cx = Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes), options.known_failure);
+    let cx = Context::new(plan.layout, Client::new(&options.bruit), Recorder::new(plan.layout.nodes));
     let workloads = workload::create(&options.selection.workloads, &plan.layout)?;
     let mut nemesis = Nemesis::new(cluster, &cx, &workloads, rng.fork());
 
@@ -64,7 +64,7 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     drop(nemesis);
 
     let history = cx.history.into_history();
-    let verdict = check::run(&history).tolerating(options.known_failure);
+    let verdict = check::run(&history);
     if outcome.is_err() || !verdict.violations.is_empty() {
         let dir = artifact_dir(options, options.seed);
         let history = format!("time 0 is {}\n{history}", humantime::format_rfc3339_millis(began));

@@ -39,7 +39,6 @@ pub(crate) fn launcher(options: &Options, mode: &str) -> Result<Command> {
     launcher.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     launcher.arg(std::env::current_exe().context("cannot locate this program")?).args(["--sandboxed", mode]);
     launcher.arg("--bruit").arg(&options.bruit).arg("--out").arg(&options.out).args(options.selection.arguments());
-    launcher.args(options.known_failure.map(|_| "--known-failure=event-loss"));
     launcher.args(options.skip_power_cuts.then_some("--skip-power-cuts"));
     // In its own process group, so that Ctrl-C does not reach the agents, whose exits would be reported as crashes.
     launcher.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());

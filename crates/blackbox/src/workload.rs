@@ -89,8 +89,6 @@ pub(crate) struct Context {
     pub(crate) layout: Layout,
     pub(crate) client: Client,
     pub(crate) history: Recorder,
-    /// A rule whose violations do not fail the round.
-    pub(crate) known_failure: Option<crate::check::Rule>,
     gate: Mutex<Gate>,
     gate_changed: Condvar,
 }
@@ -105,8 +103,8 @@ struct Gate {
 }
 
 impl Context {
-    pub(crate) fn new(layout: Layout, client: Client, history: Recorder, known_failure: Option<crate::check::Rule>) -> Context {
-        Context { layout, client, history, known_failure, gate: Mutex::default(), gate_changed: Condvar::new() }
+    pub(crate) fn new(layout: Layout, client: Client, history: Recorder) -> Context {
+        Context { layout, client, history, gate: Mutex::default(), gate_changed: Condvar::new() }
     }
 
     /// Runs an operation once the clients are not suspended. Returns false, without running it, if the round is over.

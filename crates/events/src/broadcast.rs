@@ -92,7 +92,9 @@ impl<S: Spread> Events<S> {
     pub(crate) fn has_joined(&mut self, cx: &mut Context<'_, Self>) {
         if !std::mem::replace(&mut self.joined, true) {
             self.store.losses.join(self.clock.now());
-            self.record_first_join(cx);
+            if !self.has_join_marker() {
+                self.record_join(cx);
+            }
         }
         if !self.held.is_empty() {
             cx.cancel(Timer::Release);

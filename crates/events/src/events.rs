@@ -3,6 +3,7 @@ use crate::config::Config;
 use crate::counters::Counters;
 use crate::cover::Cover;
 use crate::id::{EventId, Stamp};
+use crate::loss_detection::LossDetection;
 use crate::message::{Message, Trace};
 use crate::persistence::Persistence;
 use crate::session::{self, RepairSessions};
@@ -88,8 +89,7 @@ pub struct Events<S: Spread = Way> {
     pub(crate) held: Vec<UserEvent>,
     /// Whether some digest was equal since the last session of ours: what differs now is new.
     pub(crate) agreed: bool,
-    /// Whether events may have been lost in a restart or below the floor of a peer, and have not been counted yet.
-    pub(crate) suspects_loss: bool,
+    pub(crate) loss_detection: LossDetection,
     pub(crate) sessions: RepairSessions,
     pub(crate) kept: Option<Box<Persistence>>,
 }
@@ -132,7 +132,7 @@ impl<S: Spread> Events<S> {
             joined: false,
             held: Vec::new(),
             agreed: false,
-            suspects_loss: false,
+            loss_detection: LossDetection::default(),
             sessions: session::sessions(me, &config),
             kept: None,
             config,
@@ -176,9 +176,6 @@ impl<S: Spread> Events<S> {
 
     /// The number of events that were sent while this node was a member, and that its peers no longer had when it could have
     /// received them. With a disk that includes the time between two processes.
-    ///
-    /// This is a lower bound: a missing event is not noticed if another event has the same Lamport time and this node has not
-    /// received both an earlier and a later event of the same sending process.
     pub fn missed(&self) -> u64 {
         self.store.losses.count()
     }
@@ -197,7 +194,12 @@ impl<S: Spread> Events<S> {
         let timely = young || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
         let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, heard: cx.now, timely });
         match seen {
-            Seen::Old => self.counters.old += 1,
+            Seen::Old => {
+                self.counters.old += 1;
+                if timely {
+                    self.on_late_event(cx, event.stamp);
+                }
+            }
             Seen::Again => {
                 self.counters.duplicates += 1;
                 self.spread.again(event.stamp, arrival.via, cx.peers.cluster_size());

@@ -14,8 +14,6 @@ const PUSH_BYTES: usize = UserEvent::MAX_SIZE + 7;
 const PUSH_LOOK: usize = 64;
 /// While news never pauses, a digest that differs so long after the first one, or after the last conversation, is worth another.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// After this long without a new event, what is missing both here and at a peer is no longer in flight.
-const LOSS_GRACE: Duration = Duration::from_secs(1);
 
 impl<S: Spread> Events<S> {
     /// A digest came on a packet. A mismatch while news is on its way is nothing; one that stays is a gap, here or there.
@@ -29,7 +27,7 @@ impl<S: Spread> Events<S> {
                 (self.differing_since, self.differing_from) = (None, None);
             }
             self.agreed = true;
-            self.count_suspected_losses(cx);
+            self.detect_losses(cx);
             if self.check.equal(cx.peers, self.me, peer) {
                 cx.cancel(Timer::Check);
                 self.settle(cx);
@@ -52,15 +50,6 @@ impl<S: Spread> Events<S> {
         if self.differing > 1 || lasts || !self.joined {
             self.ask(cx, peer);
         }
-    }
-
-    /// Called when a peer has the same events, so that repair has nothing more to fetch.
-    fn count_suspected_losses(&mut self, cx: &mut Context<'_, Self>) {
-        if self.suspects_loss && self.news.is_some_and(|news| cx.now.since(news) >= LOSS_GRACE) {
-            self.suspects_loss = false;
-            self.store.count_gaps_as_lost();
-        }
-        self.record_losses(cx);
     }
 
     /// Whether a difference is no longer explained by news that is on its way.

@@ -44,6 +44,8 @@ mod events;
 mod gaps;
 mod id;
 mod infection;
+mod ledger;
+mod loss_detection;
 mod losses;
 mod message;
 mod notation;

@@ -1,51 +1,74 @@
 //! Counts the events that this node should have received and no longer can.
 //!
-//! Received events are examined in the order of their stamps, once no earlier event is expected any more. Two kinds of evidence
-//! show that an event is missing between them:
+//! Events are examined in the order of their stamps, once no earlier event is expected any more. Two kinds of evidence show that
+//! an event is missing:
 //!
-//! * **A skipped Lamport time.** Clocks advance by one per event, so every time up to the cluster's clock belongs to at least one
-//!   event. This finds a loss whichever node sent the event, but counts concurrent events with the same time as one.
-//! * **A skipped serial.** A process numbers its events consecutively. This finds concurrent events too, but only between two
-//!   received events of the same process.
+//! * **A skipped serial.** A process numbers its events consecutively, and peers report the first and last serial of each process
+//!   from their [`Ledger`]. This gives an exact count.
+//! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one event. This finds events that are in
+//!   no peer's ledger, as among earlier releases, but counts concurrent events with the same time as one.
 //!
 //! An event for which there is evidence of both kinds is counted once.
 
+use crate::config::Config;
 use crate::id::Stamp;
-use bruit_proto::{PeerId, mutant};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use crate::ledger::{Gap, Ledger, Run};
+use bruit_proto::mutant;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Origins whose serials are tracked: as many as a window holds events, about 100 kB.
-const MAX_ORIGINS: usize = 4_096;
-/// The largest gap between two serials of one process. The next process starts at a random serial, which is mistaken for a gap
-/// once in 65,536 restarts.
-const MAX_GAP: u32 = 1 << 16;
 /// Ranges of skipped Lamport times that are remembered, 64 kB.
 const MAX_RANGES: usize = 4_096;
+/// Stamps that wait to be examined: a restored window, and as many reported ones.
+const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
+
+/// How this node knows of an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// This or an earlier process received it.
+    Received,
+    /// A peer reported that it exists.
+    Reported,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     count: u64,
-    /// The Lamport time up to which events have been examined. `None` until the node has joined.
-    examined: Option<u64>,
-    /// The last examined event of each origin.
-    latest: BTreeMap<PeerId, Stamp>,
+    joined: bool,
+    /// Events up to this Lamport time are not counted: they precede the join, or an earlier process has counted them.
+    baseline: u64,
+    /// The Lamport time up to which events have been examined.
+    examined: u64,
+    /// The events that need no more counting: received, counted as lost, or below the baseline.
+    ledger: Ledger,
+    /// Known events that are not in the window and have not been examined.
+    pending: BTreeMap<Stamp, Evidence>,
     /// Skipped Lamport times that were counted and not yet attributed to an origin, in ascending order.
-    unattributed: VecDeque<Range<u64>>,
-    /// Events that an earlier process received and did not examine.
-    restored: BTreeSet<Stamp>,
+    unattributed: Vec<Range<u64>>,
+    /// Reported events that entered the ledger since [`take_reported`](Losses::take_reported) was last called.
+    reported: Vec<Stamp>,
 }
 
 impl Losses {
     /// Continues after an earlier process, which had examined everything up to a Lamport time.
-    pub(crate) fn resume(&mut self, examined: u64, received: impl Iterator<Item = Stamp>) {
-        self.examined = Some(examined);
-        self.restored = received.filter(|stamp| stamp.ltime > examined).collect();
+    pub(crate) fn resume(&mut self, examined: u64, known: impl Iterator<Item = (Stamp, Evidence)>) {
+        self.join(examined);
+        self.pending = known.collect();
+        self.examine_pending(|stamp| stamp.ltime <= examined);
+        self.reported.clear();
     }
 
-    /// The node has joined with this clock. Earlier events are not counted.
+    /// Starts counting at the clock with which the node joined. Only the first call has an effect.
     pub(crate) fn join(&mut self, clock: u64) {
-        self.examined.get_or_insert(clock);
+        if !std::mem::replace(&mut self.joined, true) {
+            self.ignore_up_to(clock);
+        }
+    }
+
+    /// Excludes all events up to a Lamport time from the count.
+    pub(crate) fn ignore_up_to(&mut self, ltime: u64) {
+        self.baseline = self.baseline.max(ltime);
+        self.examined = self.examined.max(ltime);
     }
 
     pub(crate) fn count(&self) -> u64 {
@@ -53,64 +76,106 @@ impl Losses {
     }
 
     pub(crate) fn examined(&self) -> u64 {
-        self.examined.unwrap_or(0)
+        self.examined
+    }
+
+    /// Returns the ledger to report to peers. It includes what an earlier process received, which the window no longer holds.
+    pub(crate) fn ledger(&self) -> Ledger {
+        let mut ledger = self.ledger.clone();
+        for (stamp, _) in self.pending.iter().filter(|(_, evidence)| **evidence == Evidence::Received) {
+            ledger.insert(*stamp);
+        }
+        ledger
+    }
+
+    pub(crate) fn take_reported(&mut self) -> Vec<Stamp> {
+        std::mem::take(&mut self.reported)
+    }
+
+    /// Notes a peer's run, except for the ends that are in the window. Returns whether it shows a loss that was not known.
+    pub(crate) fn report(&mut self, run: Run, is_in_window: impl Fn(&Stamp) -> bool) -> bool {
+        if !self.joined || run.last.ltime <= self.baseline {
+            self.account(run.last, Evidence::Reported);
+            return false;
+        }
+        // The start of a run that spans the baseline does not show how many of its events came after the baseline.
+        let ends = [run.first, run.last].into_iter().filter(|stamp| stamp.ltime > self.baseline && !is_in_window(stamp));
+        let known = self.pending.len();
+        for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(MAX_PENDING.saturating_sub(known)) {
+            self.pending.entry(stamp).or_insert(Evidence::Reported);
+        }
+        self.pending.len() > known
     }
 
     /// Counts the events that are missing before a received one, unless it was sent before this node joined. Examining an event
     /// again has no effect.
     pub(crate) fn examine(&mut self, stamp: Stamp, sent_to_member: bool) {
-        while let Some(earlier) = self.restored.first().copied().filter(|earlier| *earlier <= stamp) {
-            self.restored.pop_first();
-            self.count_before(earlier);
+        if !sent_to_member {
+            self.ignore_up_to(stamp.ltime);
         }
-        if sent_to_member {
-            self.count_before(stamp);
-        } else {
-            self.examined = self.examined.max(Some(stamp.ltime));
+        self.pending.remove(&stamp);
+        self.examine_pending(|pending| *pending < stamp);
+        self.account(stamp, Evidence::Received);
+    }
+
+    /// Examines the pending events in order, for as long as they are due.
+    pub(crate) fn examine_pending(&mut self, is_due: impl Fn(&Stamp) -> bool) {
+        while let Some(entry) = self.pending.first_entry().filter(|entry| is_due(entry.key())) {
+            let (stamp, evidence) = entry.remove_entry();
+            self.account(stamp, evidence);
         }
     }
 
-    fn count_before(&mut self, stamp: Stamp) {
-        let skipped = self.examined.map_or(stamp.ltime, |examined| examined + 1)..stamp.ltime;
-        self.examined = self.examined.max(Some(stamp.ltime));
+    /// Adds an event to the ledger and counts the losses that this reveals.
+    fn account(&mut self, stamp: Stamp, evidence: Evidence) {
+        let Some(gap) = self.ledger.insert(stamp) else { return };
+        let is_lost = evidence == Evidence::Reported;
+        if is_lost {
+            self.reported.push(stamp);
+        }
+        if self.joined {
+            self.count_skipped_times(stamp.ltime + u64::from(is_lost));
+            if is_lost {
+                self.count_gap(Gap { events: 1, times: stamp.ltime..stamp.ltime + 1 });
+            }
+            self.count_gap(gap);
+        }
+        self.examined = self.examined.max(stamp.ltime);
+        if let Some(forgotten) = self.ledger.shrink() {
+            self.ignore_up_to(forgotten);
+        }
+    }
+
+    /// Counts one loss for each Lamport time that has not been examined, up to `end` exclusive.
+    fn count_skipped_times(&mut self, end: u64) {
+        let skipped = self.examined + 1..end;
         if !skipped.is_empty() && !mutant("skipped Lamport times not counted") {
             self.count = self.count.saturating_add(skipped.end - skipped.start);
-            if self.unattributed.len() == MAX_RANGES {
-                self.forget_origins();
+            self.unattributed.push(skipped);
+            // Serials that explain the dropped ranges must not be counted again.
+            let excess = self.unattributed.len().saturating_sub(MAX_RANGES);
+            if let Some(dropped) = self.unattributed.drain(..excess).next_back() {
+                self.baseline = self.baseline.max(dropped.end - 1);
             }
-            self.unattributed.push_back(skipped);
         }
-        let previous = self.latest.get(&stamp.id.origin).copied();
-        match previous {
-            Some(previous) if previous >= stamp => return,
-            Some(previous) => {
-                let gap = stamp.id.serial.wrapping_sub(previous.id.serial).wrapping_sub(1);
-                if (1..MAX_GAP).contains(&gap) {
-                    let uncounted = self.attribute(gap.into(), previous.ltime + 1..stamp.ltime);
-                    self.count = self.count.saturating_add(uncounted);
-                }
-            }
-            None if self.latest.len() == MAX_ORIGINS => self.forget_origins(),
-            None => {}
-        }
-        self.latest.insert(stamp.id.origin, stamp);
     }
 
-    /// Matches missing events of one origin with skipped times in `times`, earliest first. Returns how many are left over.
-    fn attribute(&mut self, mut events: u64, times: Range<u64>) -> u64 {
-        for range in self.unattributed.iter_mut().filter(|range| range.start >= times.start && range.end <= times.end) {
-            let matched = events.min(range.end - range.start);
-            range.start += matched;
+    /// Counts the lost events of one process, except for those that skipped Lamport times already stand for.
+    fn count_gap(&mut self, gap: Gap) {
+        let times = gap.times.start.max(self.baseline + 1)..gap.times.end;
+        let mut events = gap.events.min(times.end.saturating_sub(times.start));
+        if events == 0 {
+            return;
+        }
+        // Gaps arrive in the order of their ends, so matching the earliest times leaves the most for later gaps.
+        for range in std::mem::take(&mut self.unattributed) {
+            let start = range.start.max(times.start);
+            let matched = events.min(range.end.min(times.end).saturating_sub(start));
             events -= matched;
+            let rest = if matched == 0 { [range, 0..0] } else { [range.start..start, start + matched..range.end] };
+            self.unattributed.extend(rest.into_iter().filter(|range| !range.is_empty()));
         }
-        self.unattributed.retain(|range| !range.is_empty());
-        events
-    }
-
-    /// Both tables are cleared together, so that no event is counted twice.
-    fn forget_origins(&mut self) {
-        self.latest.clear();
-        self.unattributed.clear();
+        self.count = self.count.saturating_add(events);
     }
 }
 
@@ -118,13 +183,18 @@ impl Losses {
 mod tests {
     use super::*;
     use crate::id::EventId;
+    use bruit_proto::{PeerId, Rng};
 
-    /// The count of a node that joined at time 0 and received these events, each (Lamport time, origin, serial).
+    fn stamp((ltime, origin, serial): (u64, u64, u32)) -> Stamp {
+        Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
+    }
+
+    /// Returns the count of a node that joined at time 0 and received these events, each (Lamport time, origin, serial).
     fn count(received: &[(u64, u64, u32)]) -> u64 {
         let mut losses = Losses::default();
         losses.join(0);
-        for &(ltime, origin, serial) in received.iter().chain(received) {
-            losses.examine(Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }, true);
+        for &event in received.iter().chain(received) {
+            losses.examine(stamp(event), true);
         }
         losses.count()
     }
@@ -138,5 +208,48 @@ mod tests {
         assert_eq!(count(&[(1, 1, 10), (1, 2, 50), (5, 1, 14), (5, 2, 54)]), 6, "concurrent origins");
         assert_eq!(count(&[(9, 1, 10), (10, 2, 50), (11, 1, 12)]), 9, "an earlier loss does not hide a later one");
         assert_eq!(count(&[(1, 1, 10), (2, 1, 3_000_000)]), 0, "a restarted origin");
+    }
+
+    #[test]
+    fn the_count_is_exact_with_the_runs_of_a_peer() {
+        for seed in 0..500 {
+            let mut rng = Rng::named(seed, PeerId(1), "losses");
+            let mut runs: Vec<Run> = Vec::new();
+            let (mut received, mut lost) = (Vec::new(), 0);
+            for ltime in 1..=40 {
+                let senders = 1 + rng.bits() % 15;
+                for origin in (1..=4).filter(|origin| senders >> (origin - 1) & 1 == 1) {
+                    let restarts = rng.bits().is_multiple_of(10);
+                    let run = runs.iter_mut().rfind(|run| run.last.id.origin == PeerId(origin)).filter(|_| !restarts);
+                    let serial = run.as_ref().map_or(rng.bits() as u32, |run| run.last.id.serial.wrapping_add(1));
+                    let event = stamp((ltime, origin, serial));
+                    match run {
+                        Some(run) => run.last = event,
+                        None => runs.push(Run { first: event, last: event }),
+                    }
+                    if rng.bits() % 4 < seed % 5 { lost += 1 } else { received.push(event) }
+                }
+            }
+            let mut losses = Losses::default();
+            losses.join(0);
+            for _ in 0..2 {
+                for run in &runs {
+                    losses.report(*run, |stamp| received.contains(stamp));
+                }
+                received.iter().for_each(|event| losses.examine(*event, true));
+                losses.examine_pending(|_| true);
+                assert_eq!(losses.count(), lost, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn events_before_the_join_are_not_counted() {
+        let mut losses = Losses::default();
+        losses.join(100);
+        assert!(!losses.report(Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)) }, |_| false));
+        assert!(losses.report(Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)) }, |_| false));
+        losses.examine_pending(|_| true);
+        assert_eq!(losses.count(), 3);
     }
 }

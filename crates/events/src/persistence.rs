@@ -3,8 +3,11 @@
 //!
 //! ```text
 //! received event   key: ltime 8 | origin 8 | serial 4     value: empty
+//! reported event   key: the same                          value: 1
 //! join marker      key: ltime 8 | zeros 12                value: empty, or wall time of the join 8 | losses counted up to ltime 8
 //! ```
+//!
+//! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process counts lost serials from it.
 //!
 //! A stamp is [written ahead](Context::write_ahead) of its delivery, which protects it from a crash of the process, and is
 //! persisted with the next batch, which protects it from a power cut.
@@ -12,12 +15,17 @@
 use crate::config::Config;
 use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
+use crate::losses::Evidence;
 use crate::spread::Spread;
 use bruit_proto::{Batch, Context, Duration, Lost, PeerId, Reader, Receipt, Restored, Wall, mutant};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Stamps that are kept: as many as the largest window holds events, 20 bytes each.
 const MAX_STAMPS: usize = Config::MAX_WINDOW;
+/// Origins for which an anchor is kept.
+const MAX_ANCHORS: usize = Config::MAX_WINDOW;
+/// The value of the row of an event that was not received.
+const REPORTED: [u8; 1] = [1];
 /// How long changes are collected into one batch. This limits events to five fsyncs a second.
 const FLUSH_DELAY: Duration = Duration::from_millis(200);
 
@@ -26,6 +34,8 @@ const FLUSH_DELAY: Duration = Duration::from_millis(200);
 pub(crate) struct Persistence {
     /// The newest events that this or an earlier process received.
     stamps: BTreeSet<Stamp>,
+    /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
+    anchors: BTreeMap<PeerId, Stamp>,
     /// The join marker. It is above all events that are known to precede the join, and no event has it: its origin is no node.
     marker: Option<Stamp>,
     /// The wall time of the join. Earlier releases did not record it.
@@ -49,6 +59,7 @@ impl Persistence {
             cx.set(Timer::Keep, self.flush_delay);
         }
         self.put.insert(stamp);
+        self.delete.remove(&stamp);
     }
 
     fn schedule_delete(&mut self, stamp: Stamp) {
@@ -62,8 +73,27 @@ impl Persistence {
         while self.stamps.len() > MAX_STAMPS
             && let Some(oldest) = self.stamps.pop_first()
         {
-            self.schedule_delete(oldest);
+            self.set_anchor(oldest);
         }
+    }
+
+    /// Makes a stamp the anchor of its origin unless there is a newer one, and deletes the row that is no longer needed.
+    fn set_anchor(&mut self, stamp: Stamp) {
+        let anchor = self.anchors.entry(stamp.id.origin).or_insert(stamp);
+        let obsolete = if stamp != *anchor {
+            Some(std::mem::replace(anchor, stamp.max(*anchor)).min(stamp))
+        } else if self.anchors.len() > MAX_ANCHORS {
+            self.anchors.values().min().copied().and_then(|oldest| self.anchors.remove(&oldest.id.origin))
+        } else {
+            None
+        };
+        if let Some(obsolete) = obsolete.filter(|obsolete| !self.stamps.contains(obsolete)) {
+            self.schedule_delete(obsolete);
+        }
+    }
+
+    fn has_row(&self, stamp: &Stamp) -> bool {
+        self.stamps.contains(stamp) || self.marker == Some(*stamp) || self.anchors.get(&stamp.id.origin) == Some(stamp)
     }
 
     /// The oldest stamp, if older ones may have been dropped.
@@ -87,7 +117,7 @@ impl Persistence {
 
     fn value_of(&self, stamp: &Stamp) -> Vec<u8> {
         if stamp.id.origin != PeerId::NONE {
-            return Vec::new();
+            return if self.stamps.contains(stamp) { Vec::new() } else { REPORTED.to_vec() };
         }
         [self.joined_at.map_or(u64::MAX, |wall| wall.0), self.losses_counted_to].map(u64::to_be_bytes).concat()
     }
@@ -114,6 +144,10 @@ impl<S: Spread> Events<S> {
                     clock = clock.max(marker.ltime.saturating_sub(1));
                     kept.restore_marker(marker, value);
                 }
+                Some(stamp) if value == REPORTED => {
+                    clock = clock.max(stamp.ltime);
+                    kept.set_anchor(stamp);
+                }
                 Some(stamp) => {
                     clock = clock.max(stamp.ltime);
                     kept.stamps.insert(stamp);
@@ -127,8 +161,10 @@ impl<S: Spread> Events<S> {
             kept.restored_marker = Some(marker);
             let horizon = kept.horizon().map_or(0, |oldest| oldest.ltime);
             let examined = marker.ltime.saturating_sub(1).max(horizon).max(kept.losses_counted_to).min(self.clock.now());
-            self.store.losses.resume(examined, kept.stamps.iter().copied());
-            self.suspects_loss = true;
+            let anchors = kept.anchors.values().map(|stamp| (*stamp, Evidence::Reported));
+            let known = anchors.chain(kept.stamps.iter().map(|stamp| (*stamp, Evidence::Received)));
+            self.store.losses.resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
+            self.loss_detection.suspected = true;
         }
         self.kept = Some(Box::new(kept));
         self
@@ -165,10 +201,19 @@ impl<S: Spread> Events<S> {
         true
     }
 
-    /// Records that the node has joined, unless an earlier process did.
-    pub(crate) fn record_first_join(&mut self, cx: &mut Context<'_, Self>) {
+    /// Whether an earlier process of this node had joined.
+    pub(crate) fn was_member_before(&self) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.restored_marker.is_some())
+    }
+
+    pub(crate) fn has_join_marker(&self) -> bool {
+        self.kept.as_ref().is_some_and(|kept| kept.marker.is_some())
+    }
+
+    /// Records that all events up to the current clock precede the join.
+    pub(crate) fn record_join(&mut self, cx: &mut Context<'_, Self>) {
         let joined_at = self.joined_at(cx);
-        if let Some(kept) = self.kept.as_mut().filter(|kept| kept.marker.is_none()) {
+        if let Some(kept) = &mut self.kept {
             kept.raise_marker(cx, self.clock.now(), joined_at);
         }
     }
@@ -180,9 +225,14 @@ impl<S: Spread> Events<S> {
 
     /// Records how far losses have been counted, if there are new ones, so that the next process does not report them again.
     pub(crate) fn record_losses(&mut self, cx: &mut Context<'_, Self>) {
-        let losses = &self.store.losses;
-        let Some(kept) = self.kept.as_mut().filter(|kept| kept.losses_counted < losses.count()) else { return };
-        let Some(marker) = kept.marker else { return };
+        let losses = &mut self.store.losses;
+        let reported = losses.take_reported();
+        let Some(kept) = &mut self.kept else { return };
+        for stamp in reported {
+            kept.schedule_put(cx, stamp);
+            kept.set_anchor(stamp);
+        }
+        let Some(marker) = kept.marker.filter(|_| kept.losses_counted < losses.count()) else { return };
         (kept.losses_counted, kept.losses_counted_to) = (losses.count(), losses.examined());
         kept.schedule_put(cx, marker);
     }
@@ -209,7 +259,8 @@ impl<S: Spread> Events<S> {
         let Some((_, put, delete)) = kept.writing.take_if(|writing| writing.0 == receipt) else { return };
         if outcome.is_err() {
             self.counters.unsaved += 1;
-            kept.put.extend(put.into_iter().filter(|stamp| kept.stamps.contains(stamp) || kept.marker == Some(*stamp)));
+            let unsaved: Vec<Stamp> = put.into_iter().filter(|stamp| kept.has_row(stamp)).collect();
+            kept.put.extend(unsaved);
             kept.delete.extend(delete);
         }
         if !kept.put.is_empty() {

@@ -2,6 +2,7 @@ use crate::config::Config;
 use crate::difference::Difference;
 use crate::events::{Events, Timer};
 use crate::id::Stamp;
+use crate::ledger::split_trailer;
 use crate::message::{Hello, Message, Reply};
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
@@ -24,14 +25,24 @@ impl<S: Spread> Events<S> {
         self.agreed && self.differs_for_long(now)
     }
 
-    /// Begins a session, if it is time for one.
-    pub(crate) fn ask(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
-            self.counters.asked += 1;
-            let stream = cx.open(peer, Class::Ask, self.config.deadline);
-            cx.label(stream, "event sync");
-            self.sessions.begin(cx.now, stream, peer).state = Difference::salted((cx.rng.bits() >> 32) as u32);
+    /// Starts a repair session, unless one is in progress or the last one was too recent. Returns its stream.
+    pub(crate) fn ask(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<StreamId> {
+        if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
+            return None;
         }
+        self.counters.asked += 1;
+        let stream = cx.open(peer, Class::Ask, self.config.deadline);
+        cx.label(stream, "event sync");
+        self.sessions.begin(cx.now, stream, peer).state = Difference::salted((cx.rng.bits() >> 32) as u32);
+        Some(stream)
+    }
+
+    /// Starts a session for the sake of the ledgers, and returns whether it could. It is not expected to transfer events, so it
+    /// does not increase the backoff.
+    pub(crate) fn start_ledger_exchange(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> bool {
+        let Some(session) = self.ask(cx, peer).and_then(|stream| self.sessions.get(stream)) else { return false };
+        session.moved = true;
+        true
     }
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
@@ -49,8 +60,10 @@ impl<S: Spread> Events<S> {
             Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
             Message::Want(prints) => match self.sessions.get(stream).take_if(|session| !session.is_ours() && session.hears()) {
                 Some(session) => {
-                    session.give(session.state.wanted(&self.store, &prints));
+                    let (wanted, runs) = split_trailer(&prints);
+                    session.give(session.state.wanted(&self.store, wanted));
                     session.end();
+                    self.on_runs(cx, runs);
                     cx.wake(stream);
                     cx.set(Timer::Finish, Duration::ZERO);
                 }
@@ -88,9 +101,11 @@ impl<S: Spread> Events<S> {
             return cx.close(stream);
         }
         self.counters.answered += 1;
+        self.adopt_restored_clock(cx, hello);
         self.meet(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
-            let (reply, lacks) = session.state.reply(&self.store, self.clock.now(), hello);
+            let (mut reply, lacks) = session.state.reply(&self.store, self.clock.now(), hello);
+            self.store.losses.ledger().append_to(&mut reply.want);
             session.say(Message::Reply(reply));
             session.give(lacks);
             cx.wake(stream);
@@ -102,16 +117,19 @@ impl<S: Spread> Events<S> {
             return cx.reject(from, "a reply to nothing");
         }
         let met = self.meet(reply.clock, reply.floor);
+        let (wanted, runs) = split_trailer(&reply.want);
         if let Some(session) = self.sessions.get(stream) {
             session.moved |= met;
-            let (want, lacks) = session.state.want(&self.store, reply);
+            let (mut want, lacks) = session.state.want(&self.store, reply);
+            self.store.losses.ledger().append_to(&mut want);
             session.say(Message::Want(want));
-            session.give(session.state.wanted(&self.store, &reply.want));
+            session.give(session.state.wanted(&self.store, wanted));
             session.give(lacks);
             session.end();
             cx.wake(stream);
         }
         self.has_joined(cx);
+        self.on_runs(cx, runs);
     }
 
     /// Clocks and floors meet at the higher one; whether that made this window a smaller one. A floor beyond the clock would keep
@@ -119,7 +137,7 @@ impl<S: Spread> Events<S> {
     fn meet(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
         self.clock.approach(clock);
         let floor = floor.filter(|floor| floor.ltime <= self.clock.now());
-        self.suspects_loss |= floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
+        self.loss_detection.suspected |= floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
         floor.is_some_and(|floor| self.store.raise(floor))
     }
 

@@ -1,4 +1,5 @@
 use crate::id::Stamp;
+use crate::ledger::Run;
 use crate::losses::Losses;
 use crate::message::Message;
 use crate::user_event::{UserEvent, Wait};
@@ -111,11 +112,17 @@ impl Store {
         }
     }
 
-    /// Counts all events that are missing before or between the held ones as lost, without waiting for evictions.
+    /// Counts all events that are known to be missing as lost, without waiting for evictions.
     pub(crate) fn count_gaps_as_lost(&mut self) {
         for (stamp, held) in self.window.iter() {
             self.losses.examine(*stamp, held.timely);
         }
+        self.losses.examine_pending(|_| true);
+    }
+
+    /// Notes a run of a peer's ledger. Returns whether it shows a loss that was not known.
+    pub(crate) fn report(&mut self, run: Run) -> bool {
+        self.losses.report(run, |stamp| self.window.get(stamp).is_some())
     }
 
     /// How long to wait until one more event would leave all the time to reach everybody; nothing if it does now.

@@ -39,7 +39,7 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///    to      terms 1 (+ 08: a glob for names; + 10: coverage by name, + 20: by number) | glob | key and glob each
 ///    have    0 count varint | 1 ids: count varint (at most 128), 8 each | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
-///    prints  count varint (at most 4,096), then 4 each
+///    prints  count varint (at most 4,096), then 4 each; wanted prints may end with a ledger trailer (`ledger.rs`)
 ///    key, glob, name, payload: length varint, then bytes (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
 impl Wire for Message {

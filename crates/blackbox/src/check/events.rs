@@ -48,13 +48,11 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
     }
 }
 
-/// Whether a snapshot with these accounts, taken now, would violate no rule but the tolerated one.
-pub(crate) fn is_accounted_for(history: &History, accounts: &[Account], tolerated: Option<Rule>) -> bool {
+/// Whether a snapshot with these accounts, taken now, would violate no rule.
+pub(crate) fn is_accounted_for(history: &History, accounts: &[Account]) -> bool {
     let timeline = Timeline::new(history);
     let checker = Checker::new(history, &timeline);
-    accounts
-        .iter()
-        .all(|account| checker.shortfall(account, accounts, Duration::MAX).is_none_or(|found| Some(found.rule) == tolerated))
+    accounts.iter().all(|account| checker.shortfall(account, accounts, Duration::MAX).is_none())
 }
 
 fn events(history: &History) -> impl Iterator<Item = (&Entry, &Event)> {

@@ -139,7 +139,7 @@ impl Workload for EventsWorkload {
         let (start, accounts) = observe_until(
             cx,
             || cx.layout.nodes.iter().map(|node| self.account(cx, node)).collect::<Vec<_>>(),
-            |accounts| cx.history.inspect(|history| is_accounted_for(history, accounts, cx.known_failure)),
+            |accounts| cx.history.inspect(|history| is_accounted_for(history, accounts)),
         );
         cx.history.record(start, history::Event::Events(Event::Snapshot(accounts)));
     }

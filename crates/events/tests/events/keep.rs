@@ -93,7 +93,7 @@ fn the_disk_holds_as_many_as_a_window_and_a_flood_is_few_batches() {
         }
     }
     cluster.run(3);
-    assert_eq!(cluster.net.disk(1).len(), Config::MAX_WINDOW + 1, "and when it joined");
+    assert_eq!(cluster.net.disk(1).len(), Config::MAX_WINDOW + 2, "the stamps, the join marker and the anchor of the one origin");
     let before = cluster.delivered(2).len();
     cluster.restart_from_disk(2, 77);
     cluster.run(5);

@@ -6,6 +6,7 @@ mod coverage;
 mod infection;
 mod keep;
 mod laws;
+mod losses;
 mod repair;
 mod spread;
 mod steady;

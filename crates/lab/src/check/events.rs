@@ -145,7 +145,7 @@ impl EventLog {
     }
 
     /// How many events a node that joined at `since` must have counted as missed, given those that it delivered. It cannot notice
-    /// an event whose Lamport time belongs to another event as well, or precedes its join.
+    /// an event whose Lamport time precedes its join.
     pub(super) fn detectable_losses(
         &self,
         since: Duration,
@@ -153,9 +153,8 @@ impl EventLog {
         members: &[(Process, Duration)],
     ) -> u64 {
         let joined = self.0.values().filter(|sent| sent.at < since + MARGIN).filter_map(|sent| sent.ltime).max();
-        let is_unique = |sent: &SentEvent| self.0.values().filter(|other| other.ltime == sent.ltime).count() == 1;
         let undelivered = self.0.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
-        undelivered.filter(|sent| sent.ltime > joined && !sent.alone && sent.is_held(members) && is_unique(sent)).count() as u64
+        undelivered.filter(|sent| sent.ltime > joined && !sent.alone && sent.is_held(members)).count() as u64
     }
 
     /// At the end: `members` are the processes that live, each with the moment since which it is a member.

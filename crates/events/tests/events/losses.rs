@@ -1,0 +1,120 @@
+//! Each event is delivered or counted as missed, exactly once, also when members send concurrently.
+
+use crate::common::Cluster;
+use bruit_events::Config;
+use bruit_proto::Duration;
+use std::collections::BTreeMap;
+
+/// Members with disks and a window of 64 events.
+fn cluster(n: u32, seed: u64) -> Cluster {
+    let mut cluster = Cluster::with(n, seed, 0, Config { window: 64, ..Config::default() });
+    (1..=n).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
+    cluster.run(3);
+    cluster
+}
+
+/// In each round the senders send one event each, with the same Lamport time.
+fn send(cluster: &mut Cluster, senders: &[u32], rounds: u32) {
+    for _ in 0..rounds {
+        senders.iter().for_each(|i| cluster.say(*i, "x"));
+        cluster.net.run(Duration::from_millis(20));
+    }
+}
+
+/// Returns the events that a node delivered since the last call, plus those that its process counts as missed.
+fn accounted(cluster: &mut Cluster, i: u32) -> u64 {
+    cluster.delivered(i).len() as u64 + cluster.events(i).missed()
+}
+
+#[test]
+fn senders_whose_events_have_all_been_evicted_are_counted() {
+    for seed in 0..10 {
+        let mut cluster = cluster(4, seed);
+        cluster.isolate(4);
+        send(&mut cluster, &[1, 2, 3], 50);
+        cluster.restart_from_disk(2, 70);
+        cluster.run(3);
+        send(&mut cluster, &[1, 2], 30);
+        send(&mut cluster, &[1], 100);
+        cluster.net.heal();
+        cluster.run(40);
+        assert_eq!((cluster.delivered(4).len(), cluster.events(4).missed()), (64, 310 - 64), "seed {seed}");
+    }
+}
+
+#[test]
+fn both_sides_of_a_partition_count_what_the_other_side_evicted() {
+    for (seed, rounds) in (0..12).zip([5, 100, 200].into_iter().cycle()) {
+        let mut cluster = cluster(8, seed);
+        for (a, b) in (1..=4).flat_map(|a| (5..=8).map(move |b| (a, b))) {
+            cluster.net.cut(a, b);
+            cluster.net.cut(b, a);
+        }
+        send(&mut cluster, &[1, 2], 100);
+        send(&mut cluster, &[7, 8], rounds);
+        cluster.net.heal();
+        cluster.run(90);
+        for i in 1..=8 {
+            assert_eq!(accounted(&mut cluster, i), u64::from(200 + 2 * rounds), "seed {seed}, node {i}");
+        }
+    }
+}
+
+#[test]
+fn a_restarted_member_counts_from_a_senders_last_event_however_old_that_is() {
+    let mut cluster = cluster(3, 1);
+    send(&mut cluster, &[2], 10);
+    send(&mut cluster, &[1], Config::MAX_WINDOW as u32 + 100);
+    cluster.run(1);
+    assert_eq!(accounted(&mut cluster, 3), Config::MAX_WINDOW as u64 + 110);
+    for session in [70, 80] {
+        cluster.net.kill(3);
+        send(&mut cluster, &[1, 2], 40);
+        send(&mut cluster, &[1], 100);
+        cluster.restart_from_disk(3, session);
+        cluster.run(10);
+        assert_eq!(accounted(&mut cluster, 3), 180);
+        cluster.restart_from_disk(3, session + 1);
+        cluster.run(10);
+        assert_eq!(accounted(&mut cluster, 3), 0, "nothing is counted again");
+    }
+}
+
+#[test]
+fn losses_are_counted_after_a_full_restart_without_a_further_event() {
+    let mut cluster = cluster(3, 2);
+    cluster.net.kill(3);
+    send(&mut cluster, &[1, 2], 7);
+    cluster.run(3);
+    (1..=3).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
+    cluster.run(15);
+    assert_eq!([1, 2, 3].map(|i| cluster.events(i).missed()), [0, 0, 14]);
+}
+
+#[test]
+fn a_new_member_of_a_restarted_cluster_has_missed_nothing() {
+    let mut cluster = Cluster::with(3, 3, 0, Config { window: 64, ..Config::default() });
+    (1..=2).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
+    cluster.net.kill(3);
+    cluster.run(3);
+    send(&mut cluster, &[1, 2], 20);
+    cluster.run(3);
+    (1..=2).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
+    cluster.restart_with(3, 80, BTreeMap::new());
+    cluster.run(10);
+    send(&mut cluster, &[1, 2], 100);
+    cluster.run(10);
+    assert_eq!((cluster.delivered(3).len(), cluster.events(3).missed()), (200, 0));
+}
+
+#[test]
+fn exchanges_of_ledgers_come_to_an_end() {
+    let mut cluster = cluster(8, 4);
+    cluster.isolate(8);
+    send(&mut cluster, &[1, 2], 100);
+    cluster.net.heal();
+    cluster.run(60);
+    let sessions = cluster.sum(|counters| counters.asked);
+    cluster.run(300);
+    assert_eq!(cluster.sum(|counters| counters.asked), sessions);
+}
