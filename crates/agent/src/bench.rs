@@ -1,4 +1,4 @@
-//! `bruit bench`: figures that anyone can run again.
+//! `bruit bench`: reproducible benchmarks.
 
 mod agent;
 mod aggregate;
@@ -39,7 +39,7 @@ pub(crate) fn run(command: Bench, format: Format) -> Result<ExitCode> {
     }
 }
 
-/// `bench cluster`.
+/// Runs `bench cluster`.
 fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
     if let Some(span) = options.soak {
         return soak(options, span, format);
@@ -94,9 +94,9 @@ fn print(figures: &Figures) {
     print_spreads(figures);
 }
 
-/// Every spread of some figures, a line each.
+/// Prints the minimum, median and maximum of each `Spread` field of `figures`, one per line.
 fn print_spreads(figures: &impl Serialize) {
-    let value = serde_json::to_value(figures).expect("plain data is JSON");
+    let value = serde_json::to_value(figures).expect("plain data serializes to JSON");
     for (name, spread) in value.as_object().into_iter().flatten() {
         let Ok(Spread { min, median, max }) = serde_json::from_value(spread.clone()) else { continue };
         let cell = |x: Option<f64>| x.map_or("never".into(), |x| format!("{x:.1}"));

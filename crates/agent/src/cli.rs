@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line interface. Clap turns the doc comments on commands and arguments into their help.
 
 mod aggregate;
 mod bench;
@@ -25,151 +25,177 @@ pub(crate) use lab::{
 };
 pub(crate) use ring::RingCommand;
 
-/// A gossip system: who is in a cluster, who has failed, events for every member, and data that all share.
+/// Gossip-based cluster membership, failure detection, events and replicated data.
 #[derive(Debug, Parser)]
-#[command(name = "bruit", version, max_term_width = 100, after_help = EXITS)]
+#[command(name = "bruit", version, max_term_width = 100, after_help = EXIT_CODES)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// How to print results.
+    /// The output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Output::Text)]
     pub(crate) output: Output,
-    /// Which agent to talk to: its name, its socket's path, or its --http address as host:port or a URL. The default is
-    /// BRUIT_AGENT, or else the only agent on this machine.
+    /// The agent to connect to.
+    ///
+    /// Give its name, the path of its socket, or its --http address as host:port or a URL. The default is BRUIT_AGENT, or else
+    /// the only agent on this machine.
     #[arg(long, global = true, value_name = "NAME|PATH|URL")]
     pub(crate) agent: Option<String>,
 }
 
-const EXITS: &str = "Exit codes: 0 ok, 1 failed, 2 wrong usage, 3 no agent reached, 4 denied, 5 partial, 6 not found, 7 conflict, \
-                     8 timeout, 78 a file or a setting that cannot be used.";
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  success              3  agent unreachable    6  not found    78  unusable file or setting
+  1  failure              4  permission denied    7  conflict
+  2  invalid usage        5  partial result       8  timeout";
 
-/// What `-o` says.
+/// The value of `--output`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one value, or one a line if the command has several results.
+    /// One JSON value, or one per line if the command has several results.
     Json,
-    /// For programs: one object a line, also of a list.
+    /// One JSON object per line, even for lists.
     Jsonl,
 }
 
 impl Output {
-    /// For commands that print a line for each thing anyway.
+    /// Returns the format for commands that print one result per line, for which `json` and `jsonl` are the same.
     pub(crate) fn lines(self) -> Format {
         if self == Output::Text { Format::Text } else { Format::Json }
     }
 }
 
-/// How a command prints that prints lines.
+/// The output format of a line-oriented command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What was typed. A negative number is a value wherever there is one: no flag is a digit.
+/// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous because no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches = with_numbers(Cli::command()).try_get_matches().unwrap_or_else(|error| {
+    let matches = allow_negative_values(Cli::command()).try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
             error.exit();
         }
-        // The help or the version. `exit` would ignore a failure to print them.
+        // This is the help or the version. `exit` would ignore a failure to print it.
         crate::output::checked(error.print());
         std::process::exit(0)
     });
     Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
 }
 
-fn with_numbers(command: clap::Command) -> clap::Command {
+fn allow_negative_values(command: clap::Command) -> clap::Command {
     let takes = |arg: clap::Arg| {
         let value = arg.get_action().takes_values();
         arg.allow_negative_numbers(value)
     };
-    command.mut_args(takes).mut_subcommands(with_numbers)
+    command.mut_args(takes).mut_subcommands(allow_negative_values)
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a node as a process, until it is told to leave.
+    /// Run an agent.
+    ///
+    /// The agent runs one cluster node and serves the other commands on a Unix socket. It runs until `bruit leave` or a signal
+    /// stops it. Exits 78 if a setting is invalid.
     Agent(Box<AgentOptions>),
     #[command(flatten)]
     Client(Client),
-    /// Read and write the database: small data that is whole on every node, such as configuration. The latest write holds.
+    /// Read and write the replicated key-value store.
+    ///
+    /// The store is meant for small data such as configuration. It is fully replicated on every node and eventually consistent:
+    /// the last write wins.
     #[command(subcommand)]
     Kv(KvCommand),
-    /// Check the settings of an agent, or show them.
+    /// Validate or show an agent's settings.
     #[command(subcommand)]
     Config(Config),
-    /// Make a key for the cluster, or list the ids of its keys.
+    /// Generate or list encryption keys.
     #[command(subcommand)]
     Keys(Keys),
-    /// Watch a cluster of real nodes in one process: on a page and a live table, or a line for each scene in a pipe.
+    /// Run a demo cluster in one process.
+    ///
+    /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live table and serves a web page.
+    /// Otherwise it prints one line per scene.
     Demo(DemoOptions),
-    /// Measure how fast a cluster is and what it costs.
+    /// Run benchmarks.
     #[command(subcommand)]
     Bench(Bench),
-    /// Print what captured packets say, message by message.
+    /// Decode captured packets.
+    ///
+    /// Prints the messages in each datagram. Exits 78 if the input is unreadable or malformed.
     Decode(DecodeOptions),
-    /// Simulate protocols and complete nodes in virtual time, under faults.
+    /// Run protocols in the deterministic simulator.
+    ///
+    /// Simulates single protocols or complete nodes in virtual time, with injected faults.
     #[command(subcommand)]
     Lab(Lab),
     /// Print the version.
     Version,
-    /// Print a completion script.
+    /// Print a shell completion script.
     Completion {
-        /// For which shell.
+        /// The shell.
         shell: clap_complete::Shell,
     },
-    /// Print the manual page, or write one for each command into a folder.
+    /// Print or write the manual pages.
     Man {
-        /// The folder.
+        /// Write one page per command into this directory, instead of printing the main page.
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
 }
 
-/// Commands to a running agent.
+/// Commands that are sent to a running agent.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Client {
-    /// List the members: name, status, address and tags.
+    /// List cluster members.
+    ///
+    /// Shows each member's name, status, address and tags. With partial membership, only the agent's neighbours are listed.
     Members {
-        /// Only this one.
+        /// Show only this member. Exits 6 if it is unknown.
         name: Option<String>,
-        /// Only those of this status: alive, suspect, dead or left.
+        /// Show only members with this status: alive, suspect, dead or left.
         #[arg(long, conflicts_with = "name")]
         status: Option<String>,
     },
-    /// List the neighbours of an agent that does not know everybody, who else it knows, and how many there are in all. Exits 7 if it
-    /// knows all members.
+    /// Show the agent's partial view of the cluster.
+    ///
+    /// Lists the agent's neighbours (active view) and reserve peers (passive view), and estimates the cluster size. Exits 7 if
+    /// the agent uses full membership.
     Peers,
-    /// Join a cluster through some of its members.
+    /// Join a cluster through existing members.
     Join {
-        /// `host:port` of each; the port is 7946 unless given.
+        /// The members' addresses, as `host:port`. The default port is 7946.
         #[arg(required = true)]
         addresses: Vec<String>,
     },
-    /// Hand key-value data over, leave the cluster and end the agent. Exits 5, and the agent keeps running, if no other replica
-    /// confirms the data.
+    /// Leave the cluster gracefully and stop the agent.
+    ///
+    /// The agent first hands its key-value data over to another replica. If no replica confirms the data, the command exits 5 and
+    /// the agent keeps running.
     Leave {
         /// Leave without handing data over. Writes that only this agent has may be lost.
         #[arg(long)]
         force: bool,
     },
-    /// Declare a failed member to have left. Exits 7 if it answers.
+    /// Mark a failed member as left.
+    ///
+    /// Exits 7 if the member still responds.
     ForceLeave {
-        /// Its name.
+        /// The member's name.
         name: String,
-        /// Forget it, too.
+        /// Also remove it from the member list.
         #[arg(long)]
         prune: bool,
-        /// Even if it answers; one that lives comes back by itself.
+        /// Proceed even if the member responds. A running member rejoins automatically.
         #[arg(long)]
         force: bool,
     },
-    /// Show the agent's tags, or change them.
+    /// Show or change the agent's tags.
     Tags {
         /// Set a tag: `key=value`.
         #[arg(long, value_name = "K=V")]
@@ -178,171 +204,216 @@ pub(crate) enum Client {
         #[arg(long, value_name = "K")]
         delete: Vec<String>,
     },
-    /// Show the agent itself: name, version, addresses, uptime.
+    /// Show the agent's name, version, addresses and uptime.
     Info,
-    /// Send an event to all members or to a group, or list recent events. Exits 5 if not all have it in time.
+    /// Broadcast an event, or list recent events.
+    ///
+    /// Sends the event to all members, or to those selected by --tag and --node. With --wait, exits 5 if too few members receive
+    /// it in time, and 6 if no member matches.
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Event {
         #[command(subcommand)]
-        of: Option<EventCommand>,
+        subcommand: Option<EventCommand>,
         #[command(flatten)]
-        say: EventOptions,
+        options: EventOptions,
     },
-    /// Read and write endpoint state: keys that each node publishes, and keys that all share.
+    /// Read and write endpoint state.
+    ///
+    /// Endpoint state has per-node keys, which only their node writes, and shared keys in namespaces, which any node can write.
     #[command(subcommand)]
     State(StateCommand),
-    /// Numbers that each node says, such as its load, and what all of them add up to.
+    /// Set gauges and aggregate them across the cluster.
+    ///
+    /// A gauge is a named number that a node publishes, such as its load.
     #[command(subcommand, name = "agg")]
     Aggregate(AggregateCommand),
-    /// Who owns a key: the agents that share the ring, and who joins and leaves it.
+    /// Look up key owners and manage the hash ring.
+    ///
+    /// The ring assigns keys to agents by consistent hashing. Only agents started with `--ring` take part.
     #[command(subcommand)]
     Ring(RingCommand),
-    /// Show why a member is alive, suspect, dead or left: who suspected it, who confirmed, what the agent's own probe tried, phi
-    /// and the agent's own health then, and how it ended.
+    /// Explain why a member is alive, suspect, dead or left.
+    ///
+    /// Shows the latest suspicion of the member: which nodes raised and confirmed it, the steps of this agent's own probe, phi
+    /// and the local health score at the time, and the outcome.
     Why {
-        /// Its name.
+        /// The member's name.
         node: String,
     },
-    /// Print joins, failures and events as they happen, until interrupted.
+    /// Stream membership changes and events.
+    ///
+    /// Runs until interrupted. Exits 3 if the agent stops.
     Monitor,
-    /// Show whether the agent is well. Exits 1 if not.
+    /// Show the agent's health checks.
+    ///
+    /// Exits 1 if the agent is unhealthy.
     Health,
-    /// Ping a member directly. Exits 8 if it is silent.
+    /// Ping a member directly.
+    ///
+    /// Exits 8 if the member does not respond.
     Ping {
-        /// Its name.
+        /// The member's name.
         name: String,
     },
-    /// Ping every live member directly, and name the silent ones. Exits 5 if there are any.
+    /// Ping every live member directly.
+    ///
+    /// Lists the members that do not respond, and exits 5 if there are any.
     Reachability,
-    /// Show the ids of the keys that the agent uses.
+    /// `keys ls` without a file: lists the ids of the agent's keys.
     #[command(skip)]
     Keys,
-    /// Show the settings that the agent runs with.
+    /// `config show --agent`: shows the running agent's settings.
     #[command(skip)]
     Config {
-        /// With where each comes from.
+        /// Whether to show the source of each setting.
         origin: bool,
     },
-    /// Apply changed settings to the running agent, all or none, as SIGHUP does.
+    /// Reload the agent's settings.
+    ///
+    /// Applies either all changed settings or none, like SIGHUP. Exits 78 if a setting is invalid.
     Reload,
-    /// List the joins, leaves and force-leaves that operators asked for: who and when, the same on all agents.
+    /// List the joins and leaves that operators requested.
+    ///
+    /// Shows the time and origin of each join, leave and force-leave. The history is replicated to all agents.
     History,
-    /// Show the agent's log level, or change it until the agent restarts or its setting changes.
+    /// Show or change the agent's log level.
+    ///
+    /// A change lasts until the agent restarts or its log setting changes.
     Log {
-        /// error, warn, info, debug, trace or off.
+        /// The new level: error, warn, info, debug, trace or off.
         filter: Option<String>,
     },
 }
 
-/// Something to say.
+/// The arguments for sending an event.
 #[derive(Args, Debug)]
 pub(crate) struct EventOptions {
     /// The event's name.
     #[arg(required = true)]
     pub(crate) name: Option<String>,
-    /// The payload; `-` reads it from standard input. Behind `--` it may begin with a dash; a negative number may anyway.
+    /// The payload, or `-` to read it from standard input. Put `--` before a payload that starts with a dash, unless it is a
+    /// negative number.
     pub(crate) payload: Option<String>,
-    /// Only to members with this tag; of several, all must match. `*` stands for anything.
+    /// Send only to members with this tag. If repeated, all must match. `*` matches any text.
     #[arg(long = "tag", value_name = "K=GLOB")]
     pub(crate) tags: Vec<String>,
-    /// Only to members with such names. `*` stands for anything, `?` for one character.
+    /// Send only to members whose name matches. `*` matches any text, `?` one character.
     #[arg(long, value_name = "GLOB")]
     pub(crate) node: Option<String>,
-    /// Wait until this many of the addressed members have it: all, a number, or a share as in 90%.
+    /// Wait until this many of the addressed members have received the event: all, a number, or a percentage such as 90%.
     #[arg(long, value_name = "all|N|P%")]
     pub(crate) wait: Option<bruit::Share>,
-    /// How long to wait at most.
+    /// The timeout for --wait.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration, requires = "wait")]
     pub(crate) timeout: Duration,
 }
 
-/// What was said.
+/// The subcommands of `bruit event`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EventCommand {
-    /// List recent events, and the agent's state for each: S susceptible (it lacks the event), I infective (it still passes copies
-    /// on), R removed (it has stopped).
+    /// List recent events.
+    ///
+    /// The STATE column shows the agent's state for each event: S for susceptible (not received), I for infective (still being
+    /// forwarded), R for removed (no longer forwarded).
     Ls {
-        /// Draw who got the event from whom, of this event or of the newest. Asks all members.
+        /// Draw the dissemination tree of this event, or of the newest one. This queries all members.
         #[arg(long, value_name = "ID", num_args = 0..=1)]
         tree: Option<Option<String>>,
     },
 }
 
-/// What to do with endpoint state. A key is the agent's own, or with a namespace the whole cluster's.
+/// The subcommands of `bruit state`. A key without a namespace belongs to the agent; a key with one is shared by the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateCommand {
-    /// Set a key that the agent publishes, or one that all share.
+    /// Set one of the agent's keys, or a shared key.
     Set {
-        /// `load`, or `bucket/n_val` for all.
+        /// A key of this agent, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY")]
         key: String,
-        /// The value. Behind `--` it may begin with a dash; a negative number may anyway.
+        /// The value. Put `--` before a value that starts with a dash, unless it is a negative number.
         value: String,
     },
-    /// Remove keys, on all nodes. Exits 6 if there is no such key, 7 if another agent wrote it and must remove it first.
+    /// Remove keys from all nodes.
+    ///
+    /// Exits 6 if a key does not exist, and 7 if another agent wrote it and must remove it first.
     Rm {
-        /// `load`, or `bucket/n_val` of all.
+        /// Keys of this agent, such as `load`, or shared keys with their namespace, such as `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY", required = true)]
         keys: Vec<String>,
     },
-    /// Print the value of a key. Exits 6 if there is none.
+    /// Print the value of a key.
+    ///
+    /// Exits 6 if the key does not exist.
     Get {
-        /// `load`, or `bucket/n_val` of all.
+        /// A node's key, such as `load`, or a shared key with its namespace, such as `bucket/n_val`.
         #[arg(value_name = "[NS/]KEY")]
         key: String,
-        /// The node that publishes it. The agent itself unless given.
+        /// The node that publishes the key. The default is the agent.
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
     },
-    /// List every node with its keys. A shared key stands at the node that wrote it last.
+    /// List every node's keys.
+    ///
+    /// A shared key is listed under the node that wrote it last.
     Ls {
-        /// Only this one.
+        /// Show only this node.
         node: Option<String>,
-        /// List phi of each node instead, beside the verdict of SWIM. Exits 7 if there are no heartbeats.
+        /// Show each node's phi and SWIM status instead. Exits 7 if heartbeats are disabled.
         #[arg(long)]
         phi: bool,
     },
-    /// Replace a namespace that went bad: forget what others wrote in it, and take it back from them at a limited rate. Values
-    /// that break their schema are not taken. Exits 6 if nobody has written in it, 8 if nothing comes any more.
+    /// Rebuild a corrupted namespace from peers.
+    ///
+    /// Discards the local copy of what other nodes wrote in the namespace, and fetches it again at a limited rate. Values that
+    /// violate their schema are rejected. Exits 6 if the namespace has no writers, and 8 if the transfer stalls.
     Reset {
-        /// The namespace, as in `bucket` of `bucket/n_val`.
+        /// The namespace, such as `bucket` for the key `bucket/n_val`.
         #[arg(value_name = "NS")]
         namespace: String,
-        /// Confirm it: the namespace is forgotten here first, and comes back from the peers.
+        /// Confirm that the local copy is discarded before it is fetched from peers.
         #[arg(long, required = true)]
         from_peers: bool,
     },
-    /// Print each change of a key, until interrupted.
+    /// Stream changes to keys until interrupted.
     Watch,
-    /// Show the last exchange that the agent began: SYN, ACK and ACK2, as node:generation:version.
+    /// Show the last gossip exchange that the agent initiated.
+    ///
+    /// Prints the SYN, ACK and ACK2 messages, with digests as node:generation:version.
     Trace,
 }
 
-/// What to do with keys. Their bytes are in files alone; what is shown are their ids.
+/// The subcommands of `bruit keys`. Keys are listed by id, never by their secret bytes.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Keys {
-    /// Make a key: printed, or written to a new file that only its owner can read.
+    /// Generate an encryption key.
+    ///
+    /// Prints the key, or writes it to a new file that only its owner can read.
     Generate {
-        /// The file, which must not exist.
+        /// The file to create. It must not exist.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
     },
-    /// List the ids of a file's keys, or of those that the agent uses: the first seals, all open.
+    /// List the ids of the keys in a file, or of the agent's keys.
+    ///
+    /// The first key encrypts; any key can decrypt.
     Ls {
-        /// The file. The agent is asked unless given.
+        /// The key file. Without it, the running agent is queried.
         file: Option<PathBuf>,
     },
 }
 
-/// What to do with settings.
+/// The subcommands of `bruit config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
-    /// Report every fault at once; exits 78 if there is one.
+    /// Check the settings without starting an agent.
+    ///
+    /// Reports all errors at once, and exits 78 if there are any.
     Validate(Box<AgentOptions>),
-    /// Print the settings as a file would say them: those that an agent would run with or, with `--agent` and no settings
-    /// given, those that it runs with.
+    /// Print the effective settings in configuration file format.
+    ///
+    /// Shows the settings that an agent would start with. With `--agent` and no other settings, shows those of the running agent.
     Show {
-        /// Say where each comes from, too.
+        /// Also show the source of each setting.
         #[arg(long)]
         origin: bool,
         #[command(flatten)]
@@ -350,7 +421,7 @@ pub(crate) enum Config {
     },
 }
 
-/// Whom a node of the demo knows.
+/// The membership mode of the demo's nodes.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum DemoMembership {
     Full,
@@ -358,8 +429,8 @@ pub(crate) enum DemoMembership {
 }
 
 impl From<DemoMembership> for Membership {
-    fn from(known: DemoMembership) -> Membership {
-        match known {
+    fn from(mode: DemoMembership) -> Membership {
+        match mode {
             DemoMembership::Full => Membership::Full,
             DemoMembership::Partial => Membership::Partial,
         }
@@ -368,48 +439,48 @@ impl From<DemoMembership> for Membership {
 
 #[derive(Args, Debug)]
 pub(crate) struct DemoOptions {
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 24, value_parser = clap::value_parser!(u16).range(3..=256))]
     pub(crate) nodes: u16,
-    /// Play the scenes, print a line for each, and exit with 1 if one misses its bound.
+    /// Play the scenes and print one line for each. Exits 1 if a scene exceeds its time limit.
     #[arg(long)]
     pub(crate) script: bool,
-    /// No scenes: just nodes to play with.
+    /// Skip the scenes and start in interactive mode.
     #[arg(long, conflicts_with = "script")]
     pub(crate) play: bool,
-    /// Serve the page here, a free port of 127.0.0.1 unless given. Without a terminal there is no page unless this is given;
-    /// then the demo stays up until it is interrupted.
+    /// The address of the web page. On a terminal, the default is a free port on 127.0.0.1. Without a terminal, the page is
+    /// served only if this is given, and the demo then runs until interrupted.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "script")]
     pub(crate) http: Option<String>,
-    /// How events travel.
+    /// The dissemination protocol for events.
     #[arg(long, value_enum, default_value = "backlog")]
     pub(crate) spread: Dissemination,
-    /// Whom each node knows: everybody, or some neighbours.
+    /// Whether each node tracks all members or only a few neighbours.
     #[arg(long, value_enum, default_value = "full")]
     pub(crate) membership: DemoMembership,
-    /// The nodes share a hash ring, and the page shows how its slots move.
+    /// Enable the hash ring. The page shows how its slots move.
     #[arg(long, conflicts_with = "membership")]
     pub(crate) ring: bool,
-    /// The first node's port; the others take the next ones. Free ports unless given.
+    /// The first node's port. The other nodes use the following ports. By default, free ports are chosen.
     #[arg(long)]
     pub(crate) port: Option<u16>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct DecodeOptions {
-    /// A pcap or pcapng file, or lines of hex, a datagram each; `-` is standard input.
+    /// A pcap or pcapng file, or text with one datagram per line in hex. `-` reads standard input.
     #[arg(default_value = "-")]
     pub(crate) file: PathBuf,
-    /// The file of the cluster's keys, to open what is sealed. Without it is shown what stands in the open.
+    /// The cluster's key file, for decryption. Without it, only the headers of encrypted packets are shown.
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
     /// The cluster's label.
     #[arg(long, default_value = "")]
     pub(crate) label: String,
-    /// A receiver's session, in hexadecimal: what was sealed for it is opened. Sessions that send in the capture are known.
+    /// A receiver's session id in hex, to decrypt packets sent to it. Sessions that send in the capture are found automatically.
     #[arg(long, value_name = "HEX", value_parser = hex_u64)]
     pub(crate) session: Vec<u64>,
-    /// A node's name: its id is shown by it. Names that are said in the capture are known.
+    /// A node name to show in place of its id. Names that occur in the capture are found automatically.
     #[arg(long, value_name = "NAME")]
     pub(crate) node: Vec<String>,
 }
@@ -423,15 +494,15 @@ pub(crate) fn percent(text: &str) -> Result<Ppm, String> {
 }
 
 fn hex_u64(text: &str) -> Result<u64, String> {
-    u64::from_str_radix(text, 16).map_err(|_| "give up to sixteen hexadecimal digits".into())
+    u64::from_str_radix(text, 16).map_err(|_| "expected up to 16 hexadecimal digits".into())
 }
 
 fn seed(text: &str) -> Result<u64, String> {
     if text == "random" {
-        // Short enough to type again.
+        // 32 bits keep the seed short enough to retype.
         return getrandom::u32().map(u64::from).map_err(|e| e.to_string());
     }
-    text.parse().map_err(|_| "give a number, or `random`".into())
+    text.parse().map_err(|_| "expected a number or `random`".into())
 }
 
 #[cfg(test)]
@@ -439,20 +510,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn command_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
-    /// What is typed after `bruit` is understood, or not.
-    fn check(typed: &str, fine: bool) {
-        let words = std::iter::once("bruit").chain(typed.split(' '));
-        let parsed = with_numbers(Cli::command()).try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m));
-        assert_eq!(parsed.is_ok(), fine, "{typed}: {parsed:?}");
+    /// Asserts whether the arguments in `line` are accepted.
+    fn check(line: &str, accepted: bool) {
+        let words = std::iter::once("bruit").chain(line.split(' '));
+        let parsed = allow_negative_values(Cli::command()).try_get_matches_from(words).and_then(|m| Cli::from_arg_matches(&m));
+        assert_eq!(parsed.is_ok(), accepted, "{line}: {parsed:?}");
     }
 
     #[test]
-    fn a_negative_number_is_a_value_and_a_slip_of_the_pen_is_not() {
-        for typed in [
+    fn negative_numbers_are_values_but_mistyped_flags_are_not() {
+        for line in [
             "state set t -5",
             "agg set t -5",
             "agg set t -.5e-3 -o json",
@@ -460,14 +531,13 @@ mod tests {
             "state set t -0.5 --agent a",
             "state set -o json t -5",
         ] {
-            check(typed, true);
+            check(line, true);
         }
-        for typed in
-            ["event temperature -5", "event t -7 --tag k=-1", "tags --set k=-5", "state set t -- -x", "event t -- --loud"]
+        for line in ["event temperature -5", "event t -7 --tag k=-1", "tags --set k=-5", "state set t -- -x", "event t -- --loud"]
         {
-            check(typed, true);
+            check(line, true);
         }
-        ["state set t --agnet a", "event deploy --wiat", "event deploy -x"].into_iter().for_each(|typed| check(typed, false));
+        ["state set t --agnet a", "event deploy --wiat", "event deploy -x"].into_iter().for_each(|line| check(line, false));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The commands that talk to a running agent.
+//! The commands that send requests to a running agent.
 
 mod aggregate;
 mod find;
@@ -21,16 +21,16 @@ use serde_json::{Map, Value, json};
 use std::io::{ErrorKind, Read, Write};
 use std::process::ExitCode;
 
-/// More than any agent takes as a payload, so that it is the agent who says what is too long.
+/// The input limit, in bytes. It exceeds any agent's payload limit, so that the agent reports an oversized payload.
 const MAX_INPUT: u64 = 64 << 10;
 
-/// What is said to a client whose agent ends in the middle of an answer.
-const NODE_GONE: &str = "the agent has stopped";
+/// The error message for an agent that exits during a response.
+const AGENT_STOPPED: &str = "the agent has stopped";
 
-/// Whether the agent is well.
-const HEALTH: &str = "/v1/health";
+/// The path of the health report.
+const HEALTH_PATH: &str = "/v1/health";
 
-/// What went wrong, and how the process ends.
+/// An error message and its exit code.
 #[derive(Debug)]
 pub(crate) struct Failure {
     code: u8,
@@ -55,61 +55,61 @@ impl Failure {
 pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Result<ExitCode> {
     let request = match request(command)? {
         Ok(request) => request,
-        Err(failure) => return Ok(end(failure)),
+        Err(failure) => return Ok(report_failure(failure)),
     };
-    talk(agent, async |agent| {
+    with_agent(agent, async |agent| {
         let socket = find::agent(agent).await?;
         match command {
             Client::Monitor => monitor(socket, agent, format, &[]).await,
             Client::Aggregate(AggregateCommand::Watch { .. }) => {
-                follow(socket, &request.path, format, |summary| Some(print::added_up(summary))).await
+                follow(socket, &request.path, format, |summary| Some(print::aggregate_line(summary))).await
             }
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
             Client::State(StateCommand::Watch) => monitor(socket, agent, format, &["state", "state-removed", "lagged"]).await,
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
             Client::Members { name: None, .. } if format == Output::Text => {
-                let done = answer(command, socket.ask(&request).await?, format)?;
+                let done = print_reply(command, socket.request(&request).await?, format)?;
                 if is_partial(agent).await {
                     println!(
-                        "These are neighbours: this agent does not know all members. `bruit peers` says how many there are."
+                        "Only neighbours are listed: this agent uses partial membership. `bruit peers` shows the cluster size."
                     );
                 }
                 Ok(done)
             }
-            _ => answer(command, socket.ask(&request).await?, format),
+            _ => print_reply(command, socket.request(&request).await?, format),
         }
     })
 }
 
-/// Whether an agent says that it does not know all members.
+/// Returns whether the agent uses partial membership.
 async fn is_partial(agent: Option<&str>) -> bool {
     let Ok(socket) = find::agent(agent).await else { return false };
-    let info = socket.ask(&Request { method: "GET", path: "/v1/info".into(), body: None }).await;
+    let info = socket.request(&Request { method: "GET", path: "/v1/info".into(), body: None }).await;
     info.is_ok_and(|info| info.value["membership"] == "partial")
 }
 
-/// What is asked of the database.
+/// Runs a `bruit kv` command.
 pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
-    talk(agent, async |agent| kv::run(command, agent, format).await)
+    with_agent(agent, async |agent| kv::run(command, agent, format).await)
 }
 
-/// Talks to an agent: the one of this name, the one that the environment names, or the only one.
-fn talk(agent: Option<String>, with: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>) -> Result<ExitCode> {
+/// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent` or `BRUIT_AGENT`, if any.
+fn with_agent(agent: Option<String>, command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>) -> Result<ExitCode> {
     let agent = agent.or_else(|| std::env::var("BRUIT_AGENT").ok()).filter(|name| !name.is_empty());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok(runtime.block_on(with(agent.as_deref())).unwrap_or_else(end))
+    Ok(runtime.block_on(command(agent.as_deref())).unwrap_or_else(report_failure))
 }
 
-fn end(Failure { code, text }: Failure) -> ExitCode {
+fn report_failure(Failure { code, text }: Failure) -> ExitCode {
     match code {
-        // Each fault says itself what and where it is.
+        // Each line of a configuration error already names its source.
         BAD_CONFIG => eprintln!("{text}"),
         _ => eprintln!("bruit: {text}"),
     }
     ExitCode::from(code)
 }
 
-/// What to ask.
+/// An HTTP request to the agent.
 struct Request {
     method: &'static str,
     path: String,
@@ -126,7 +126,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Peers => get("/v1/peers"),
         Client::Why { node } => get(&format!("/v1/members/{}/why", http::escape(node))),
         Client::Info => get("/v1/info"),
-        Client::Health => get(HEALTH),
+        Client::Health => get(HEALTH_PATH),
         Client::Monitor => get("/v1/stream"),
         Client::Ping { name } => send("POST", &format!("/v1/members/{}/ping", http::escape(name)), json!({})),
         Client::Reachability => send("POST", "/v1/reachability", json!({})),
@@ -134,7 +134,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::History => get("/v1/history"),
         Client::Keys => get("/v1/keys"),
         Client::Config { .. } => get("/v1/config"),
-        Client::State(state) => state_of(state),
+        Client::State(state) => state_request(state),
         Client::Aggregate(command) => aggregate::request(command),
         Client::Ring(command) => ring::request(command),
         Client::Log { filter: None } => get("/v1/log"),
@@ -143,7 +143,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Leave { force } => send("POST", "/v1/leave", json!({ "force": force })),
         Client::ForceLeave { name, prune, force } => {
             let mut body = json!({ "name": name, "prune": prune });
-            // Agents that always did know no such field.
+            // Older agents always force, and do not accept this field.
             if *force {
                 body["force"] = json!(true);
             }
@@ -153,36 +153,36 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
             let mut patch = Map::new();
             for text in set {
                 let Some((key, value)) = text.split_once('=').filter(|x| !x.0.is_empty()) else {
-                    return Ok(Err(Failure::new(Failure::USAGE, format!("`{text}` is not key=value"))));
+                    return Ok(Err(Failure::new(Failure::USAGE, format!("invalid tag `{text}`: expected key=value"))));
                 };
                 patch.insert(key.into(), value.into());
             }
             patch.extend(delete.iter().map(|key| (key.clone(), Value::Null)));
             send("PATCH", "/v1/tags", Value::Object(patch))
         }
-        Client::Event { of: Some(EventCommand::Ls { tree: None }), .. } => get("/v1/events"),
-        Client::Event { of: Some(EventCommand::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
-        Client::Event { of: Some(EventCommand::Ls { tree: Some(Some(id)) }), .. } => {
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => get("/v1/events"),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(None) }), .. } => get("/v1/events/tree"),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(Some(id)) }), .. } => {
             get(&format!("/v1/events/tree?id={}", http::escape(id)))
         }
-        Client::Event { of: None, say } => send("POST", "/v1/events", said(say)?),
+        Client::Event { subcommand: None, options } => send("POST", "/v1/events", event_body(options)?),
     }))
 }
 
-fn said(say: &EventOptions) -> Result<Value> {
-    let payload = BASE64_STANDARD.encode(payload_of(say.payload.as_deref())?);
-    let mut said = json!({ "name": say.name, "payload_base64": payload, "to": say.tags });
-    if let Some(node) = &say.node {
-        said["node"] = node.as_str().into();
+fn event_body(options: &EventOptions) -> Result<Value> {
+    let payload = BASE64_STANDARD.encode(payload_of(options.payload.as_deref())?);
+    let mut event_body = json!({ "name": options.name, "payload_base64": payload, "to": options.tags });
+    if let Some(node) = &options.node {
+        event_body["node"] = node.as_str().into();
     }
-    if let Some(share) = say.wait {
-        said["wait"] = share.to_string().into();
-        said["timeout_ms"] = (say.timeout.as_millis() as u64).into();
+    if let Some(share) = options.wait {
+        event_body["wait"] = share.to_string().into();
+        event_body["timeout_ms"] = (options.timeout.as_millis() as u64).into();
     }
-    Ok(said)
+    Ok(event_body)
 }
 
-fn state_of(command: &StateCommand) -> Request {
+fn state_request(command: &StateCommand) -> Request {
     let path = |key: &str| match key.split_once('/') {
         Some((namespace, key)) => format!("/v1/state/namespaces/{}/{}", http::escape(namespace), http::escape(key)),
         None => format!("/v1/state/keys/{}", http::escape(key)),
@@ -201,15 +201,15 @@ fn state_of(command: &StateCommand) -> Request {
     }
 }
 
-/// Removes one key after the other; what is refused is told, and does not spare the rest.
+/// Removes the keys one at a time, continuing after a rejection. Returns the exit code of the first failure.
 async fn remove(agent: Option<&str>, keys: &[String], format: Output) -> Result<ExitCode, Failure> {
     let mut first = None;
     for key in keys {
         let one = StateCommand::Rm { keys: vec![key.clone()] };
-        let reply = find::agent(agent).await?.ask(&state_of(&one)).await?;
-        if let Err(failure) = answer(&Client::State(one), reply, format) {
+        let reply = find::agent(agent).await?.request(&state_request(&one)).await?;
+        if let Err(failure) = print_reply(&Client::State(one), reply, format) {
             first.get_or_insert(failure.code);
-            end(failure);
+            report_failure(failure);
         }
     }
     Ok(first.map_or(ExitCode::SUCCESS, ExitCode::from))
@@ -220,15 +220,15 @@ fn payload_of(text: Option<&str>) -> Result<Vec<u8>> {
         return Ok(text.unwrap_or_default().into());
     }
     let mut payload = Vec::new();
-    // What is beyond the bound makes it too long for every agent.
+    // Input that reaches this limit is too long for any agent, so truncating it cannot go unnoticed.
     std::io::stdin().take(MAX_INPUT / 2).read_to_end(&mut payload).context("cannot read standard input")?;
     Ok(payload)
 }
 
-fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Failure> {
+fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Failure> {
     let Reply { status, value } = reply;
     if !(200..300).contains(&status) {
-        return Err(refused(status, &value));
+        return Err(error_response(status, &value));
     }
     match (format, &value) {
         (Output::Text, _) => print::text(command, &value),
@@ -238,9 +238,9 @@ fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Fa
     }
     Ok(match command {
         Client::Health if value["ok"] != true => ExitCode::FAILURE,
-        // Nobody is called so: a slip of the pen, most often.
-        Client::Event { of: None, .. } if value["addressed"] == 0 => ExitCode::from(Failure::NOT_FOUND),
-        Client::Event { of: None, .. } if value["met"] == false => ExitCode::from(Failure::PARTIAL),
+        // No member matches the filter, which is usually a typo.
+        Client::Event { subcommand: None, .. } if value["addressed"] == 0 => ExitCode::from(Failure::NOT_FOUND),
+        Client::Event { subcommand: None, .. } if value["met"] == false => ExitCode::from(Failure::PARTIAL),
         Client::Reachability if value["silent"] != json!([]) => ExitCode::from(Failure::PARTIAL),
         Client::Aggregate(AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }) if value["of"] == 0 => {
             ExitCode::from(Failure::NOT_FOUND)
@@ -250,7 +250,7 @@ fn answer(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Fa
     })
 }
 
-fn refused(status: u16, problem: &Value) -> Failure {
+fn error_response(status: u16, problem: &Value) -> Failure {
     let code = match status {
         400 => Failure::USAGE,
         401 | 403 => Failure::DENIED,
@@ -258,22 +258,22 @@ fn refused(status: u16, problem: &Value) -> Failure {
         _ if problem["code"] == NOT_SAFE => Failure::PARTIAL,
         408 | 504 => Failure::TIMEOUT,
         409 | 412 => Failure::CONFLICT,
-        // The agent has tried for as long as it may.
+        // The agent has already retried until its own timeout.
         429 if problem["code"] == "too-many-events" => Failure::TIMEOUT,
         _ if problem["code"] == BAD_SETTINGS => BAD_CONFIG,
         _ => Failure::FAILED,
     };
-    // This command asks only for what an agent of its own version has.
-    let lacks = status == 405 || problem["code"] == "no-such-route";
-    let older = if lacks { "; the agent is of an earlier version: restart it with this one" } else { "" };
-    let detail = problem["detail"].as_str().map_or_else(|| format!("the agent answers {status}"), str::to_owned);
-    Failure::new(code, detail + older)
+    // The client only uses routes that an agent of the same version has.
+    let is_unknown_route = status == 405 || problem["code"] == "no-such-route";
+    let hint = if is_unknown_route { "; the agent runs an older version: restart it with this binary" } else { "" };
+    let detail = problem["detail"].as_str().map_or_else(|| format!("the agent returned HTTP {status}"), str::to_owned);
+    Failure::new(code, detail + hint)
 }
 
-/// Prints events of these kinds, or all, until the agent ends or nobody reads.
+/// Prints events of the given kinds, or all if `kinds` is empty, until the agent stops or standard output is closed.
 async fn monitor(socket: Socket, agent: Option<&str>, format: Output, kinds: &[&str]) -> Result<ExitCode, Failure> {
     let wanted = |event: &Value| kinds.is_empty() || kinds.iter().any(|kind| event["kind"] == *kind);
-    let text = |event: &Value| wanted(event).then(|| print::happening(event));
+    let text = |event: &Value| wanted(event).then(|| print::stream_line(event));
     let mut events = socket.stream("/v1/stream", None).await?;
     let mut resumed_after: Option<String> = None;
     loop {
@@ -293,7 +293,7 @@ async fn resume(agent: Option<&str>, id: &str) -> Option<http::EventStream> {
     find::agent(agent).await.ok()?.stream("/v1/stream", Some(id)).await.ok()
 }
 
-/// Prints a stream, of which `text` says what people see of each event, if anything.
+/// Prints the event stream at `path`. `text` formats an event for text output, or returns `None` to skip it.
 async fn follow(
     socket: Socket,
     path: &str,
@@ -318,7 +318,7 @@ async fn print_stream(
             Ok(()) => {}
         }
     }
-    Err(Failure::new(Failure::UNREACHABLE, NODE_GONE))
+    Err(Failure::new(Failure::UNREACHABLE, AGENT_STOPPED))
 }
 
 #[cfg(test)]
@@ -334,7 +334,7 @@ mod tests {
             let Command::Client(command) = Cli::parse_from(line.split(' ')).command else { panic!("{line}") };
             for (answered, code) in [(11, Failure::PARTIAL), (12, 0)] {
                 let value = json!({ "answered": answered, "of": 12, "missing": [], "unnamed": 12 - answered });
-                assert_eq!(answer(&command, Reply { status: 200, value }, Output::Json).unwrap(), ExitCode::from(code));
+                assert_eq!(print_reply(&command, Reply { status: 200, value }, Output::Json).unwrap(), ExitCode::from(code));
             }
         }
     }

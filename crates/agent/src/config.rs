@@ -1,4 +1,4 @@
-//! `bruit config`: the settings that an agent would run with.
+//! `bruit config`: validates or shows the settings that an agent would start with.
 
 use crate::cli::Format;
 use crate::output;
@@ -11,30 +11,30 @@ use std::process::ExitCode;
 
 pub(crate) fn validate(options: &AgentOptions, agent: Option<&str>, format: Format) -> Result<ExitCode> {
     if let Some(agent) = agent.filter(|_| *options == AgentOptions::default()) {
-        eprintln!("warning: this checks the settings of this shell, not those of {agent}: give its file with -c");
+        eprintln!("warning: this checks the settings of this shell, not those of agent {agent}: pass its file with -c");
     }
     match settings::load(options, None) {
         Ok(loaded) => {
-            doubt(&loaded);
+            print_warnings(&loaded);
             for obstacle in loaded.local_obstacles() {
                 eprintln!("warning: an agent would not start on this machine as this user: {obstacle}");
             }
             match format {
-                Format::Text => println!("the settings are good"),
+                Format::Text => println!("the settings are valid"),
                 Format::Json => output::json(&json!({ "valid": true, "faults": [] })),
             }
             Ok(ExitCode::SUCCESS)
         }
-        Err(faults) => Ok(refuse(&faults, format)),
+        Err(faults) => Ok(report_errors(&faults, format)),
     }
 }
 
-/// Says what was most likely meant otherwise.
-fn doubt(loaded: &Loaded) {
+/// Prints warnings about settings that are valid but probably unintended.
+fn print_warnings(loaded: &Loaded) {
     loaded.warnings().for_each(|warning| eprintln!("warning: {warning}"));
 }
 
-fn refuse(faults: &Faults, format: Format) -> ExitCode {
+fn report_errors(faults: &Faults, format: Format) -> ExitCode {
     match format {
         Format::Text => eprintln!("{faults}"),
         Format::Json => {
@@ -47,9 +47,9 @@ fn refuse(faults: &Faults, format: Format) -> ExitCode {
 pub(crate) fn show(options: &AgentOptions, origin: bool, format: Format) -> Result<ExitCode> {
     let loaded = match settings::load(options, None) {
         Ok(loaded) => loaded,
-        Err(faults) => return Ok(refuse(&faults, format)),
+        Err(faults) => return Ok(report_errors(&faults, format)),
     };
-    doubt(&loaded);
+    print_warnings(&loaded);
     match format {
         Format::Json => output::json(&listed(&loaded, origin)),
         Format::Text => print!("{}", written(&listed(&loaded, true), origin)),

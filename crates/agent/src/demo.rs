@@ -1,13 +1,13 @@
-//! `bruit demo`: real nodes in one process, on loopback ports; scenes that show what they do, and a page to play with them.
+//! `bruit demo`: runs real nodes on loopback ports in one process, with scripted scenes and an interactive web page.
 
 mod cluster;
+mod command;
 mod faults;
 mod neighbours;
-mod opinions;
-mod order;
 mod scenes;
 mod server;
 mod stage;
+mod status_counts;
 mod table;
 
 use crate::cli::{DemoOptions, Format};
@@ -16,10 +16,10 @@ use anyhow::Result;
 use bruit::Profile;
 use bruit_observer::Observer;
 use cluster::Cluster;
-use order::Asked;
+use command::CommandRequest;
 use scenes::Scene;
 use serde_json::json;
-use stage::{Now, Outcome, Played, Stage};
+use stage::{CurrentScene, Outcome, SceneResult, Stage};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -27,37 +27,37 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-/// Where the page is served unless it is said.
-const PAGE: &str = "127.0.0.1:0";
-/// Streams of the page that may be open at once.
-const STREAMS: usize = 64;
-/// What is shown stays for so long, or nobody would see a scene that is over in a blink.
-const SHOWN: Duration = Duration::from_millis(1_500);
-/// Orders of keys and page that wait; who gives more waits.
-const ORDERS: usize = 16;
+/// The default address of the web page.
+const DEFAULT_PAGE_ADDRESS: &str = "127.0.0.1:0";
+/// The maximum number of concurrent event streams to the page.
+const MAX_STREAMS: usize = 64;
+/// The minimum time for which a scene is displayed, so that fast scenes can be read.
+const MIN_SCENE_DISPLAY: Duration = Duration::from_millis(1_500);
+/// The capacity of the queue of commands from the keyboard and the page.
+const MAX_PENDING_COMMANDS: usize = 16;
 
 pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
-    let terminal = !options.script && format == Format::Text && output::draws(&std::io::stdout());
+    let terminal = !options.script && format == Format::Text && output::is_interactive(&std::io::stdout());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let (stage, first, now) = start(options).await?;
         match (terminal, &options.http) {
-            (true, at) => show(stage, now, options, at.as_deref().unwrap_or(PAGE)).await,
-            (false, Some(at)) => stay(stage, first, options, at, format).await,
+            (true, at) => serve_with_terminal(stage, now, options, at.as_deref().unwrap_or(DEFAULT_PAGE_ADDRESS)).await,
+            (false, Some(at)) => serve_headless(stage, first, options, at, format).await,
             (false, None) => script(stage, first, format).await,
         }
     })
 }
 
-/// All nodes run and none knows another: the first scene.
-async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<Now>)> {
+/// Plays the first scene, which starts all nodes without joining them.
+async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
-    let observer = Observer::of_many(getrandom::u64()?, membership, cluster::ROUND, STREAMS);
-    let (now, shown) = watch::channel(Now::default());
-    // All on one machine.
+    let observer = Observer::of_many(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
+    let (now, shown) = watch::channel(CurrentScene::default());
+    // All nodes run on one machine.
     let spread = options.spread.spread(Profile::Local, None);
     let mut stage = Stage::new(Cluster::empty(observer, spread, membership, options.ring), now);
-    stage.begin("start", "so many nodes in one process, each with sockets of its own", Duration::from_secs(1));
+    stage.begin("start", "all nodes start in one process, each with its own sockets", Duration::from_secs(1));
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
     let played = stage.end(Outcome::new(true, seen));
@@ -65,7 +65,7 @@ async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<
     Ok((stage, played, shown))
 }
 
-async fn play(stage: &mut Stage, scene: &Scene) -> Result<Played> {
+async fn play(stage: &mut Stage, scene: &Scene) -> Result<SceneResult> {
     stage.begin(scene.step, scene.claim, scene.bound());
     let outcome = (scene.play)(stage).await?;
     let played = stage.end(outcome);
@@ -73,23 +73,23 @@ async fn play(stage: &mut Stage, scene: &Scene) -> Result<Played> {
     Ok(played)
 }
 
-/// Plays all scenes and ends: 1 if one missed its bound.
-async fn script(mut stage: Stage, first: Played, format: Format) -> Result<ExitCode> {
+/// Plays all scenes. Exits 1 if one failed or exceeded its time limit.
+async fn script(mut stage: Stage, first: SceneResult, format: Format) -> Result<ExitCode> {
     print(&first, format).await;
-    let mut kept = first.ok;
+    let mut all_ok = first.ok;
     for scene in scenes::of(stage.cluster.membership).iter().chain([&scenes::LAST]) {
         let played = play(&mut stage, scene).await?;
-        kept &= played.ok;
+        all_ok &= played.ok;
         print(&played, format).await;
     }
-    Ok(output::exit_code(kept))
+    Ok(output::exit_code(all_ok))
 }
 
-/// Serves the page until it is interrupted; scenes are lines.
-async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
-    let orders = mpsc::channel(ORDERS);
-    let served = server::Served { observer: stage.cluster.observer.clone(), orders: orders.0 };
-    let (_server, at) = server::serve(at, served).await?;
+/// Serves the page until interrupted, and prints one line per scene.
+async fn serve_headless(stage: Stage, first: SceneResult, options: &DemoOptions, at: &str, format: Format) -> Result<ExitCode> {
+    let commands = mpsc::channel(MAX_PENDING_COMMANDS);
+    let state = server::AppState { observer: stage.cluster.observer.clone(), commands: commands.0 };
+    let (_server, at) = server::serve(at, state).await?;
     match format {
         Format::Json => output::json(&json!({ "page": format!("http://{at}/") })),
         Format::Text => println!("page http://{at}/"),
@@ -97,71 +97,76 @@ async fn stay(stage: Stage, first: Played, options: &DemoOptions, at: &str, form
     print(&first, format).await;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     tokio::select! {
-        directed = direct(stage, orders.1, !options.play, async |played: &Played| print(played, format).await) => directed?,
+        driven = drive(stage, commands.1, !options.play, async |played: &SceneResult| print(played, format).await) => driven?,
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// The same on a terminal, until somebody quits.
-async fn show(stage: Stage, now: watch::Receiver<Now>, options: &DemoOptions, at: &str) -> Result<ExitCode> {
-    let orders = mpsc::channel(ORDERS);
+/// Serves the page and shows the terminal UI until the user quits.
+async fn serve_with_terminal(
+    stage: Stage,
+    now: watch::Receiver<CurrentScene>,
+    options: &DemoOptions,
+    at: &str,
+) -> Result<ExitCode> {
+    let commands = mpsc::channel(MAX_PENDING_COMMANDS);
     let observer = stage.cluster.observer.clone();
-    let served = server::Served { observer: observer.clone(), orders: orders.0.clone() };
-    let (_server, at) = server::serve(at, served).await?;
-    let table = table::Table::new(observer, now, orders.0, at);
+    let state = server::AppState { observer: observer.clone(), commands: commands.0.clone() };
+    let (_server, at) = server::serve(at, state).await?;
+    let table = table::Table::new(observer, now, commands.0, at);
     tokio::select! {
-        directed = direct(stage, orders.1, !options.play, async |_: &Played| {}) => directed?,
+        driven = drive(stage, commands.1, !options.play, async |_: &SceneResult| {}) => driven?,
         shown = table.run() => shown?,
     }
-    println!("page http://{at}/ is closed, all nodes are stopped");
+    println!("stopped all nodes and closed the page at http://{at}/");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Plays the scenes until somebody takes over, then does what it is told.
-async fn direct(
+/// Plays the scenes until the first user command arrives, and from then on executes commands.
+async fn drive(
     mut stage: Stage,
-    mut orders: mpsc::Receiver<Asked>,
+    mut commands: mpsc::Receiver<CommandRequest>,
     scenes: bool,
-    mut told: impl AsyncFnMut(&Played),
+    mut on_result: impl AsyncFnMut(&SceneResult),
 ) -> Result<()> {
     let mut first = None;
     if scenes {
         tokio::select! {
-            asked = orders.recv() => first = asked,
-            played = play_all(&mut stage, &mut told) => played?,
+            request = commands.recv() => first = request,
+            played = play_all(&mut stage, &mut on_result) => played?,
         }
     } else {
         stage.cluster.join_all()?;
     }
     stage.begin("", "", Duration::ZERO);
-    while let Some((order, answer)) = match first.take() {
-        Some(asked) => Some(asked),
-        None => orders.recv().await,
+    while let Some((command, reply)) = match first.take() {
+        Some(request) => Some(request),
+        None => commands.recv().await,
     } {
-        // Whoever asked may be gone.
-        let _ = answer.send(stage.cluster.obey(&order).await);
+        // The requester may have disconnected.
+        let _ = reply.send(stage.cluster.execute(&command).await);
     }
     Ok(())
 }
 
-async fn play_all(stage: &mut Stage, told: &mut impl AsyncFnMut(&Played)) -> Result<()> {
+async fn play_all(stage: &mut Stage, on_result: &mut impl AsyncFnMut(&SceneResult)) -> Result<()> {
     for scene in scenes::of(stage.cluster.membership) {
         let played = play(stage, scene).await?;
-        told(&played).await;
-        sleep(SHOWN.saturating_sub(Duration::from_millis(played.ms))).await;
+        on_result(&played).await;
+        sleep(MIN_SCENE_DISPLAY.saturating_sub(Duration::from_millis(played.ms))).await;
     }
     Ok(())
 }
 
-/// The nodes live on while nobody reads it.
-async fn print(played: &Played, format: Format) {
+/// Prints a scene's result on a blocking thread, so that the nodes keep running if standard output blocks.
+async fn print(played: &SceneResult, format: Format) {
     let played = played.clone();
     let printed = spawn_blocking(move || match format {
         Format::Json => output::json(&played),
         Format::Text => println!("{played}"),
     });
-    // A reader who has had enough ends the process.
+    // A closed pipe exits the process from within the task.
     let _ = printed.await;
 }

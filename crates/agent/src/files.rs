@@ -13,7 +13,7 @@ use std::process::ExitCode;
 pub(crate) struct UnusableFile(String);
 
 impl UnusableFile {
-    /// Reads "cannot `action` `path`".
+    /// Creates the context "cannot `action` `path`".
     pub(crate) fn new(action: &str, path: &Path) -> UnusableFile {
         UnusableFile(format!("cannot {action} {}", path.display()))
     }
@@ -25,7 +25,7 @@ impl fmt::Display for UnusableFile {
     }
 }
 
-/// The exit code of a command that failed with `error`.
+/// Returns the exit code for a command that failed with `error`.
 pub(crate) fn exit_code(error: &anyhow::Error) -> ExitCode {
     if error.is::<UnusableFile>() || error.is::<KeyFileError>() { BAD_CONFIG.into() } else { ExitCode::FAILURE }
 }

@@ -1,4 +1,4 @@
-//! `bruit keys`: makes the cluster's keys, and names those that there are.
+//! `bruit keys`: generates encryption keys and lists their ids.
 
 use crate::cli::Format;
 use crate::files::{self, UnusableFile};
@@ -31,7 +31,7 @@ fn ids(keys: &KeyRing) -> Vec<String> {
     keys.ids().map(|id| id.to_string()).collect()
 }
 
-/// The ids of a file's keys.
+/// Prints the ids of the keys in a file.
 pub(crate) fn list(file: &Path, format: Format) -> Result<ExitCode> {
     show(&bruit::read_keys(file)?, format);
     Ok(ExitCode::SUCCESS)
@@ -45,7 +45,7 @@ fn show(keys: &KeyRing, format: Format) {
     }
 }
 
-/// One id a line, for people; the first key seals.
+/// Prints one id per line, and marks the first key as the one that encrypts.
 pub(crate) fn print<'a>(ids: impl Iterator<Item = &'a str>) {
-    ids.enumerate().for_each(|(i, id)| println!("{id}{}", if i == 0 { "  seals" } else { "" }));
+    ids.enumerate().for_each(|(i, id)| println!("{id}{}", if i == 0 { "  encrypts" } else { "" }));
 }

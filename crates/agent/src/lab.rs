@@ -1,4 +1,4 @@
-//! `bruit lab`: the command line of the simulator and its studies.
+//! `bruit lab`: the commands that run the simulator.
 
 mod article;
 mod check;
@@ -20,17 +20,17 @@ pub(crate) fn run(command: Lab, format: Format) -> Result<ExitCode> {
     match command {
         Lab::Check(options) => check::run(&options, format),
         Lab::Replay(options) => check::replay(&options, format),
-        Lab::Run { of: Some(LabRun::State(options)), .. } => rounds::run(&options, format),
-        Lab::Run { of: Some(LabRun::Protocol(protocol)), .. } => experiment::run(&protocol.0, format),
-        Lab::Run { of: Some(LabRun::Multicast(options)), .. } => experiment::run(&options.into_run(), format),
-        Lab::Run { of: Some(LabRun::HyParView(options)), .. } => {
+        Lab::Run { subcommand: Some(LabRun::State(options)), .. } => rounds::run(&options, format),
+        Lab::Run { subcommand: Some(LabRun::Protocol(protocol)), .. } => experiment::run(&protocol.0, format),
+        Lab::Run { subcommand: Some(LabRun::Multicast(options)), .. } => experiment::run(&options.into_run(), format),
+        Lab::Run { subcommand: Some(LabRun::HyParView(options)), .. } => {
             overlay::run(&options.setup(|passive| Protocol::HyParView { passive }), format)
         }
-        Lab::Run { of: Some(LabRun::Plumtree(options)), .. } => {
+        Lab::Run { subcommand: Some(LabRun::Plumtree(options)), .. } => {
             overlay::run(&options.setup(|passive| Protocol::Plumtree { passive }), format)
         }
-        Lab::Run { of: Some(LabRun::Cyclon(options)), .. } => overlay::run(&options.setup(Protocol::Cyclon), format),
-        Lab::Run { of: None, options } => experiment::run(&options, format),
+        Lab::Run { subcommand: Some(LabRun::Cyclon(options)), .. } => overlay::run(&options.setup(Protocol::Cyclon), format),
+        Lab::Run { subcommand: None, options } => experiment::run(&options, format),
         Lab::Compare(options) => compare::run(&options, format),
         Lab::Sweep(options) => sweep::run(&options, format),
         Lab::Report(options) => sweep::report(&options, format),

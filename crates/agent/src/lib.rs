@@ -1,4 +1,4 @@
-//! The command line: `bruit agent` and the commands that talk to it, `bruit demo`, `bruit bench`, `bruit lab`.
+//! The `bruit` command: the agent, its client commands, the demo, the benchmarks and the simulator.
 
 // First, because its printing macros replace the standard ones in all modules below.
 #[macro_use]
@@ -19,7 +19,7 @@ use cli::{Client, Command, Config, Keys};
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Does what the command line says.
+/// Parses the command line, runs the command and returns its exit code.
 pub fn run() -> ExitCode {
     let cli = cli::parse();
     let lines = cli.output.lines();
@@ -28,7 +28,7 @@ pub fn run() -> ExitCode {
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
         Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),
-        // Settings that are given are what is asked about.
+        // If any settings are given, show those instead of the running agent's.
         Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {
             client::run(&Client::Config { origin }, cli.agent, cli.output)
         }

@@ -1,4 +1,4 @@
-//! The binary `bruit`. Its code is a library, which cargo can begin to compile before all others are done.
+//! The `bruit` binary. Its code is in a library, which cargo can start compiling before its dependencies are fully built.
 
 fn main() -> std::process::ExitCode {
     bruit_agent::run()

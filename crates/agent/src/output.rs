@@ -1,4 +1,4 @@
-//! What is printed, and how.
+//! Standard output, progress bars, and the generated completion scripts and manual pages.
 
 use crate::cli::{Cli, Format};
 use crate::files::UnusableFile;
@@ -51,39 +51,39 @@ pub(crate) fn checked<T>(written: io::Result<T>) -> T {
 
 /// Prints a result as one line of JSON.
 pub(crate) fn json(value: &impl Serialize) {
-    println!("{}", serde_json::to_string(value).expect("plain data is JSON"));
+    println!("{}", serde_json::to_string(value).expect("plain data serializes to JSON"));
 }
 
-/// Says what is wrong with how the command was given, and ends it.
-pub(crate) fn misused(wrong: &str) -> ! {
-    Cli::command().error(ErrorKind::ValueValidation, wrong).exit()
+/// Prints a usage error and exits with code 2.
+pub(crate) fn usage_error(message: &str) -> ! {
+    Cli::command().error(ErrorKind::ValueValidation, message).exit()
 }
 
-/// 0 if what a command checks holds, else 1.
-pub(crate) fn exit_code(holds: bool) -> ExitCode {
-    if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+/// Returns exit code 0 if `success`, and 1 otherwise.
+pub(crate) fn exit_code(success: bool) -> ExitCode {
+    if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// How much may run side by side.
+/// Returns the number of threads to use for parallel work.
 pub(crate) fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Whether this is a terminal that can be drawn on: a dumb one (terminfo(5)) only takes lines.
-pub(crate) fn draws(on: &impl IsTerminal) -> bool {
-    on.is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
+/// Returns whether `stream` is a terminal that supports cursor movement. A dumb terminal (terminfo(5)) does not.
+pub(crate) fn is_interactive(stream: &impl IsTerminal) -> bool {
+    stream.is_terminal() && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// Whether what is said there is coloured: on a terminal, unless `NO_COLOR` is set to anything (no-color.org).
-pub(crate) fn colours(on: &impl IsTerminal) -> bool {
-    draws(on) && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
+/// Returns whether to use colour on `stream`: on a terminal, unless `NO_COLOR` is non-empty (no-color.org).
+pub(crate) fn colours(stream: &impl IsTerminal) -> bool {
+    is_interactive(stream) && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
 }
 
-/// A bar on a terminal, nothing elsewhere.
-pub(crate) fn progress(steps: u64, what: &'static str) -> ProgressBar {
-    let target = if draws(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+/// Returns a progress bar, which is hidden unless standard error is a terminal.
+pub(crate) fn progress(steps: u64, label: &'static str) -> ProgressBar {
+    let target = if is_interactive(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let style = ProgressStyle::with_template("{prefix} {bar:30} {pos}/{len} {msg}").expect("a valid template");
-    ProgressBar::with_draw_target(Some(steps), target).with_style(style).with_prefix(what)
+    ProgressBar::with_draw_target(Some(steps), target).with_style(style).with_prefix(label)
 }
 
 pub(crate) fn version(format: Format) {

@@ -1,16 +1,16 @@
-//! `bruit bench agent`: a real agent, as its process: what it costs when idle, how fast it answers when it knows many.
+//! `bruit bench agent`: measures an agent process's resource use when idle, and its response times in a large cluster.
 
-mod ask;
 mod child;
+mod client;
 
 use super::bound::Bound;
 use crate::cli::{BenchAgentOptions, Format};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, bail};
-use ask::{Asking, Listening};
 use bruit::{Node, Profile};
 use bruit_daemon::process;
 use child::Child;
+use client::{ApiClient, Subscriber};
 use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -20,20 +20,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The idle agent's cluster, itself included.
-const CLUSTER: u16 = 5;
-/// An agent is quiet so long after its join.
-const SETTLE: Duration = Duration::from_secs(10);
-/// Nodes that join at once: as many as a listener keeps until they are accepted.
-const WAVE: usize = 250;
-/// A wave that has not joined by now does not, nor does an agent.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// Who asks at once.
+/// The size of the idle agent's cluster, including the agent.
+const IDLE_CLUSTER_SIZE: u16 = 5;
+/// The time for traffic to subside after a join.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The number of nodes that join concurrently, chosen to fit a listener's accept backlog.
+const JOIN_BATCH: usize = 250;
+/// The timeout for a join or for the delivery of an event.
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// The number of concurrent HTTP clients.
 const CLIENTS: usize = 4;
 const SUBSCRIBERS: usize = 100;
-/// Events that are said to the subscribers, one after the other.
+/// The number of events that are sent to the subscribers, one at a time.
 const EVENTS: usize = 100;
-/// What is to be reached: resident and anonymous memory of an idle agent, in MiB.
+/// The bounds on an idle agent's resident and anonymous memory, in MiB.
 const BOUNDS_MIB: (f64, f64) = (10.0, 4.0);
 const STEPS: u64 = 6;
 
@@ -43,17 +43,17 @@ struct Figures {
     busy: Busy,
 }
 
-/// An agent in a cluster of five to which nothing happens.
+/// Measurements of an agent in an idle cluster of five.
 #[derive(Serialize)]
 struct Idle {
-    /// From the start of the process until it knows all five.
+    /// The time from process start until the agent sees all five members.
     joined_ms: f64,
     rss_mib: f64,
     anonymous_mib: f64,
     cpu_us_per_s: f64,
 }
 
-/// An agent that knows many members and is asked.
+/// Measurements of an agent that serves requests in a large cluster.
 #[derive(Serialize)]
 struct Busy {
     members: u16,
@@ -64,7 +64,7 @@ struct Busy {
     request_p99_ms: f64,
     answer_bytes: usize,
     subscribers: usize,
-    /// From saying an event until the last subscriber has it.
+    /// The time from sending an event until the last subscriber receives it.
     stream_all_p50_ms: f64,
     stream_all_p99_ms: f64,
 }
@@ -93,39 +93,40 @@ async fn measure(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Figur
     Ok(Figures { idle: idle(options, bar).await?, busy: busy(options, bar).await? })
 }
 
-fn step(bar: &ProgressBar, what: &'static str) {
-    bar.set_message(what);
+fn step(bar: &ProgressBar, name: &'static str) {
+    bar.set_message(name);
     bar.inc(1);
 }
 
-/// So many nodes of this process, which know each other. They join in waves, each through a member of the last, so that neither
-/// the backlog of a listener nor the descriptors of the process are what is measured.
+/// Starts a converged cluster of `n` nodes in this process. The nodes join in batches, each through a member of the previous
+/// batch, so that neither a listener's backlog nor the file descriptor limit affects the measurement.
 async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
     let mut nodes: Vec<Node> = Vec::new();
     while nodes.len() < usize::from(n) {
         let seed = nodes.last().map(Node::local_addr);
-        let wave = if seed.is_some() { WAVE.min(usize::from(n) - nodes.len()) } else { 1 };
-        for i in nodes.len()..nodes.len() + wave {
+        let batch = if seed.is_some() { JOIN_BATCH.min(usize::from(n) - nodes.len()) } else { 1 };
+        for i in nodes.len()..nodes.len() + batch {
             let node = Node::bind("127.0.0.1:0").profile(profile).name(format!("node-{i:04}")).start().await?;
             if let Some(seed) = seed {
                 join_unrecorded(&node, seed).await?;
             }
             nodes.push(node);
         }
-        timeout(PATIENCE, all_know_all(&nodes))
+        timeout(TIMEOUT, wait_until_converged(&nodes))
             .await
-            .with_context(|| format!("{} members do not find each other", nodes.len()))??;
+            .with_context(|| format!("the cluster of {} members did not converge", nodes.len()))??;
     }
     Ok(nodes)
 }
 
-/// Without an entry in the history: thousands that compare theirs at once need more streams than one process may have.
+/// Joins without adding a history entry. Thousands of nodes that reconcile their histories at once would need more streams than
+/// one process may open.
 async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
     let contact = node.handle().contact(seed).await?;
     Ok(node.handle().command(move |full, cx| full.join(cx, &[contact])).await?)
 }
 
-async fn all_know_all(nodes: &[Node]) -> Result<()> {
+async fn wait_until_converged(nodes: &[Node]) -> Result<()> {
     for node in nodes {
         while node.handle().look(|full| full.swim().members().count()).await? < nodes.len() {
             sleep(Duration::from_millis(50)).await;
@@ -134,14 +135,14 @@ async fn all_know_all(nodes: &[Node]) -> Result<()> {
     Ok(())
 }
 
-/// An agent that has joined them, and how long that took.
-async fn joined(nodes: &[Node]) -> Result<(Child, f64)> {
+/// Starts an agent that joins `nodes`. Returns it with the time that the join took, in milliseconds.
+async fn start_agent(nodes: &[Node]) -> Result<(Child, f64)> {
     let start = Instant::now();
     let child = Child::start("bench", &nodes[0].local_addr().to_string())?;
-    let known = async {
+    let converged = async {
         loop {
-            if let Ok(mut asking) = Asking::connect(child.socket()).await
-                && let Ok(info) = asking.get("/v1/info").await
+            if let Ok(mut api) = ApiClient::connect(child.socket()).await
+                && let Ok(info) = api.get("/v1/info").await
                 && let Ok(info) = serde_json::from_slice::<Value>(&info)
                 && info["members"]["alive"].as_u64() == Some(nodes.len() as u64 + 1)
             {
@@ -150,17 +151,17 @@ async fn joined(nodes: &[Node]) -> Result<(Child, f64)> {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    if timeout(PATIENCE, known).await.is_err() {
-        bail!("the agent does not join");
+    if timeout(TIMEOUT, converged).await.is_err() {
+        bail!("the agent did not join the cluster");
     }
     Ok((child, start.elapsed().as_secs_f64() * 1e3))
 }
 
 async fn idle(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Idle> {
     step(bar, "start");
-    let nodes = cluster(CLUSTER - 1, Profile::Lan).await?;
-    let (child, joined_ms) = joined(&nodes).await?;
-    sleep(SETTLE).await;
+    let nodes = cluster(IDLE_CLUSTER_SIZE - 1, Profile::Lan).await?;
+    let (child, joined_ms) = start_agent(&nodes).await?;
+    sleep(SETTLE_TIME).await;
     step(bar, "idle");
     let (start, used) = (Instant::now(), process::on_cpu(child.id())?);
     sleep(options.idle).await;
@@ -172,27 +173,27 @@ async fn idle(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Idle> {
 
 async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     step(bar, "members");
-    // They share a few processors, where the timeouts of a LAN would make them suspect each other.
+    // The nodes share a few CPUs, so LAN timeouts would cause false suspicions.
     let nodes = cluster(options.members - 1, Profile::Wan).await?;
-    let (child, _) = joined(&nodes).await?;
-    sleep(SETTLE).await;
+    let (child, _) = start_agent(&nodes).await?;
+    sleep(SETTLE_TIME).await;
     let (rss_mib, anonymous_mib) = process::memory_mib(child.id())?;
     step(bar, "requests");
-    let (mut took, answer_bytes) = ask_together(&child, options.asked).await?;
+    let (mut latencies, answer_bytes) = measure_requests(&child, options.asked).await?;
     step(bar, "streams");
-    // In a thread of its own: the members hear the events, too, and would keep the subscribers waiting.
+    // Use a separate thread: the members also process the events, which would delay the subscribers.
     let socket = child.socket().to_owned();
     let mut streamed = tokio::task::spawn_blocking(move || {
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(stream_to_all(&socket))
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(measure_streams(&socket))
     })
     .await??;
     Ok(Busy {
         members: options.members,
         rss_mib,
         anonymous_mib,
-        requests_per_s: took.len() as f64 / options.asked.as_secs_f64(),
-        request_p50_ms: percentile(&mut took, 50),
-        request_p99_ms: percentile(&mut took, 99),
+        requests_per_s: latencies.len() as f64 / options.asked.as_secs_f64(),
+        request_p50_ms: percentile(&mut latencies, 50),
+        request_p99_ms: percentile(&mut latencies, 99),
         answer_bytes,
         subscribers: SUBSCRIBERS,
         stream_all_p50_ms: percentile(&mut streamed, 50),
@@ -200,49 +201,50 @@ async fn busy(options: &BenchAgentOptions, bar: &ProgressBar) -> Result<Busy> {
     })
 }
 
-/// Clients that ask for the members, each again as soon as it is answered: how long each answer took, and its size.
-async fn ask_together(child: &Child, span: Duration) -> Result<(Vec<f64>, usize)> {
+/// Requests the member list from concurrent clients in a closed loop. Returns each latency in milliseconds, and the response
+/// size.
+async fn measure_requests(child: &Child, span: Duration) -> Result<(Vec<f64>, usize)> {
     let end = Instant::now() + span;
     let mut clients = Vec::new();
     for _ in 0..CLIENTS {
-        let mut asking = Asking::connect(child.socket()).await?;
+        let mut api = ApiClient::connect(child.socket()).await?;
         clients.push(tokio::spawn(async move {
-            let (mut took, mut size) = (Vec::new(), 0);
+            let (mut latencies, mut size) = (Vec::new(), 0);
             while Instant::now() < end {
                 let start = Instant::now();
-                size = asking.get("/v1/members").await?.len();
-                took.push(start.elapsed().as_secs_f64() * 1e3);
+                size = api.get("/v1/members").await?.len();
+                latencies.push(start.elapsed().as_secs_f64() * 1e3);
             }
-            anyhow::Ok((took, size))
+            anyhow::Ok((latencies, size))
         }));
     }
     let (mut all, mut size) = (Vec::new(), 0);
     for client in clients {
-        let (took, bytes) = client.await??;
-        all.extend(took);
+        let (latencies, bytes) = client.await??;
+        all.extend(latencies);
         size = bytes;
     }
     Ok((all, size))
 }
 
-/// How long each event took until all subscribers had it.
-async fn stream_to_all(socket: &Path) -> Result<Vec<f64>> {
-    let mut listening = Vec::new();
+/// Returns, for each event, the milliseconds until all subscribers received it.
+async fn measure_streams(socket: &Path) -> Result<Vec<f64>> {
+    let mut subscribers = Vec::new();
     for _ in 0..SUBSCRIBERS {
-        listening.push(Listening::connect(socket).await?);
+        subscribers.push(Subscriber::connect(socket).await?);
     }
-    let mut asking = Asking::connect(socket).await?;
-    let mut took = Vec::new();
+    let mut api = ApiClient::connect(socket).await?;
+    let mut latencies = Vec::new();
     for i in 0..EVENTS {
         let name = format!("bench-{i:03}");
         let start = Instant::now();
-        asking.post("/v1/events", &json!({ "name": name })).await?;
-        for stream in &mut listening {
-            timeout(PATIENCE, stream.until(&name)).await.context("an event does not arrive")??;
+        api.post("/v1/events", &json!({ "name": name })).await?;
+        for stream in &mut subscribers {
+            timeout(TIMEOUT, stream.wait_for(&name)).await.context("an event was not delivered")??;
         }
-        took.push(start.elapsed().as_secs_f64() * 1e3);
+        latencies.push(start.elapsed().as_secs_f64() * 1e3);
     }
-    Ok(took)
+    Ok(latencies)
 }
 
 fn percentile(all: &mut [f64], percent: usize) -> f64 {

@@ -1,4 +1,4 @@
-//! `bruit bench aggregate`: how fast a cluster's numbers are added up, and what it costs.
+//! `bruit bench aggregate`: measures the latency and traffic of aggregate queries.
 
 use super::bound::Bound;
 use super::loopback::Loopback;
@@ -15,22 +15,22 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Nodes on sockets.
-const LOOPBACK: u32 = 64;
-/// A join, a question or an event that took longer has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two that are timed, what was said before has ended.
-const SILENCE: Duration = Duration::from_millis(300);
+/// The cluster size on loopback sockets.
+const LOOPBACK_NODES: u32 = 64;
+/// The timeout for a join, a query or an event.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two measurements, in which the traffic of the first one ends.
+const PAUSE_BETWEEN_SAMPLES: Duration = Duration::from_millis(300);
 
-/// Figures of real sockets, in milliseconds.
+/// Measurements on real sockets, in milliseconds.
 #[derive(Debug, Serialize)]
 struct Sockets {
     asked_ms: Spread,
-    /// An event that waits until all have it, in the same run.
+    /// The time until all members acknowledged an event, measured in the same run as a baseline.
     event_wait_all_ms: Spread,
 }
 
-/// Figures, and whether they keep their bounds.
+/// The measurements and their bounds.
 #[derive(Debug, Serialize)]
 struct Report<F> {
     #[serde(flatten)]
@@ -38,7 +38,7 @@ struct Report<F> {
     bounds: Vec<Bound>,
 }
 
-/// `bench aggregate`; exits 1 if a bound is missed.
+/// Runs `bench aggregate`. Exits 1 if a bound is exceeded.
 pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<ExitCode> {
     if options.in_lab {
         let figures = in_lab(options);
@@ -47,8 +47,8 @@ pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<Ex
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let figures = runtime.block_on(on_sockets(options))?;
-    // How long either takes depends on the machine; how they compare does not.
-    let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(asked, event)| asked / event);
+    // Absolute times depend on the machine, but their ratio does not.
+    let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(queries, event)| queries / event);
     let bounds = vec![Bound::new("a question's time, as a share of an event's that waits for all", ratio, 0.5)];
     Ok(report(Report { figures, bounds }, format))
 }
@@ -91,26 +91,26 @@ fn bounds(figures: &Figures) -> Vec<Bound> {
 }
 
 async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
-    let bar = progress(u64::from(options.trials) + 1, "questions");
-    let mut dice = Rng::seeded(options.seed);
-    let cluster = Loopback::start(LOOPBACK, &mut dice, |node| node.aggregate(AggregateConfig::default())).await?;
+    let bar = progress(u64::from(options.trials) + 1, "queries");
+    let mut rng = Rng::seeded(options.seed);
+    let cluster = Loopback::start(LOOPBACK_NODES, &mut rng, |node| node.aggregate(AggregateConfig::default())).await?;
     for node in &cluster.nodes {
-        node.aggregate().set("load", f64::from(dice.below(800)) / 100.0).await?;
+        node.aggregate().set("load", f64::from(rng.below(800)) / 100.0).await?;
     }
-    cluster.join(PATIENCE).await;
-    let (mut asked, mut events) = (Vec::new(), Vec::new());
+    cluster.join(TIMEOUT).await;
+    let (mut queries, mut events) = (Vec::new(), Vec::new());
     for _ in 0..options.trials {
         bar.inc(1);
-        let node = &cluster.nodes[dice.below(LOOPBACK) as usize];
-        sleep(SILENCE).await;
+        let node = &cluster.nodes[rng.below(LOOPBACK_NODES) as usize];
+        sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
-        let summary = node.aggregate().ask(Question::of("load")?, PATIENCE).await?;
-        asked.push(if summary.answered == LOOPBACK { start.elapsed().as_secs_f64() * 1e3 } else { f64::INFINITY });
-        sleep(SILENCE).await;
+        let summary = node.aggregate().ask(Question::of("load")?, TIMEOUT).await?;
+        queries.push(if summary.answered == LOOPBACK_NODES { start.elapsed().as_secs_f64() * 1e3 } else { f64::INFINITY });
+        sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
-        node.event_wait(Filter::all(), "bench", [], Share::All, PATIENCE).await?;
+        node.event_wait(Filter::all(), "bench", [], Share::All, TIMEOUT).await?;
         events.push(start.elapsed().as_secs_f64() * 1e3);
     }
     bar.finish_and_clear();
-    Ok(Sockets { asked_ms: Spread::of(asked), event_wait_all_ms: Spread::of(events) })
+    Ok(Sockets { asked_ms: Spread::of(queries), event_wait_all_ms: Spread::of(events) })
 }

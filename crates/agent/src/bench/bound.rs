@@ -1,10 +1,11 @@
 use serde::Serialize;
 
-/// A figure that has a bound, and what was seen of it.
+/// A measurement and its upper bound.
 #[derive(Debug, Serialize)]
 pub(super) struct Bound {
+    /// The label. It identifies the bound in JSON output, so existing labels must not change.
     figure: String,
-    /// Nothing if it never came.
+    /// The measured value, or `None` if the measurement never completed.
     seen: Option<f64>,
     at_most: f64,
     pub(super) kept: bool,

@@ -1,4 +1,4 @@
-//! `bruit bench events`: a steady rate of events from all of some agents, and whether each of them heard every one.
+//! `bruit bench events`: sends events from every agent at a steady rate, and checks that each agent delivers all of them.
 
 use crate::cli::{BenchEventsOptions, Format};
 use crate::output::{self, progress};
@@ -13,21 +13,21 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// A cluster that has not joined by now does not.
-const PATIENCE: Duration = Duration::from_secs(300);
-/// Who is late with its events says the missing ones of this time at once, no more: a machine that stood still for a minute is not
-/// to be flooded after it.
-const DEBT: Duration = Duration::from_secs(1);
-/// What has not come so long after anything came is missed: conversations that fail are 45 s apart at most.
-const SILENCE: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(200);
-/// Numbers kept that came before one that is missing: two windows of events. By then the missing one is below every window.
-const AHEAD: usize = 2 * bruit::stacks::events::Config::MAX_WINDOW;
+/// The timeout for the cluster to converge.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
+/// How far a sender may fall behind its schedule and still catch up. This avoids a burst after a long stall of the machine.
+const MAX_CATCH_UP: Duration = Duration::from_secs(1);
+/// Outstanding events count as missed after this long without a delivery. Failed repair sessions are retried within 45 s.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The maximum number of sequence numbers kept beyond a gap: two event windows. By then the missing event is outside every
+/// window.
+const MAX_OUT_OF_ORDER: usize = 2 * bruit::stacks::events::Config::MAX_WINDOW;
 
 #[derive(Serialize)]
 struct Report {
     agents: u16,
-    /// Events a second that were asked for, of all agents together, and that were sent.
+    /// The requested rate of all agents together, in events per second.
     rate: u32,
     sent_per_s: f64,
     seconds: f64,
@@ -42,33 +42,33 @@ struct Row {
     sent: u64,
     delivered: u64,
     missed: u64,
-    /// Delivered more than once.
+    /// Events that were delivered more than once.
     repeated: u64,
-    /// Dropped between the agent and this command, which did not take them in time.
+    /// Notifications that were dropped because the benchmark did not read them in time.
     unseen: u64,
 }
 
-/// What one agent heard of one: numbers that each counts from zero.
+/// The events that one agent received from one origin. Each origin numbers its events from zero.
 #[derive(Debug, Default)]
-struct Heard {
-    /// All below came, or never will.
+struct Received {
+    /// Every lower sequence number was either received or given up on.
     next: u64,
-    ahead: BTreeSet<u64>,
+    out_of_order: BTreeSet<u64>,
     delivered: u64,
     repeated: u64,
 }
 
-impl Heard {
-    fn hear(&mut self, number: u64) {
-        if number < self.next || !self.ahead.insert(number) {
+impl Received {
+    fn record(&mut self, sequence: u64) {
+        if sequence < self.next || !self.out_of_order.insert(sequence) {
             self.repeated += 1;
             return;
         }
         self.delivered += 1;
-        if self.ahead.len() > AHEAD {
-            self.next = self.ahead.first().copied().unwrap_or(self.next);
+        if self.out_of_order.len() > MAX_OUT_OF_ORDER {
+            self.next = self.out_of_order.first().copied().unwrap_or(self.next);
         }
-        while self.ahead.remove(&self.next) {
+        while self.out_of_order.remove(&self.next) {
             self.next += 1;
         }
     }
@@ -77,26 +77,26 @@ impl Heard {
 #[derive(Debug, Default)]
 struct Counts {
     sent: u64,
-    /// By origin, in the order of agents.
-    heard: Vec<Heard>,
+    /// The received events per origin, indexed like the agents.
+    received: Vec<Received>,
     unseen: u64,
 }
 
 struct Agent {
     node: Node,
-    /// Where it runs: each has a thread, and waits for a processor as a process does.
-    home: Handle,
+    /// The agent's runtime. Each agent has its own thread, so that it competes for the CPU like a separate process.
+    runtime_handle: Handle,
     counts: Mutex<Counts>,
 }
 
 impl Agent {
     async fn start(i: u16, seed: Option<String>) -> Result<Agent> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let home = runtime.handle().clone();
+        let runtime_handle = runtime.handle().clone();
         std::thread::spawn(move || runtime.block_on(pending::<()>()));
         let node = Node::bind("127.0.0.1:0").name(format!("agent-{}", i + 1)).seeds(seed);
-        let node = home.spawn(async { node.start().await }).await?.context("an agent does not start")?;
-        Ok(Agent { node, home, counts: Mutex::default() })
+        let node = runtime_handle.spawn(async { node.start().await }).await?.context("cannot start an agent")?;
+        Ok(Agent { node, runtime_handle, counts: Mutex::default() })
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -104,18 +104,18 @@ impl Agent {
     }
 
     fn delivered(&self) -> u64 {
-        self.counts().heard.iter().map(|heard| heard.delivered).sum()
+        self.counts().received.iter().map(|received| received.delivered).sum()
     }
 
     async fn listen(self: Arc<Self>, mut events: Events<Event>, all: Vec<PeerId>) {
-        self.counts().heard.resize_with(all.len(), Heard::default);
+        self.counts().received.resize_with(all.len(), Received::default);
         while let Some(event) = events.next().await {
             match event {
                 Event::Lagged(n) => self.counts().unseen += n,
                 Event::Delivered(event) => {
-                    let number = event.payload.as_ref().try_into().map(u64::from_be_bytes);
-                    if let (Some(origin), Ok(number)) = (all.iter().position(|id| *id == event.origin), number) {
-                        self.counts().heard[origin].hear(number);
+                    let sequence = event.payload.as_ref().try_into().map(u64::from_be_bytes);
+                    if let (Some(origin), Ok(sequence)) = (all.iter().position(|id| *id == event.origin), sequence) {
+                        self.counts().received[origin].record(sequence);
                     }
                 }
                 _ => {}
@@ -123,25 +123,25 @@ impl Agent {
         }
     }
 
-    /// Says an event each `every`, until the end.
-    async fn speak(self: Arc<Self>, every: Duration, start: Instant, end: Instant) -> Result<()> {
+    /// Sends one event per `interval`, from `start` until `end`.
+    async fn send_events(self: Arc<Self>, interval: Duration, start: Instant, end: Instant) -> Result<()> {
         let mut due = start;
         while due < end {
             sleep_until(due).await;
-            let number = self.counts().sent;
-            match self.node.event("bench", number.to_be_bytes()).await {
+            let sequence = self.counts().sent;
+            match self.node.event("bench", sequence.to_be_bytes()).await {
                 Ok(_) => self.counts().sent += 1,
-                // It is said again when there is room.
+                // The next iteration retries with the same sequence number.
                 Err(CallError::TooManyEvents) => {}
-                Err(error) => return Err(error).with_context(|| format!("{} cannot say an event", self.node.name())),
+                Err(error) => return Err(error).with_context(|| format!("{} cannot send an event", self.node.name())),
             }
-            due = (due + every).max(Instant::now() - DEBT);
+            due = (due + interval).max(Instant::now() - MAX_CATCH_UP);
         }
         Ok(())
     }
 }
 
-/// So many agents that know each other.
+/// Starts a converged cluster of `n` agents.
 async fn cluster(n: u16) -> Result<Vec<Arc<Agent>>> {
     let mut agents: Vec<Arc<Agent>> = Vec::new();
     for i in 0..n {
@@ -151,16 +151,16 @@ async fn cluster(n: u16) -> Result<Vec<Arc<Agent>>> {
     let all = async {
         for agent in &agents {
             while agent.node.members().await?.iter().filter(|member| member.is_live()).count() < agents.len() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
         anyhow::Ok(())
     };
-    timeout(PATIENCE, all).await.context("the agents do not join")??;
+    timeout(JOIN_TIMEOUT, all).await.context("the cluster did not converge")??;
     Ok(agents)
 }
 
-/// `bench events`; exits 1 if somebody missed an event.
+/// Runs `bench events`. Exits 1 if an agent missed an event or delivered one twice.
 pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<ExitCode> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let report = runtime.block_on(measure(options))?;
@@ -168,35 +168,35 @@ pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<Exi
         Format::Json => output::json(&report),
         Format::Text => print(&report),
     }
-    let heard_all = report.each.iter().all(|row| row.missed == 0 && row.repeated == 0);
-    Ok(output::exit_code(heard_all))
+    let all_delivered = report.each.iter().all(|row| row.missed == 0 && row.repeated == 0);
+    Ok(output::exit_code(all_delivered))
 }
 
 async fn measure(options: &BenchEventsOptions) -> Result<Report> {
     let agents = cluster(options.agents).await?;
     let ids: Vec<PeerId> = agents.iter().map(|agent| PeerId::named(agent.node.name())).collect();
     for agent in &agents {
-        agent.home.spawn(Arc::clone(agent).listen(agent.node.events(), ids.clone()));
+        agent.runtime_handle.spawn(Arc::clone(agent).listen(agent.node.events(), ids.clone()));
     }
-    let every = Duration::from_secs(1) * u32::from(options.agents) / options.rate;
+    let interval = Duration::from_secs(1) * u32::from(options.agents) / options.rate;
     let (start, bar) = (Instant::now(), progress(options.span.as_secs(), "seconds"));
     let end = start + options.span;
-    let speak = |(i, agent): (u32, &Arc<Agent>)| {
-        let first = start + every * i / u32::from(options.agents);
-        agent.home.spawn(Arc::clone(agent).speak(every, first, end))
+    let send_events = |(i, agent): (u32, &Arc<Agent>)| {
+        let first = start + interval * i / u32::from(options.agents);
+        agent.runtime_handle.spawn(Arc::clone(agent).send_events(interval, first, end))
     };
-    let speaking: Vec<_> = (0..).zip(&agents).map(speak).collect();
-    while !speaking.iter().all(tokio::task::JoinHandle::is_finished) {
-        sleep(LOOK).await;
+    let senders: Vec<_> = (0..).zip(&agents).map(send_events).collect();
+    while !senders.iter().all(tokio::task::JoinHandle::is_finished) {
+        sleep(POLL_INTERVAL).await;
         bar.set_position(start.elapsed().as_secs());
         bar.set_message(format!("{} events", sent(&agents)));
     }
     let seconds = start.elapsed().as_secs_f64();
-    for task in speaking {
+    for task in senders {
         task.await??;
     }
-    bar.set_message("waiting for the last");
-    until_heard(&agents).await?;
+    bar.set_message("waiting for the last deliveries");
+    wait_for_delivery(&agents).await?;
     bar.finish_and_clear();
     Ok(Report::of(options, seconds, &agents))
 }
@@ -205,12 +205,12 @@ fn sent(agents: &[Arc<Agent>]) -> u64 {
     agents.iter().map(|agent| agent.counts().sent).sum()
 }
 
-/// Until each has all, or nothing comes any more.
-async fn until_heard(agents: &[Arc<Agent>]) -> Result<()> {
+/// Waits until every agent has delivered every event, or until deliveries stop.
+async fn wait_for_delivery(agents: &[Arc<Agent>]) -> Result<()> {
     let (sent, mut before, mut since) = (sent(agents), Vec::new(), Instant::now());
     loop {
         let now: Vec<u64> = agents.iter().map(|agent| agent.delivered()).collect();
-        if now.iter().all(|delivered| *delivered >= sent) || since.elapsed() >= SILENCE {
+        if now.iter().all(|delivered| *delivered >= sent) || since.elapsed() >= DELIVERY_TIMEOUT {
             return Ok(());
         }
         if now != before {
@@ -219,7 +219,7 @@ async fn until_heard(agents: &[Arc<Agent>]) -> Result<()> {
         for agent in agents {
             ensure!(agent.node.is_running(), "{} has stopped", agent.node.name());
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -228,7 +228,7 @@ impl Report {
         let sent = sent(agents);
         let row = |agent: &Arc<Agent>| {
             let (delivered, counts) = (agent.delivered(), agent.counts());
-            let repeated = counts.heard.iter().map(|heard| heard.repeated).sum();
+            let repeated = counts.received.iter().map(|received| received.repeated).sum();
             let missed = sent.saturating_sub(delivered);
             Row { agent: agent.node.name().into(), sent: counts.sent, delivered, missed, repeated, unseen: counts.unseen }
         };
@@ -240,15 +240,15 @@ impl Report {
 
 fn print(report: &Report) {
     let Report { agents, rate, sent_per_s, seconds, sent, missed, each } = report;
-    println!("{agents} agents, {sent} events in {seconds:.0} s: {sent_per_s:.1} a second of {rate}, {missed} missed");
+    println!("{agents} agents, {sent} events in {seconds:.0} s: {sent_per_s:.1}/s (target {rate}/s), {missed} missed");
     println!("{:<12} {:>12} {:>12} {:>12}", "agent", "sent", "delivered", "missed");
     for Row { agent, sent, delivered, missed, repeated, unseen } in each {
         print!("{agent:<12} {sent:>12} {delivered:>12} {missed:>12}");
         if *repeated > 0 {
-            print!("  {repeated} delivered again");
+            print!("  {repeated} duplicates");
         }
         if *unseen > 0 {
-            print!("  {unseen} notices dropped because this command was too slow");
+            print!("  {unseen} notifications dropped because this command was too slow");
         }
         println!();
     }
@@ -259,11 +259,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_counted_once_in_any_order_and_gaps_take_no_room() {
-        let mut heard = Heard::default();
-        [0, 2, 1, 2, 0, 3].into_iter().for_each(|number| heard.hear(number));
-        assert_eq!((heard.next, heard.delivered, heard.repeated, heard.ahead.len()), (4, 4, 2, 0));
-        (5..100_000).for_each(|number| heard.hear(number));
-        assert_eq!((heard.next, heard.delivered, heard.ahead.len()), (100_000, 99_999, 0), "4 never came");
+    fn sequence_numbers_count_once_in_any_order_and_gaps_use_bounded_memory() {
+        let mut received = Received::default();
+        [0, 2, 1, 2, 0, 3].into_iter().for_each(|sequence| received.record(sequence));
+        assert_eq!((received.next, received.delivered, received.repeated, received.out_of_order.len()), (4, 4, 2, 0));
+        (5..100_000).for_each(|sequence| received.record(sequence));
+        assert_eq!(
+            (received.next, received.delivered, received.out_of_order.len()),
+            (100_000, 99_999, 0),
+            "4 was never received"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! `bruit bench kv`: three nodes with a database on their disks, and a fourth that fills itself.
+//! `bruit bench kv`: measures a persistent key-value store on three nodes, then the bootstrap of a fourth.
 
 use super::bound::Bound;
 use super::print_spreads;
@@ -18,87 +18,90 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-/// A value has 100 bytes, a key 24.
+/// The value of every entry. Bulk keys are 24 bytes long.
 const VALUE: [u8; 100] = [b'v'; 100];
-/// Changes in a batch, and batches that wait for the disk at once.
-const BATCH: u64 = 250;
+/// The number of changes per batch.
+const BATCH_SIZE: u64 = 250;
+/// The number of batches in flight.
 const WRITERS: u64 = 8;
-/// Writes that are timed one by one, and the time between two.
-const TIMED: u32 = 1000;
-const PAUSE: Duration = Duration::from_millis(2);
-const PATIENCE: Duration = Duration::from_secs(600);
+/// The number of writes that are timed individually.
+const TIMED_WRITES: u32 = 1000;
+const TIMED_WRITE_INTERVAL: Duration = Duration::from_millis(2);
+const BASE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long so many entries may take: a slow disk takes 5,000 a second.
-fn patience(entries: u64) -> Duration {
-    PATIENCE + Duration::from_secs(entries / 5_000)
+/// Returns the timeout for replicating `entries` entries. It allows for a slow disk that stores 5,000 per second.
+fn replication_timeout(entries: u64) -> Duration {
+    BASE_TIMEOUT + Duration::from_secs(entries / 5_000)
 }
 
 #[derive(Debug, Serialize)]
 struct Figures {
     entries: u64,
-    /// From a write to its sight at another node.
+    /// The time from a write until a watch on another node reports it.
     seen_ms: Spread,
     seen_p99_ms: f64,
-    /// From a write to its acknowledgement, on the disk of the node that was asked.
+    /// The time from a write until the local node has persisted and acknowledged it.
     acknowledged_ms: Spread,
-    /// A write to a file and its sync, by turns with the writes.
+    /// The time of a plain file write and sync, interleaved with the timed writes as a baseline.
     disk_sync_ms: Spread,
     written_per_s: f64,
-    /// Until an empty node has all entries on its disk.
+    /// The time until an empty node has persisted all entries.
     filled_s: f64,
-    /// How long a question waits at that node meanwhile, at the longest.
+    /// The latency of status requests to that node while it bootstraps.
     question_ms: Spread,
-    /// Resident memory, where the system says it.
+    /// Resident memory per entry, if the operating system reports it.
     bytes_per_entry: Option<f64>,
 }
 
-/// A directory that is gone with the benchmark.
-struct Scratch(PathBuf);
+/// A temporary directory that is removed on drop.
+struct TempDir(PathBuf);
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }
 
-/// One thread, as an agent has it.
+/// Builds a single-threaded runtime, like the agent's.
 fn runtime() -> std::io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// `bench kv`; exits 1 if an entry takes more memory than it may.
+/// Runs `bench kv`. Exits 1 if the memory per entry exceeds its bound.
 pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     let runtime = runtime()?;
-    let scratch =
-        Scratch(options.dir.clone().unwrap_or_else(std::env::temp_dir).join(format!("bruit-bench-{}", std::process::id())));
-    std::fs::create_dir_all(&scratch.0).context(crate::files::UnusableFile::new("create", &scratch.0))?;
-    let figures = runtime.block_on(measure(options.entries, &scratch.0))?;
+    let temp_dir =
+        TempDir(options.dir.clone().unwrap_or_else(std::env::temp_dir).join(format!("bruit-bench-{}", std::process::id())));
+    std::fs::create_dir_all(&temp_dir.0).context(crate::files::UnusableFile::new("create", &temp_dir.0))?;
+    let figures = runtime.block_on(measure(options.entries, &temp_dir.0))?;
     // A failure to print ends the process without running destructors.
-    drop(scratch);
+    drop(temp_dir);
     let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory of an entry, bytes", Some(bytes), 300.0));
     match format {
         Format::Json => output::json(&figures),
         Format::Text => {
             println!("{:<26} {:>12} {:>12} {:>12}", "", "min", "median", "max");
             print_spreads(&figures);
-            println!("{:<26} {:>25.1}", "seen_ms, 99 of 100", figures.seen_p99_ms);
+            println!("{:<26} {:>25.1}", "seen_p99_ms", figures.seen_p99_ms);
             println!("{:<26} {:>25.0}", "written_per_s", figures.written_per_s);
             println!("{:<26} {:>25.1}", "filled_s", figures.filled_s);
-            bound.iter().for_each(Bound::print);
+            if let Some(bound) = &bound {
+                bound.print();
+            }
         }
     }
     Ok(output::exit_code(bound.is_none_or(|bound| bound.kept)))
 }
 
-/// Starts a node on a thread of its own, which lasts as long as this process.
+/// Starts a node on a dedicated thread, which runs until the process exits.
 async fn start(name: &str, dir: &Path, seed: Option<&Node>) -> Result<Node> {
     let seeds = seed.map(|node| node.local_addr().to_string());
     let config = Config { max: 8 << 30, ..Config::default() };
     let node = Node::bind("127.0.0.1:0").name(name).seeds(seeds).data_dir(dir.join(name)).kv(config);
-    let (runtime, (tell, started)) = (runtime()?, oneshot::channel());
+    let (runtime, (started_tx, started)) = (runtime()?, oneshot::channel());
     std::thread::Builder::new().name(name.into()).spawn(move || {
         runtime.block_on(async {
-            let _ = tell.send(node.start().await);
+            let _ = started_tx.send(node.start().await);
             std::future::pending::<()>().await;
         });
     })?;
@@ -109,14 +112,14 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     let a = start("a", dir, None).await?;
     let (b, c) = (start("b", dir, Some(&a)).await?, start("c", dir, Some(&a)).await?);
     for node in [&a, &b, &c] {
-        ensure!(node.kv().ready(PATIENCE).await?, "a node does not get the database");
+        ensure!(node.kv().ready(BASE_TIMEOUT).await?, "a node's key-value store did not become ready");
     }
-    let (seen, acknowledged, synced) = one_by_one(&a, &b, dir).await?;
+    let (seen, acknowledged, synced) = time_single_writes(&a, &b, dir).await?;
     let before = resident();
-    let written_per_s = many(&a, &[&b, &c], entries).await?;
+    let written_per_s = write_in_bulk(&a, &[&b, &c], entries).await?;
     let bytes_per_entry =
         resident().zip(before).map(|(after, before)| after.saturating_sub(before) as f64 / (3 * entries) as f64);
-    let (filled_s, question_ms) = fill(dir, &a, entries).await?;
+    let (filled_s, question_ms) = bootstrap(dir, &a, entries).await?;
     let mut sorted = seen.clone();
     sorted.sort_by(f64::total_cmp);
     Ok(Figures {
@@ -132,17 +135,17 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     })
 }
 
-/// When others see a write, when it is acknowledged, and what a sync of the disk takes.
-async fn one_by_one(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64>, Vec<f64>)> {
+/// Times individual writes. Returns the latencies of visibility on `b`, of the acknowledgement on `a`, and of a plain disk sync.
+async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64>, Vec<f64>)> {
     let (mut seen, mut acknowledged, mut synced) = (Vec::new(), Vec::new(), Vec::new());
     let mut watch = b.kv().watch("timed/", None).await?;
     let mut file = File::create(dir.join("sync"))?;
-    let bar = progress(TIMED.into(), "writes");
-    for i in 0..TIMED {
+    let bar = progress(TIMED_WRITES.into(), "writes");
+    for i in 0..TIMED_WRITES {
         let (key, start) = (format!("timed/{i}"), Instant::now());
         let millis = || start.elapsed().as_secs_f64() * 1e3;
         let put = async { a.kv().put(&key, VALUE).await.map(|_| millis()) };
-        let sight = async {
+        let visible = async {
             while let Some(change) = watch.next().await {
                 if matches!(change, Seen::Put(entry) if entry.key == key) {
                     return Some(millis());
@@ -150,10 +153,10 @@ async fn one_by_one(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64
             }
             None
         };
-        let (put, sight) = tokio::join!(put, sight);
+        let (put, visible) = tokio::join!(put, visible);
         acknowledged.push(put?);
-        seen.push(sight.context("the node stopped")?);
-        sleep(PAUSE).await;
+        seen.push(visible.context("the node stopped")?);
+        sleep(TIMED_WRITE_INTERVAL).await;
         let start = Instant::now();
         file.write_all(&VALUE)?;
         file.sync_data()?;
@@ -164,18 +167,18 @@ async fn one_by_one(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>, Vec<f64
     Ok((seen, acknowledged, synced))
 }
 
-/// Writes so many entries in batches; how many a second, until all nodes have them.
-async fn many(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
+/// Writes `entries` entries in batches. Returns the entries per second, measured until all replicas have converged.
+async fn write_in_bulk(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
     let (bar, start) = (progress(entries, "entries"), Instant::now());
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
             let (a, bar) = (a.clone(), bar.clone());
             tokio::spawn(async move {
-                for first in (writer * BATCH..entries).step_by((WRITERS * BATCH) as usize) {
-                    let keys = first..(first + BATCH).min(entries);
+                for first in (writer * BATCH_SIZE..entries).step_by((WRITERS * BATCH_SIZE) as usize) {
+                    let keys = first..(first + BATCH_SIZE).min(entries);
                     let write = keys.fold(Write::new(), |write, i| write.put(format!("key/{i:020}"), VALUE));
                     a.kv().write(write).await?;
-                    bar.inc(BATCH);
+                    bar.inc(BATCH_SIZE);
                 }
                 anyhow::Ok(())
             })
@@ -187,7 +190,7 @@ async fn many(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
     let sum = a.kv().status().await?.sum;
     for other in others {
         while other.kv().status().await?.sum != sum {
-            ensure!(start.elapsed() < patience(entries), "the nodes do not come to agree");
+            ensure!(start.elapsed() < replication_timeout(entries), "the replicas did not converge");
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -195,29 +198,29 @@ async fn many(a: &Node, others: &[&Node], entries: u64) -> Result<f64> {
     Ok(entries as f64 / start.elapsed().as_secs_f64())
 }
 
-/// An empty node gets all: how long until it is on its disk, and how long questions wait there meanwhile.
-async fn fill(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> {
-    let (bar, begun) = (progress(1000, "thousandths"), Instant::now());
+/// Bootstraps an empty node. Returns the seconds until it has persisted everything, and its request latency during that time.
+async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> {
+    let (bar, started_at) = (progress(1000, "bootstrap"), Instant::now());
     let node = start("d", dir, Some(a)).await?;
     let mut waits = Vec::new();
     loop {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         let status = node.kv().status().await?;
-        waits.push(asked.elapsed().as_secs_f64() * 1e3);
+        waits.push(sent_at.elapsed().as_secs_f64() * 1e3);
         if let Stage::Filling(permille) = status.stage {
             bar.set_position(permille.into());
         }
         if status.stage == Stage::Whole && status.unsaved == 0 {
             break;
         }
-        ensure!(begun.elapsed() < patience(entries), "the empty node does not get all");
+        ensure!(started_at.elapsed() < replication_timeout(entries), "the empty node did not finish bootstrapping");
         sleep(Duration::from_millis(1)).await;
     }
     bar.finish_and_clear();
-    Ok((begun.elapsed().as_secs_f64(), Spread::of(waits)))
+    Ok((started_at.elapsed().as_secs_f64(), Spread::of(waits)))
 }
 
-/// Resident memory of this process, in bytes.
+/// Returns the resident memory of this process, in bytes.
 fn resident() -> Option<u64> {
     let text = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;

@@ -1,4 +1,4 @@
-//! Nodes of one process that talk over real sockets on loopback.
+//! A cluster of nodes in one process, connected by real loopback sockets.
 
 use super::tally::Tally;
 use anyhow::{Context, Result};
@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Nodes start at random moments within this, or their wake-ups would coincide.
-const START: Duration = Duration::from_secs(2);
-/// A cluster is quiet so long after its join.
-pub(super) const SETTLE: Duration = Duration::from_secs(10);
+/// Nodes start at random times within this window, so that their timers do not fire together.
+const START_WINDOW: Duration = Duration::from_secs(2);
+/// The time for traffic to subside after a join.
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 pub(super) struct Loopback {
     pub(super) nodes: Vec<Node>,
     pub(super) tally: Arc<Tally>,
 }
 
-/// What a quiet cluster sent, all nodes together.
+/// The total traffic of an idle cluster.
 pub(super) struct Idle {
     pub(super) bytes: f64,
     pub(super) packets: f64,
@@ -26,35 +26,35 @@ pub(super) struct Idle {
 }
 
 impl Loopback {
-    /// `n` nodes that know nobody, each as `set` makes it.
-    pub(super) async fn start(n: u32, dice: &mut Rng, set: impl Fn(Builder) -> Builder) -> Result<Loopback> {
+    /// Starts `n` unconnected nodes, each configured by `configure`.
+    pub(super) async fn start(n: u32, rng: &mut Rng, configure: impl Fn(Builder) -> Builder) -> Result<Loopback> {
         let begin = Instant::now();
-        let mut moments: Vec<Duration> = (0..n).map(|_| dice.between(Duration::ZERO, START)).collect();
-        moments.sort_unstable();
+        let mut offsets: Vec<Duration> = (0..n).map(|_| rng.between(Duration::ZERO, START_WINDOW)).collect();
+        offsets.sort_unstable();
         let (tally, mut nodes) = (Tally::new(), Vec::new());
-        for (i, moment) in moments.into_iter().enumerate() {
-            sleep_until(begin + moment).await;
-            let node = set(Node::bind("127.0.0.1:0").name(format!("node-{i:03}")));
-            let node = node.start().await.context("a node does not start")?;
+        for (i, offset) in offsets.into_iter().enumerate() {
+            sleep_until(begin + offset).await;
+            let node = configure(Node::bind("127.0.0.1:0").name(format!("node-{i:03}")));
+            let node = node.start().await.context("cannot start a node")?;
             tokio::spawn(Arc::clone(&tally).listen(node.events()));
             nodes.push(node);
         }
-        sleep_until(begin + START).await;
+        sleep_until(begin + START_WINDOW).await;
         Ok(Loopback { nodes, tally })
     }
 
-    /// All join by the first; how long it takes until all know all, in milliseconds.
-    pub(super) async fn join(&self, patience: Duration) -> f64 {
+    /// Joins all nodes through the first. Returns the milliseconds until membership has converged.
+    pub(super) async fn join(&self, timeout: Duration) -> f64 {
         let (start, seed) = (Instant::now(), self.nodes[0].local_addr().to_string());
         for node in &self.nodes[1..] {
             let (node, seed) = (node.clone(), seed.clone());
             tokio::spawn(async move { node.join([seed]).await });
         }
         let pairs = self.nodes.len() * (self.nodes.len() - 1);
-        self.tally.until(start, patience, |counts| counts.known == pairs).await
+        self.tally.until(start, timeout, |counts| counts.known == pairs).await
     }
 
-    /// Nothing happens for so long.
+    /// Leaves the cluster idle for `span` and returns its traffic.
     pub(super) async fn idle(&self, span: Duration) -> Idle {
         let (start, bytes, packets) = (Instant::now(), self.bytes(), self.packets());
         sleep(span).await;
@@ -73,7 +73,7 @@ impl Loopback {
         self.sum(|traffic| traffic.packets_out)
     }
 
-    fn sum(&self, of: fn(Traffic) -> u64) -> u64 {
-        self.nodes.iter().map(|node| of(node.traffic())).sum()
+    fn sum(&self, counter: fn(Traffic) -> u64) -> u64 {
+        self.nodes.iter().map(|node| counter(node.traffic())).sum()
     }
 }

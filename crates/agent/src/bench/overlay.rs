@@ -1,4 +1,4 @@
-//! `bruit bench overlay`: what a partial view costs, and how soon an event is everywhere.
+//! `bruit bench overlay`: measures idle traffic and event latency with partial membership.
 
 use super::bound::Bound;
 use crate::cli::{Format, OverlayBenchOptions};
@@ -7,12 +7,13 @@ use bruit_lab::overlay::{Cost, cost};
 use serde::Serialize;
 use std::process::ExitCode;
 
-/// A node may send so much when nothing happens, in bytes a second.
-const IDLE: f64 = 250.0;
-/// An event is everywhere within this, in milliseconds.
-const EVERYWHERE: f64 = 2_000.0;
-/// Of so many nodes one may miss one of five events: a delivery in a million. All five links lose it in 0.05^5, a third of that.
-const MISSED: u32 = 200_000;
+/// The bound on an idle node's traffic, in bytes per second.
+const MAX_IDLE_BYTES_PER_S: f64 = 250.0;
+/// The bound on the time until an event reaches every node, in milliseconds.
+const MAX_LATENCY_MS: f64 = 2_000.0;
+/// One missed delivery is allowed per this many nodes. With five events, that is one delivery in a million. The probability that
+/// all five links of a node lose an event is 0.05^5, a third of that.
+const NODES_PER_MISS: u32 = 200_000;
 
 #[derive(Debug, Serialize)]
 struct Report {
@@ -20,7 +21,7 @@ struct Report {
     bounds: Vec<Bound>,
 }
 
-/// `bench overlay`; exits 1 if a bound is missed.
+/// Runs `bench overlay`. Exits 1 if a bound is exceeded.
 pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode {
     let bar = progress(options.nodes.len() as u64, "overlays");
     let measure = |nodes: &u32| {
@@ -32,12 +33,12 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
     bar.finish_and_clear();
     let lost = f64::from(options.loss.0) / 10_000.0;
     let bounds = overlays.iter().flat_map(|cost| {
-        let of = |what: &str| format!("{} nodes, {what}", cost.nodes);
+        let label = |name: &str| format!("{} nodes, {name}", cost.nodes);
         [
-            Bound::new(of("idle, bytes/node/s"), Some(cost.idle_bytes_per_node_s), IDLE),
-            Bound::new(of("an event is everywhere, ms"), cost.all_have_it_ms, EVERYWHERE),
-            Bound::new(of(&format!("the same with {lost} % lost, ms")), Some(cost.lossy_ms), EVERYWHERE),
-            Bound::new(of("deliveries left to digests"), Some(cost.lossy_missed.into()), (cost.nodes / MISSED).into()),
+            Bound::new(label("idle, bytes/node/s"), Some(cost.idle_bytes_per_node_s), MAX_IDLE_BYTES_PER_S),
+            Bound::new(label("an event is everywhere, ms"), cost.all_have_it_ms, MAX_LATENCY_MS),
+            Bound::new(label(&format!("the same with {lost} % lost, ms")), Some(cost.lossy_ms), MAX_LATENCY_MS),
+            Bound::new(label("deliveries left to digests"), Some(cost.lossy_missed.into()), (cost.nodes / NODES_PER_MISS).into()),
         ]
     });
     let bounds: Vec<Bound> = bounds.collect();

@@ -1,4 +1,4 @@
-//! `bruit bench ring`: what a change of the ring costs a node, how soon all nodes have it, and what a forward takes.
+//! `bruit bench ring`: measures the CPU time and convergence time of a ring change, and the latency of a forwarded request.
 
 mod forward;
 
@@ -14,28 +14,28 @@ use bruit_lab::bench::ring::{Options, switches};
 use serde::Serialize;
 use std::process::ExitCode;
 
-/// So many members come, one after the other, for a figure.
-const TIMES: u32 = 10;
+/// The number of successive joins over which the CPU time is averaged.
+const JOINS_PER_SAMPLE: u32 = 10;
 const LOSS_PPM: u32 = 50_000;
 
 #[derive(Debug, Serialize)]
 struct Report {
     nodes: u32,
-    /// Processor time until one more member is in the ring of so many, in milliseconds.
+    /// The CPU time to add one member to a ring of 100 members, in milliseconds. The next field is the same for 1000.
     computed_ms_100: f64,
     computed_ms_1000: f64,
-    /// From the first node that switches to the last, in the simulator.
+    /// The time between the first and the last node switching to a new ring, in the simulator.
     switched_ms: Spread,
     lossy_switched_ms: Spread,
-    /// A request through a node that forwards by the ring, and through one with a fixed target: medians, in microseconds.
+    /// The median latency of a request that is routed by the ring, in microseconds. `fixed_us` is the same with a fixed target.
     forwarded_us: f64,
     fixed_us: f64,
     bounds: Vec<Bound>,
 }
 
-/// `bench ring`; exits 1 if a bound is missed.
+/// Runs `bench ring`. Exits 1 if a bound is exceeded.
 pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCode> {
-    let (computed_ms_100, computed_ms_1000) = (computed(100)?, computed(1000)?);
+    let (computed_ms_100, computed_ms_1000) = (cpu_ms_per_join(100)?, cpu_ms_per_join(1000)?);
     let [forwarded_us, fixed_us] =
         tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(forward::medians())?;
     let bar = progress(2 * u64::from(options.trials), "switches");
@@ -72,14 +72,14 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
     Ok(output::exit_code(kept))
 }
 
-/// Processor time until another member is in the ring.
-fn computed(members: u32) -> Result<f64> {
-    let ids: Vec<PeerId> = (0..members + TIMES).map(|i| PeerId::named(&format!("node-{i}"))).collect();
+/// Returns the CPU time to add one member to a ring of `members`, in milliseconds.
+fn cpu_ms_per_join(members: u32) -> Result<f64> {
+    let ids: Vec<PeerId> = (0..members + JOINS_PER_SAMPLE).map(|i| PeerId::named(&format!("node-{i}"))).collect();
     let ring_of = |n: u32| ids[..n as usize].iter().map(|id| (*id, ""));
     let mut ring = Ring::new(ring_of(members))?;
     let start = cpu_of_thread();
-    for i in 1..=TIMES {
+    for i in 1..=JOINS_PER_SAMPLE {
         ring = ring.next(ring_of(members + i))?;
     }
-    Ok((cpu_of_thread() - start).as_secs_f64() * 1e3 / f64::from(TIMES))
+    Ok((cpu_of_thread() - start).as_secs_f64() * 1e3 / f64::from(JOINS_PER_SAMPLE))
 }

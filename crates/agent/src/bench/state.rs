@@ -1,4 +1,4 @@
-//! `bruit bench state`: what endpoint state costs, and how soon all know a value.
+//! `bruit bench state`: measures the traffic and propagation time of endpoint state.
 
 use super::bound::Bound;
 use super::{print_spreads, state_sockets};
@@ -10,14 +10,14 @@ use bruit_lab::bench::state::{self as lab, Figures, Options, Setting};
 use serde::Serialize;
 use std::process::ExitCode;
 
-/// Above this only the default setting is measured unless told otherwise: time grows with the square of the nodes.
-const MANY: u32 = 1_000;
-/// The nodes that the bounds on bytes and times are for.
-const MEASURED: u32 = 64;
-/// No packet is larger, whatever the number of nodes.
-const PACKET: f64 = 1_200.0;
+/// Larger clusters measure only the default configuration unless `--alone` is given, because run time is quadratic in their size.
+const LARGE_CLUSTER: u32 = 1_000;
+/// The cluster size to which the bounds on traffic and latency apply.
+const REFERENCE_CLUSTER: u32 = 64;
+/// The bound on the packet size in bytes, for any cluster size.
+const MAX_PACKET_BYTES: f64 = 1_200.0;
 
-/// Figures, and whether they keep their bounds.
+/// The measurements and their bounds.
 #[derive(Debug, Serialize)]
 struct Report {
     #[serde(flatten)]
@@ -25,12 +25,12 @@ struct Report {
     bounds: Vec<Bound>,
 }
 
-/// `bench state`; exits 1 if a bound is missed.
+/// Runs `bench state`. Exits 1 if a bound is exceeded.
 pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> {
     let alone = match (&options.alone[..], options.detector) {
-        // Without heartbeats there are no rounds whose peers could be counted.
+        // Without heartbeats there are no periodic rounds, so the number of peers per round has no effect.
         ([], StateDetector::Swim) => vec![1],
-        ([], StateDetector::Phi) if options.nodes <= MANY => vec![1, 2, 3],
+        ([], StateDetector::Phi) if options.nodes <= LARGE_CLUSTER => vec![1, 2, 3],
         (given, _) => given.to_vec(),
     };
     let figures = if options.in_lab { in_lab(options, alone) } else { state_sockets::measure(options, &alone)? };
@@ -63,15 +63,15 @@ fn in_lab(options: &StateOptions, alone: Vec<u32>) -> Figures {
     figures
 }
 
-fn how(setting: &Setting) -> String {
+fn describe(setting: &Setting) -> String {
     if setting.spread { "changes leave at once".into() } else { format!("exchange alone, {} live peers a round", setting.live) }
 }
 
-/// What is promised of a setting.
+/// Returns the bounds that apply to a configuration.
 fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> {
-    let bound = |what: &str, seen, at_most| Bound::new(format!("{what}, {}", how(setting)), seen, at_most);
-    let mut bounds = vec![bound("largest packet in bytes", setting.largest_packet.max, PACKET)];
-    if nodes != MEASURED {
+    let bound = |name: &str, seen, at_most| Bound::new(format!("{name}, {}", describe(setting)), seen, at_most);
+    let mut bounds = vec![bound("largest packet in bytes", setting.largest_packet.max, MAX_PACKET_BYTES)];
+    if nodes != REFERENCE_CLUSTER {
         return bounds;
     }
     match (detector, setting.idle_added_bytes_per_node_s) {
@@ -95,7 +95,7 @@ fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> 
 fn print(report: &Report) {
     let Figures { nodes, trials, settings } = &report.figures;
     for setting in settings {
-        println!("{nodes} nodes, {}: min, median, max of {trials}", how(setting));
+        println!("{nodes} nodes, {}: min, median, max of {trials}", describe(setting));
         print_spreads(setting);
     }
     report.bounds.iter().for_each(Bound::print);
@@ -110,15 +110,15 @@ mod tests {
         Spread::of([value])
     }
 
-    /// How many bounds of a setting are missed.
+    /// Asserts that `setting` exceeds exactly `missed` bounds.
     fn check(nodes: u32, detector: StateDetector, setting: &Setting, missed: usize) {
         let bounds = bounds(nodes, detector, setting);
         assert_eq!(bounds.iter().filter(|bound| !bound.kept).count(), missed, "{bounds:?}");
     }
 
     #[test]
-    fn a_figure_beyond_its_bound_or_that_never_came_is_missed() {
-        let fine = Setting {
+    fn excessive_or_missing_measurement_fails_its_bound() {
+        let passing = Setting {
             live: 1,
             spread: true,
             idle_bytes_per_node_s: of(1_900.0),
@@ -126,13 +126,13 @@ mod tests {
             largest_packet: of(1_200.0),
             ..Setting::default()
         };
-        check(64, StateDetector::Phi, &fine, 0);
-        check(64, StateDetector::Phi, &Setting { set_all_ms: of(f64::INFINITY), ..fine.clone() }, 1);
-        check(64, StateDetector::Phi, &Setting { idle_bytes_per_node_s: of(2_001.0), ..fine.clone() }, 1);
-        check(64, StateDetector::Phi, &Setting { spread: false, live: 2, set_all_ms: of(2_600.0), ..fine.clone() }, 1);
-        let added = Setting { idle_added_bytes_per_node_s: Some(of(21.0)), ..fine.clone() };
+        check(64, StateDetector::Phi, &passing, 0);
+        check(64, StateDetector::Phi, &Setting { set_all_ms: of(f64::INFINITY), ..passing.clone() }, 1);
+        check(64, StateDetector::Phi, &Setting { idle_bytes_per_node_s: of(2_001.0), ..passing.clone() }, 1);
+        check(64, StateDetector::Phi, &Setting { spread: false, live: 2, set_all_ms: of(2_600.0), ..passing.clone() }, 1);
+        let added = Setting { idle_added_bytes_per_node_s: Some(of(21.0)), ..passing.clone() };
         check(64, StateDetector::Swim, &added, 1);
-        check(5_000, StateDetector::Phi, &Setting { set_all_ms: of(900.0), ..fine.clone() }, 0);
-        check(5_000, StateDetector::Phi, &Setting { largest_packet: of(1_201.0), ..fine }, 1);
+        check(5_000, StateDetector::Phi, &Setting { set_all_ms: of(900.0), ..passing.clone() }, 0);
+        check(5_000, StateDetector::Phi, &Setting { largest_packet: of(1_201.0), ..passing }, 1);
     }
 }

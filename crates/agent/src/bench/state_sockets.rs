@@ -1,10 +1,10 @@
-//! Endpoint state on real sockets: whole nodes in one process, on loopback.
+//! `bruit bench state` on loopback sockets, with complete nodes in one process.
 //!
-//! Each node is the library's: SWIM, events and history, and state beside them. With phi, state runs its rounds, heartbeats
-//! and phi as if alone ([`Detector::Both`]), among the peers that SWIM knows; all bytes are counted, SWIM's too. What state
-//! adds is the difference to a cluster of the same nodes without it.
+//! Each node runs SWIM, events, history and endpoint state. With phi, endpoint state runs its own rounds, heartbeats and failure
+//! detector ([`Detector::Both`]) among the peers that SWIM provides. All traffic is counted, including SWIM's. The overhead of
+//! endpoint state is the difference from an identical cluster without it.
 
-use super::loopback::{Loopback, SETTLE};
+use super::loopback::{Loopback, SETTLE_TIME};
 use super::tally::Tally;
 use crate::cli::{StateDetector, StateOptions};
 use crate::output::progress;
@@ -18,15 +18,15 @@ use indicatif::ProgressBar;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// A join or a value that took longer has failed.
-const PATIENCE: Duration = Duration::from_secs(60);
-const IDLE: Duration = Duration::from_secs(20);
-/// Values set in each cluster, one after another.
-const VALUES: u32 = 9;
-/// Between two of them; at any moment of a round.
-const ROUND: Duration = Duration::from_secs(1);
+/// The timeout for a join or for the propagation of a value.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_DURATION: Duration = Duration::from_secs(20);
+/// The number of values that are set in each cluster, one at a time.
+const VALUES_PER_TRIAL: u32 = 9;
+/// The maximum random delay before each value, so that writes fall at any point of a round.
+const MAX_WRITE_DELAY: Duration = Duration::from_secs(1);
 
-/// What all trials of a setting measured.
+/// The samples from all trials of one configuration.
 #[derive(Default)]
 struct Measured {
     join: Vec<f64>,
@@ -49,17 +49,17 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
     let without = trials(options, None, &bar)?;
     let mut settings = Vec::new();
     for config in &configs {
-        let seen = trials(options, Some(config), &bar)?;
-        let added = seen.idle.iter().zip(&without.idle).map(|(with, without)| with - without);
+        let samples = trials(options, Some(config), &bar)?;
+        let added = samples.idle.iter().zip(&without.idle).map(|(with, without)| with - without);
         settings.push(Setting {
             live: config.round.live,
             spread: config.spread,
             idle_added_bytes_per_node_s: Some(Spread::of(added)),
-            join_all_ms: Spread::of(seen.join),
-            idle_bytes_per_node_s: Spread::of(seen.idle),
-            idle_packets_per_node_s: Spread::of(seen.packets),
-            set_all_ms: Spread::of(seen.values),
-            largest_packet: Spread::of(seen.largest),
+            join_all_ms: Spread::of(samples.join),
+            idle_bytes_per_node_s: Spread::of(samples.idle),
+            idle_packets_per_node_s: Spread::of(samples.packets),
+            set_all_ms: Spread::of(samples.values),
+            largest_packet: Spread::of(samples.largest),
         });
     }
     bar.finish_and_clear();
@@ -67,45 +67,45 @@ pub(super) fn measure(options: &StateOptions, alone: &[u32]) -> Result<Figures> 
 }
 
 fn trials(options: &StateOptions, config: Option<&StateConfig>, bar: &ProgressBar) -> Result<Measured> {
-    let mut seen = Measured::default();
+    let mut samples = Measured::default();
     for i in 0..options.trials {
-        // A runtime of its own: nothing of the trial before is left.
+        // A new runtime ensures that no task of the previous trial survives.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let dice = Rng::seeded(options.seed + u64::from(i));
-        runtime.block_on(trial(options.nodes, config, dice, &mut seen))?;
+        let rng = Rng::seeded(options.seed + u64::from(i));
+        runtime.block_on(trial(options.nodes, config, rng, &mut samples))?;
         bar.inc(1);
     }
-    Ok(seen)
+    Ok(samples)
 }
 
-async fn trial(n: u32, config: Option<&StateConfig>, mut dice: Rng, seen: &mut Measured) -> Result<()> {
-    let cluster = Loopback::start(n, &mut dice, |node| match config {
+async fn trial(n: u32, config: Option<&StateConfig>, mut rng: Rng, samples: &mut Measured) -> Result<()> {
+    let cluster = Loopback::start(n, &mut rng, |node| match config {
         Some(config) => node.state(config.clone()),
         None => node,
     });
     let cluster = cluster.await?;
-    seen.join.push(cluster.join(PATIENCE).await);
-    sleep(SETTLE).await;
-    let idle = cluster.idle(IDLE).await;
-    seen.idle.push(idle.bytes / idle.node_seconds);
-    seen.packets.push(idle.packets / idle.node_seconds);
+    samples.join.push(cluster.join(TIMEOUT).await);
+    sleep(SETTLE_TIME).await;
+    let idle = cluster.idle(IDLE_DURATION).await;
+    samples.idle.push(idle.bytes / idle.node_seconds);
+    samples.packets.push(idle.packets / idle.node_seconds);
     if config.is_some() {
-        for i in 0..VALUES {
-            sleep(dice.between(Duration::ZERO, ROUND)).await;
-            let writer = &cluster.nodes[dice.below(n) as usize];
-            seen.values.push(spread(writer, &i.to_string(), &cluster.tally, cluster.nodes.len()).await?);
+        for i in 0..VALUES_PER_TRIAL {
+            sleep(rng.between(Duration::ZERO, MAX_WRITE_DELAY)).await;
+            let writer = &cluster.nodes[rng.below(n) as usize];
+            samples.values.push(spread(writer, &i.to_string(), &cluster.tally, cluster.nodes.len()).await?);
         }
     }
     for node in &cluster.nodes {
-        seen.largest.push(node.handle().counters().await?.datagrams.largest_sent as f64);
+        samples.largest.push(node.handle().counters().await?.datagrams.largest_sent as f64);
     }
     Ok(())
 }
 
-/// How long it takes until all know a value.
+/// Sets a value and returns the milliseconds until all nodes have it.
 async fn spread(writer: &Node, value: &str, tally: &Tally, nodes: usize) -> Result<f64> {
-    tally.counts().told = 0;
+    tally.counts().state_updates = 0;
     let start = Instant::now();
     writer.state().set("bench", value).await?;
-    Ok(tally.until(start, PATIENCE, |counts| counts.told == nodes).await)
+    Ok(tally.until(start, TIMEOUT, |counts| counts.state_updates == nodes).await)
 }

@@ -1,4 +1,4 @@
-//! What all nodes of a bench have heard, counted as it comes: nothing asks, so nothing is disturbed.
+//! Counts the events of all nodes in a benchmark. Subscribing instead of polling avoids disturbing the measurement.
 
 use bruit::{Event, Events, PeerId};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,50 +8,50 @@ use tokio::time::{Instant, timeout_at};
 
 #[derive(Debug)]
 pub(super) struct Counts {
-    /// Pairs of nodes of which the first knows the second.
+    /// The number of ordered pairs of nodes in which the first sees the second as live.
     pub(super) known: usize,
-    /// Nodes that were told of the value under way.
-    pub(super) told: usize,
-    /// Deliveries of the event under way.
+    /// The number of nodes that have received the current state value.
+    pub(super) state_updates: usize,
+    /// The number of deliveries of the current event.
     pub(super) delivered: usize,
-    /// Who was killed.
+    /// The node that was killed.
     pub(super) victim: Option<PeerId>,
-    /// Survivors that know.
-    pub(super) mourned: usize,
-    /// Views in which a living node was dead.
+    /// The number of survivors that have declared the victim dead.
+    pub(super) detections: usize,
+    /// The number of times that a running node was declared dead.
     pub(super) false_deaths: usize,
-    /// Somebody is cut off: deaths are not false now.
-    pub(super) excused: bool,
-    /// When the last of all this came.
+    /// Whether a partition is in effect, during which deaths do not count as false.
+    pub(super) partitioned: bool,
+    /// The time of the last counted event.
     last: Instant,
 }
 
 #[derive(Debug)]
 pub(super) struct Tally {
     counts: Mutex<Counts>,
-    news: Notify,
+    changed: Notify,
 }
 
 impl Tally {
     pub(super) fn new() -> Arc<Tally> {
         let counts = Counts {
             known: 0,
-            told: 0,
+            state_updates: 0,
             delivered: 0,
             victim: None,
-            mourned: 0,
+            detections: 0,
             false_deaths: 0,
-            excused: false,
+            partitioned: false,
             last: Instant::now(),
         };
-        Arc::new(Tally { counts: Mutex::new(counts), news: Notify::new() })
+        Arc::new(Tally { counts: Mutex::new(counts), changed: Notify::new() })
     }
 
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts what a node hears, until it stops.
+    /// Counts a node's events until it stops.
     pub(super) async fn listen(self: Arc<Self>, mut events: Events<Event>) {
         while let Some(event) = events.next().await {
             self.count(&event);
@@ -66,21 +66,21 @@ impl Tally {
             Event::Down(member) => {
                 counts.known -= 1;
                 if counts.victim == Some(member.id()) {
-                    counts.mourned += 1;
-                } else if !counts.excused {
+                    counts.detections += 1;
+                } else if !counts.partitioned {
                     counts.false_deaths += 1;
                 }
             }
             Event::Delivered(_) => counts.delivered += 1,
-            Event::State { .. } => counts.told += 1,
+            Event::State { .. } => counts.state_updates += 1,
             _ => return,
         }
         counts.last = Instant::now();
-        self.news.notify_one();
+        self.changed.notify_one();
     }
 
-    /// How long after `start` the counts were as `done` wants them, in milliseconds; infinite if patience ends first.
-    pub(super) async fn until(&self, start: Instant, patience: Duration, done: impl Fn(&Counts) -> bool) -> f64 {
+    /// Waits until `done` holds. Returns the milliseconds from `start` to the last counted event, or infinity on timeout.
+    pub(super) async fn until(&self, start: Instant, timeout: Duration, done: impl Fn(&Counts) -> bool) -> f64 {
         loop {
             {
                 let counts = self.counts();
@@ -88,7 +88,7 @@ impl Tally {
                     return counts.last.saturating_duration_since(start).as_secs_f64() * 1e3;
                 }
             }
-            if timeout_at(start + patience, self.news.notified()).await.is_err() {
+            if timeout_at(start + timeout, self.changed.notified()).await.is_err() {
                 return f64::INFINITY;
             }
         }

@@ -1,67 +1,71 @@
-//! Numbers that each node says, and what all add up to.
+//! The arguments of `bruit agg`.
 
 use bruit_daemon::figure::Figure;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 
-/// What to do with numbers.
+/// The subcommands of `bruit agg`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum AggregateCommand {
-    /// Ask all members for a number now: count, sum, average, the least, the greatest, and whose they are. Exits 5 if some are
-    /// silent, 6 if nobody has it.
+    /// Aggregate a gauge across the cluster.
+    ///
+    /// Queries all members and prints the count, sum, average, minimum and maximum, with the nodes that hold the extremes. Exits
+    /// 5 if some members do not respond, and 6 if no member has the gauge.
     Get {
-        /// `load1`, `memory_used`, or what somebody has set.
+        /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
         name: String,
         #[command(flatten)]
-        asked: QueryOptions,
+        query_options: QueryOptions,
     },
-    /// Say a number of the agent's own, until it ends. Exits 7 if it cannot be added up or breaks its schema.
+    /// Set a gauge on the agent.
+    ///
+    /// The value lasts until the agent stops. Exits 7 if the value cannot be aggregated or violates its schema.
     Set {
-        /// Up to 64 bytes without spaces. A node has up to 64 numbers.
+        /// The gauge's name: up to 64 bytes without spaces. A node can have up to 64 gauges.
         name: String,
-        /// `5`, `-0.5`, `1e6`.
+        /// A number, such as `5`, `-0.5` or `1e6`.
         #[arg(allow_hyphen_values = true)]
         value: String,
     },
-    /// Take a number of the agent's own back.
+    /// Remove a gauge from the agent.
     Rm {
-        /// Its name.
+        /// The gauge's name.
         name: String,
     },
-    /// List which numbers there are, and how many nodes have each.
+    /// List all gauges, with the number of nodes that have each.
     Ls {
         #[command(flatten)]
-        whom: FilterOptions,
+        filter: FilterOptions,
     },
-    /// Print a line a second of what all add up to, until interrupted.
+    /// Print a gauge's aggregate every second until interrupted.
     Watch {
-        /// `load1`, `memory_used`, or what somebody has set.
+        /// The gauge: `load1`, `memory_used`, or one set with `bruit agg set`.
         name: String,
         #[command(flatten)]
-        asked: QueryOptions,
+        query_options: QueryOptions,
     },
 }
 
-/// What to ask for.
+/// The arguments of an aggregate query.
 #[derive(Args, Debug)]
 pub(crate) struct QueryOptions {
-    /// Only this figure: avg, sum, min, max, count, a percentile as in p95, or the greatest as in top:3.
+    /// Print only this statistic: avg, sum, min, max, count, a percentile such as p95, or the largest values such as top:3.
     #[arg(long = "fn", value_name = "FIGURE")]
     pub(crate) figure: Option<Figure>,
     #[command(flatten)]
-    pub(crate) whom: FilterOptions,
+    pub(crate) filter: FilterOptions,
 }
 
-/// Whom to ask.
+/// The members to query, and the timeout.
 #[derive(Args, Debug)]
 pub(crate) struct FilterOptions {
-    /// Only members with this tag; of several, all must match. `*` stands for anything.
+    /// Query only members with this tag. If repeated, all must match. `*` matches any text.
     #[arg(long = "tag", value_name = "K=GLOB")]
     pub(crate) tags: Vec<String>,
-    /// Only members with such names. `*` stands for anything, `?` for one character.
+    /// Query only members whose name matches. `*` matches any text, `?` one character.
     #[arg(long, value_name = "GLOB")]
     pub(crate) node: Option<String>,
-    /// How long to wait for silent members, 25s at most.
+    /// How long to wait for responses, at most 25s.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = humantime::parse_duration)]
     pub(crate) wait: Duration,
 }

@@ -1,4 +1,4 @@
-//! `bruit bench`: what is measured, and how.
+//! The arguments of `bruit bench`.
 
 use super::{Ppm, percent};
 use clap::{Args, Subcommand};
@@ -7,178 +7,192 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bench {
-    /// Measure a cluster's join, idle traffic, events and crash detection, on loopback sockets or in the simulator.
+    /// Measure join time, idle traffic, event latency and crash detection.
+    ///
+    /// Runs a cluster on loopback sockets, or in the simulator with --virtual.
     Cluster(ClusterOptions),
-    /// Measure how fast the simulator runs one protocol, and how much memory a node takes.
+    /// Measure the simulator's speed and memory per node.
     Lab(LabOptions),
-    /// Measure endpoint state: what it costs when idle, and how soon all know a value.
+    /// Measure the idle traffic and propagation time of endpoint state.
+    ///
+    /// Exits 1 if a measurement exceeds its bound.
     State(StateOptions),
-    /// Measure how fast a cluster's numbers are added up, and what it costs. Exits 1 if a figure is beyond its bound.
+    /// Measure the latency and traffic of aggregate queries.
+    ///
+    /// Exits 1 if a measurement exceeds its bound.
     Aggregate(AggregateOptions),
-    /// Measure the database: when others see a write, how many a second all have, how soon an empty node has them. Exits 1 if an entry takes more memory than it may.
+    /// Measure key-value replication latency, throughput and bootstrap time.
+    ///
+    /// Exits 1 if the memory per entry exceeds its bound.
     Kv(KvBenchOptions),
-    /// Measure what nodes cost that know their neighbours alone, and how soon an event is everywhere. Exits 1 if a figure is beyond
-    /// its bound.
+    /// Measure idle traffic and event latency with partial membership.
+    ///
+    /// Exits 1 if a measurement exceeds its bound.
     Overlay(OverlayBenchOptions),
-    /// Measure what a change of the ring costs a node, how soon all nodes have it, and what a forward takes.
-    /// Exits 1 if a figure is beyond its bound.
+    /// Measure the cost and convergence time of ring changes, and forwarding latency.
+    ///
+    /// Exits 1 if a measurement exceeds its bound.
     Ring(RingBenchOptions),
-    /// Measure what an idle agent costs, and how fast one that knows many members answers. Exits 1 if the idle one takes more
-    /// memory than it may.
+    /// Measure an agent's idle resource use, and its API latency in a large cluster.
+    ///
+    /// Exits 1 if the idle agent's memory exceeds its bound.
     Agent(BenchAgentOptions),
-    /// Send events at a steady rate from all agents, and count what each sent, delivered and missed. Exits 1 if one was missed.
+    /// Check event delivery under a steady load.
+    ///
+    /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and missed. Exits 1 if an event was
+    /// missed or delivered twice.
     Events(BenchEventsOptions),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct AggregateOptions {
-    /// Measure in the simulator instead of on sockets: with loss, up to 10,000 nodes, and while nodes come and go.
+    /// Run in the simulator instead of on sockets. This adds packet loss, churn and clusters of up to 10,000 nodes.
     #[arg(long = "virtual")]
     pub(crate) in_lab: bool,
-    /// How many questions: 300 in the simulator, 30 on sockets.
+    /// The number of queries. With --virtual, the default is 300.
     #[arg(long, default_value_t = 30, default_value_if("in_lab", "true", "300"), value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct KvBenchOptions {
-    /// How many entries are written.
+    /// The number of entries to write.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..=20_000_000))]
     pub(crate) entries: u64,
-    /// Where the nodes keep their data; the system's directory for temporary files unless set, which may be in memory.
+    /// The directory for the nodes' data. The default is the system's temporary directory, which may be in memory.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct OverlayBenchOptions {
-    /// How many nodes, one overlay after the other.
+    /// The cluster sizes to measure.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000", value_parser = clap::value_parser!(u32).range(2..=1_000_000))]
     pub(crate) nodes: Vec<u32>,
-    /// Packets lost in the second half, in percent.
+    /// The packet loss during the second half of the run, in percent.
     #[arg(long, default_value = "5", value_parser = percent)]
     pub(crate) loss: Ppm,
-    /// In the simulator. There is no other way.
+    /// Run in the simulator. This benchmark always does.
     #[arg(long = "virtual")]
     pub(crate) in_lab: bool,
-    /// Cycles of 30 s between the last join and the measurement. During the first four, newcomers still exchange links.
+    /// The number of 30 s cycles between the last join and the measurement. New nodes still exchange links during the first four.
     #[arg(long, value_name = "CYCLES", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) settle: u32,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct RingBenchOptions {
-    /// How many nodes share the ring.
+    /// The number of ring members.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000))]
     pub(crate) nodes: u32,
-    /// How often one of them leaves the ring or comes back.
+    /// The number of times that a member leaves or rejoins the ring.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct BenchAgentOptions {
-    /// How long the idle agent is watched.
+    /// How long to measure the idle agent.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     pub(crate) idle: Duration,
-    /// How many members the busy agent knows. They run in this process: 4000 take a quarter of an hour and 5 GiB.
+    /// The size of the busy agent's cluster. The members run in this process: 4000 take 15 minutes and 5 GiB.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(2..=4000))]
     pub(crate) members: u16,
-    /// How long it is asked.
+    /// How long to send requests to the busy agent.
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
     pub(crate) asked: Duration,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct BenchEventsOptions {
-    /// How many agents.
+    /// The number of agents.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
     pub(crate) agents: u16,
-    /// Events a second, of all agents together.
+    /// Events per second, summed over all agents.
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
-    /// For how long, as in 1h.
+    /// How long to send events, such as 1h.
     #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = humantime::parse_duration)]
     pub(crate) span: Duration,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct LabOptions {
-    /// Which protocol; each in turn unless given.
+    /// The protocol to measure. By default, each is measured in turn.
     #[arg(long)]
     pub(crate) protocol: Option<LabProtocol>,
-    /// How many nodes that know each other; a million for rumor and 100,000 for swim unless given.
+    /// The number of nodes. The default is 1,000,000 for rumor and 100,000 for swim.
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(crate) nodes: Option<u32>,
-    /// How long swim runs, in virtual time; a rumor, until nobody passes it on.
+    /// The virtual time for which swim runs. A rumor runs until no node forwards it.
     #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
     pub(crate) span: Duration,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum LabProtocol {
-    /// One rumor, pushed with feedback and a counter of 4, beside a loop written by hand for the same work.
+    /// One rumor, pushed with feedback and a counter of 4. A hand-written loop serves as the baseline.
     Rumor,
-    /// Membership and failure detection; nothing happens to the members.
+    /// Membership and failure detection in an idle cluster.
     Swim,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ClusterOptions {
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(3..=100_000))]
     pub(crate) nodes: u32,
-    /// Measure in the lab instead of on sockets.
+    /// Run in the simulator instead of on sockets.
     #[arg(long = "virtual")]
     pub(crate) in_lab: bool,
-    /// Seal everything, as outside of loopback.
+    /// Encrypt all traffic, as agents do on addresses other than loopback.
     #[arg(long)]
     pub(crate) sealed: bool,
-    /// Packets lost, in percent: datagrams are gone, streams wait.
+    /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
     #[arg(long, default_value = "0", value_parser = percent, requires = "in_lab")]
     pub(crate) loss: Ppm,
-    /// Datagrams lost, in percent.
+    /// The loss of datagrams only, in percent.
     #[arg(long, default_value = "0", value_parser = percent, requires = "in_lab")]
     pub(crate) udp_loss: Ppm,
-    /// How often to measure.
+    /// The number of trials.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// The first trial's seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Count false deaths for so long instead, as in 10h.
+    /// Count false deaths over this much virtual time instead, such as 10h.
     #[arg(long, value_parser = humantime::parse_duration, requires = "in_lab")]
     pub(crate) soak: Option<Duration>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct StateOptions {
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=10_000))]
     pub(crate) nodes: u32,
-    /// Measure in the lab instead of on sockets: with phi the protocol alone, with SWIM whole nodes.
+    /// Run in the simulator instead of on sockets. With phi this simulates the protocol alone; with swim, complete nodes.
     #[arg(long = "virtual")]
     pub(crate) in_lab: bool,
-    /// Who says who is alive. On sockets phi stands beside SWIM, which knows the addresses.
+    /// The failure detector. On sockets, phi runs alongside SWIM, which provides the addresses.
     #[arg(long, default_value = "phi")]
     pub(crate) detector: StateDetector,
-    /// By the exchange alone, too, with so many live peers a round: each is measured on its own. 1,2,3 unless given; none
-    /// above 1,000 nodes, where each takes minutes.
+    /// Also measure propagation by periodic exchange alone, once for each of these numbers of live peers per round. The default
+    /// is 1,2,3, or none above 1,000 nodes, where each takes minutes.
     #[arg(long, value_name = "N,..", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=3))]
     pub(crate) alone: Vec<u32>,
-    /// How often to measure.
+    /// The number of trials.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// The first trial's seed.
@@ -188,8 +202,8 @@ pub(crate) struct StateOptions {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum StateDetector {
-    /// Heartbeats and accrued suspicion.
+    /// Phi accrual failure detection from heartbeats.
     Phi,
-    /// Membership.
+    /// SWIM membership.
     Swim,
 }

@@ -1,4 +1,4 @@
-//! The database that is whole on every node.
+//! The arguments of `bruit kv`.
 
 use bruit_daemon::kv::expected;
 use clap::{Args, Subcommand};
@@ -6,75 +6,88 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What to do with the database.
+/// The subcommands of `bruit kv`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum KvCommand {
-    /// Print the value of a key as it is; control characters are escaped on a terminal. Exits 6 if there is none.
+    /// Print the value of a key.
+    ///
+    /// The value is printed unchanged, except that control characters are escaped on a terminal. Exits 6 if the key does not
+    /// exist.
     Get {
-        /// `bucket/photos`.
+        /// The key, such as `bucket/photos`.
         key: String,
-        /// Say who wrote it, when, in which version, and from whom it came to this node.
+        /// Also show the value's writer, time and version, and the peer from which this node received it.
         #[arg(long)]
         trace: bool,
     },
-    /// Set a key. Exits 7 if that is refused, 5 if it is written but not yet safe where it was to be.
+    /// Set a key.
+    ///
+    /// Exits 7 if the write is rejected. Exits 5 if it is applied but not stored on the requested number of nodes in time; such a
+    /// write is not rolled back.
     #[command(visible_alias = "set")]
     Put {
-        /// Up to 1 KiB of text.
+        /// The key: up to 1 KiB of text.
         key: String,
-        /// The value, up to 1 MiB; `-` reads it from standard input, `@FILE` from a file. Behind `--` it may begin with a dash; a
-        /// negative number may anyway.
+        /// The value, up to 1 MiB. `-` reads it from standard input, and `@FILE` from a file. Put `--` before a value that starts
+        /// with a dash, unless it is a negative number.
         value: OsString,
-        /// The value is gone by itself after this time.
+        /// Expire the value after this time.
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
         #[command(flatten)]
-        how: WriteOptions,
+        options: WriteOptions,
     },
-    /// Delete the given keys atomically, or all keys under a prefix. Exits 6 if a given key does not exist.
+    /// Delete keys.
+    ///
+    /// Deletes the given keys atomically, or all keys under a prefix. Exits 6 if a given key does not exist.
     #[command(visible_alias = "rm")]
     Del {
         /// The keys to delete.
         #[arg(required_unless_present_any = ["prefix", "all"])]
         keys: Vec<String>,
-        /// Delete all keys that start with this, in batches of 1,000, and print their number.
+        /// Delete all keys with this prefix, in batches of 1,000, and print their number.
         #[arg(long, conflicts_with_all = ["keys", "only_if"], value_parser = non_empty_prefix)]
         prefix: Option<String>,
-        /// Delete every key in the database, including shared keys.
+        /// Delete every key in the store, including shared keys.
         #[arg(long, conflicts_with_all = ["keys", "only_if", "prefix"])]
         all: bool,
         #[command(flatten)]
-        how: WriteOptions,
+        options: WriteOptions,
     },
-    /// List keys with their values, in order; a long value is shortened, but for `-o json` and `-o jsonl`.
+    /// List keys and their values in key order.
+    ///
+    /// Long values are truncated, except with `-o json` and `-o jsonl`.
     Ls {
-        /// Only keys that begin like this.
+        /// List only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Print each change of a key, deletions and expiries too, until interrupted.
+    /// Stream writes, deletions and expirations until interrupted.
     Watch {
-        /// Only keys that begin like this.
+        /// Watch only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
-        /// Go on from here: `place` of the last change that was printed with `-o jsonl`. With 0-0 all that there is comes first.
-        #[arg(long, value_name = "PLACE")]
+        /// Resume after this cursor: the `place` field of the last change printed with `-o jsonl`. 0-0 starts with all existing
+        /// keys.
+        #[arg(long, value_name = "CURSOR")]
         from: Option<String>,
     },
-    /// Show how much there is, who has it, and what is not safe yet.
+    /// Show the sync state, size, replicas and unsaved changes.
     Status,
-    /// Print keys and values as JSON, one a line, for `import`.
+    /// Export keys and values as JSON lines, for `bruit kv import`.
     Export {
-        /// Only keys that begin like this.
+        /// Export only keys with this prefix.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Import the output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`.
+    /// Import an export from bruit, Consul or etcd.
+    ///
+    /// Accepts the output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`.
     ///
     /// The import is written in batches, and is not atomic as a whole. It stops at the first entry that is malformed (exit 78) or
-    /// refused (exit 7), with all earlier entries written, and can be run again. `--ack` and `--wait` apply to each batch.
+    /// rejected (exit 7), with all earlier entries written, and can be run again. `--ack` and `--wait` apply to each batch.
     Import {
-        /// The file; `-` is standard input.
+        /// The file, or `-` for standard input.
         file: PathBuf,
         /// The TTL for keys that had a lease in etcd. By default they never expire.
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -82,19 +95,21 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         ack: AckOptions,
     },
-    /// Merge two independently created databases, in which the last write wins. On an agent that is waiting for data, accept its
-    /// copy as complete.
+    /// Merge independently created databases.
+    ///
+    /// Where both databases have a key, the last write wins. On an agent that is waiting for data, this accepts its copy as
+    /// complete instead.
     Merge {
-        /// Confirm it: it cannot be taken back.
+        /// Confirm the merge, which cannot be undone.
         #[arg(long, required = true)]
         yes: bool,
     },
 }
 
-/// On which condition to write, and what to wait for.
+/// The precondition and the acknowledgements of a write.
 #[derive(Args, Debug)]
 pub(crate) struct WriteOptions {
-    /// Only if the key has this version at this node, or no value. Exits 7 if not.
+    /// Write only if the key has this version on this node, or with `none` only if it does not exist. Exits 7 otherwise.
     #[arg(long = "if", value_name = "VERSION|none", value_parser = |text: &str| expected(text).map(|_| text.to_owned()))]
     pub(crate) only_if: Option<String>,
     #[command(flatten)]
@@ -107,12 +122,12 @@ pub(crate) struct AckOptions {
     /// Wait until this many nodes, including this one, have stored the write. Exits 5 if they have not in time.
     #[arg(id = "ack", long = "ack", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) nodes: Option<u32>,
-    /// How long to wait for them, at most 50s.
+    /// The timeout for --ack, at most 50s.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = humantime::parse_duration, requires = "ack")]
     pub(crate) wait: Duration,
 }
 
-/// An empty prefix is usually an unset shell variable.
+/// Rejects an empty prefix, which is usually an unset shell variable.
 fn non_empty_prefix(text: &str) -> Result<String, &'static str> {
     if text.is_empty() { Err("an empty prefix would delete every key: use --all for that") } else { Ok(text.to_owned()) }
 }

@@ -1,4 +1,4 @@
-//! `bruit lab`.
+//! The arguments of `bruit lab`.
 
 mod compare;
 mod multicast;
@@ -23,108 +23,133 @@ pub(crate) use sweep::{ReportOptions, SweepOptions};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lab {
-    /// Test complete nodes under random faults: each case must keep the invariants. Exits 1 if one does not.
+    /// Check the invariants of complete nodes under random faults.
+    ///
+    /// Each failing case is minimised and written to a file for `bruit lab replay`. Exits 1 if a case violates an invariant.
     Check(CheckOptions),
-    /// Run one case of `lab check` again, or one run of a sweep, and print what happens.
+    /// Replay a case from `lab check`, or a run from a sweep.
     Replay(ReplayOptions),
-    /// Spread one item, or find an average, by one protocol: who never got it, how many copies were sent, how long it took. Exits 1
-    /// if it still spreads at the horizon.
+    /// Simulate one protocol.
+    ///
+    /// Disseminates one item, or computes an average. Reports the nodes that were missed, the messages sent and the time taken.
+    /// Exits 1 if the item is still spreading at the horizon.
     #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Run {
         #[command(subcommand)]
-        of: Option<LabRun>,
+        subcommand: Option<LabRun>,
         #[command(flatten)]
         options: RunOptions,
     },
-    /// Compare protocols under the same faults, a line each; or the failure detectors swim and phi on the same crash.
+    /// Compare protocols or failure detectors under the same faults.
+    ///
+    /// Prints one line per protocol, or compares the failure detectors swim and phi on the same crash.
     Compare(CompareOptions),
-    /// Run every combination of the given settings, many times each, on all cores: a line for each run, as CSV or JSON lines.
+    /// Run every combination of the given settings.
+    ///
+    /// Runs each combination several times, on all cores. Writes one row per run, as CSV or JSON lines.
     Sweep(SweepOptions),
-    /// Sum up a sweep: the mean and the standard error of each combination, as a table or drawn.
+    /// Summarise the results of a sweep.
+    ///
+    /// Shows the mean and standard error for each combination, as a table or a plot.
     Report(ReportOptions),
-    /// Measure what articles and papers claim of gossip, claim by claim. Exits 1 if one does not hold.
+    /// Test common claims about gossip.
+    ///
+    /// Measures claims from articles and papers. Exits 1 if one does not hold.
     Article(ArticleOptions),
-    /// Run published experiments again, and compare the figures with the printed ones. Exits 1 if one is missed.
+    /// Reproduce published experiments.
+    ///
+    /// Compares the results with the published ones. Exits 1 if one is outside its bound.
     Paper(PaperOptions),
-    /// Serve a page that shows a run, message by message: one protocol among thousands of nodes, or two beside each other.
+    /// Serve a web page that animates simulations.
+    ///
+    /// Shows one protocol on thousands of nodes, message by message, or two protocols side by side.
     Serve(ServeOptions),
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ServeOptions {
-    /// The address. The page can change nothing, and runs as much as the machine has memory for.
+    /// The address to listen on. The page is read-only, but its simulations can use much of the machine's memory.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     pub(crate) http: String,
 }
 
-/// What to watch.
+/// The subcommands of `bruit lab run`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum LabRun {
     #[command(flatten)]
     Protocol(Protocol),
-    /// Show the exchange of endpoint state alone, as in Dynamo: who talks to whom in each round, until all nodes know a value.
-    /// Exits 1 if that takes more than a minute.
+    /// Dynamo-style exchange of endpoint state, round by round.
+    ///
+    /// Shows the peers that each node contacts in each round, until all nodes have a value. Exits 1 if that takes more than a
+    /// minute.
     State(RunStateOptions),
-    /// Spread one item by the protocol that `--mode` names: direct-mail, tree or gossip.
+    /// Disseminate one item by direct-mail, tree or gossip, as chosen by `--mode`.
     Multicast(RunMulticastOptions),
-    /// HyParView: each node knows five neighbours and some others in reserve. A share of the nodes fails at once, and items flood
-    /// the rest. Exits 1 if the rest is more than one island in the end.
+    /// HyParView: partial views under mass failure.
+    ///
+    /// Each node has an active view of five neighbours and a larger passive view. A fraction of the nodes fails at once, and
+    /// items are then flooded among the survivors. Exits 1 if the survivors end up partitioned.
     #[command(name = "hyparview")]
     HyParView(PartialOptions),
-    /// Plumtree over HyParView's neighbours: items go along a tree that they make themselves. Otherwise as hyparview.
+    /// Plumtree: a self-organising broadcast tree over HyParView.
+    ///
+    /// The experiment and the exit code are those of `hyparview`.
     Plumtree(PartialOptions),
-    /// Cyclon, against which HyParView is held: each node knows 35 others, which nobody watches. Items go to four of them.
+    /// Cyclon: the baseline for HyParView.
+    ///
+    /// Each node has a view of 35 peers, without failure detection, and forwards each item to four of them.
     Cyclon(OverlayOptions),
 }
 
-/// A protocol with its settings, and its world.
+/// A protocol with its settings, and the simulated environment.
 #[derive(Args, Debug)]
 pub(crate) struct RunOptions {
-    /// One of the commands above with settings behind its name, as in gossip:k=2,exchange=pull. `lab run COMMAND --help` explains
-    /// them.
+    /// One of the commands above with its settings, such as gossip:k=2,exchange=pull. See `lab run COMMAND --help` for the
+    /// settings.
     #[arg(required = true)]
     pub(crate) setup: Option<Setup>,
     #[command(flatten)]
     pub(crate) world: WorldOptions,
-    /// Print how many nodes are susceptible, infective and removed, cycle by cycle.
+    /// Print the number of susceptible, infective and removed nodes after each cycle.
     #[arg(long)]
     pub(crate) step: bool,
 }
 
-/// What the nodes live through.
+/// The simulated environment: cluster size, faults and latency.
 #[derive(Args, Debug)]
 pub(crate) struct WorldOptions {
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(short, long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(crate) nodes: u32,
-    /// Messages lost, in percent.
+    /// The message loss, in percent.
     #[arg(long, default_value = "0", value_parser = percent)]
     pub(crate) loss: Ppm,
-    /// A share of the nodes crashes after a cycle: 20%@5. Or, with direct mail and trees, the sender crashes after a share of its
-    /// copies: root@50%.
+    /// Crash a percentage of the nodes after a cycle, as in 20%@5. With direct mail and trees, root@50% crashes the sender after
+    /// that percentage of its sends.
     #[arg(long, value_name = "SHARE@CYCLE|root@SHARE")]
     pub(crate) crash: Option<Crash>,
-    /// The percentage of nodes that leave in each cycle, from 0 to 10. As many join that know nothing. The others send to those
-    /// that left for ten cycles more. The run lasts to its horizon.
+    /// The percentage of nodes that leave in each cycle, from 0 to 10. The same number of new nodes join. Departed nodes are
+    /// still sent to for ten cycles. With churn, the run always lasts until the horizon.
     #[arg(long, value_name = "SHARE", default_value = "0")]
     pub(crate) churn: Churn,
-    /// The halves of the nodes are cut off from each other from one cycle until before another: 3..8.
+    /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive).
     #[arg(long, value_name = "FROM..TO")]
     pub(crate) cut: Option<Halves>,
-    /// The latency of each message, with cycles of a second: 50ms, 20ms..80ms, pairs:20ms..80ms (drawn once for each two nodes), exponential:1ms+20ms (floor and mean above it),
-    /// log-normal:1ms+20ms (floor and median), or regions. Without it cycles are synchronous.
+    /// The message latency, with cycles of one second: 50ms, 20ms..80ms, pairs:20ms..80ms (fixed per pair of nodes),
+    /// exponential:1ms+20ms (minimum and mean above it), log-normal:1ms+20ms (minimum and median), or regions. By default, cycles
+    /// are synchronous.
     #[arg(long)]
     pub(crate) latency: Option<Latency>,
-    /// The run ends after this many cycles.
+    /// The maximum number of cycles.
     #[arg(long, default_value_t = Experiment::HORIZON)]
     pub(crate) horizon: u64,
-    /// The seed of all randomness, or `random`, which is printed.
+    /// The random seed, or `random` to choose and print one.
     #[arg(long, default_value = "1", value_parser = seed)]
     pub(crate) seed: u64,
 }
 
 impl WorldOptions {
-    /// As an experiment.
+    /// Returns the experiment that these options describe.
     pub(crate) fn experiment(&self) -> Experiment {
         let WorldOptions { nodes, loss, crash, churn: Churn(churn_ppm), cut, latency, horizon, seed } = *self;
         Experiment { nodes, seed, loss_ppm: loss.0, crash, churn_ppm, cut, latency, horizon }
@@ -133,13 +158,13 @@ impl WorldOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct RunStateOptions {
-    /// Live peers that a node talks to in a round.
+    /// The number of live peers that a node contacts per round.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=3))]
     pub(crate) peers: u32,
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(short, long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=1000))]
     pub(crate) nodes: u32,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
 }
@@ -147,13 +172,13 @@ pub(crate) struct RunStateOptions {
 #[derive(Args, Debug)]
 #[command(arg_required_else_help = true, args_conflicts_with_subcommands = true)]
 pub(crate) struct PaperOptions {
-    /// List them.
+    /// List the available papers.
     #[arg(long)]
     pub(crate) list: bool,
-    /// Draw it into this file, as SVG.
+    /// Write the plot to this file as SVG.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
-    /// Draw it in characters, too.
+    /// Also print the plot as text.
     #[arg(long, global = true)]
     pub(crate) plot: bool,
     #[command(subcommand)]
@@ -162,41 +187,41 @@ pub(crate) struct PaperOptions {
 
 #[derive(Args, Debug)]
 pub(crate) struct ArticleOptions {
-    /// Which claims; all, if none is named.
+    /// The claims to test. The default is all of them.
     #[arg(value_name = "ROW", value_parser = PossibleValuesParser::new(CLAIMS.iter().map(|claim| claim.name)))]
     pub(crate) rows: Vec<String>,
-    /// Fewer runs and smaller clusters: some seconds instead of some minutes.
+    /// Use fewer runs and smaller clusters, which takes seconds instead of minutes.
     #[arg(long)]
     pub(crate) quick: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct CheckOptions {
-    /// How many cases, each with a seed of its own.
+    /// The number of cases. Each has its own seed.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) seeds: u32,
-    /// The first case's seed, or `random`, which is printed.
+    /// The first case's seed, or `random` to choose and print one.
     #[arg(long, default_value = "1", value_parser = seed)]
     pub(crate) seed: u64,
-    /// Nodes know their neighbours alone, as with `membership = "partial"`.
+    /// Use partial membership, as with `membership = "partial"`.
     #[arg(long, conflicts_with = "mutants")]
     pub(crate) partial: bool,
-    /// Nodes share the ring, join and leave it, and forward requests.
+    /// Check the hash ring: nodes join and leave it, and forward requests.
     #[arg(long, conflicts_with_all = ["mutants", "partial"])]
     pub(crate) ring: bool,
-    /// Plant one fault after another and see that each is caught. Needs the build feature `mutants`.
+    /// Inject known bugs one at a time, and verify that each is caught. Requires the build feature `mutants`.
     #[arg(long)]
     pub(crate) mutants: bool,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct ReplayOptions {
-    /// The case's file, as `lab check` wrote it; or a sweep's, .csv or .jsonl.
+    /// A case file written by `lab check`, or a sweep's .csv or .jsonl file.
     pub(crate) file: PathBuf,
-    /// Tell of each packet that is heard, too.
+    /// Also print every packet that is received.
     #[arg(long, conflicts_with = "run")]
     pub(crate) packets: bool,
-    /// Of a sweep's file: the number of the run. Not needed where there is one alone.
+    /// The number of the run in a sweep's file. Optional if the file has only one.
     #[arg(long, value_name = "N")]
     pub(crate) run: Option<u64>,
 }

@@ -1,39 +1,47 @@
-//! Who owns a key.
+//! The arguments of `bruit ring`.
 
 use clap::Subcommand;
 use std::time::Duration;
 
-/// What to do with the ring. Agents take part that were started with `--ring`.
+/// The subcommands of `bruit ring`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum RingCommand {
-    /// Print who owns a key. Exits 6 if nobody owns anything.
+    /// Print the owner of a key.
+    ///
+    /// Exits 6 if no ring member owns any slots.
     Lookup {
-        /// Any text.
+        /// The key, which can be any text.
         key: String,
     },
-    /// List the owners of a key in their order, in distinct zones as far as there are.
+    /// List the owners of a key in preference order.
+    ///
+    /// The owners are in distinct zones, as far as there are enough zones.
     Owners {
-        /// Any text.
+        /// The key, which can be any text.
         key: String,
-        /// How many.
+        /// The number of owners.
         #[arg(short, long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
         n: u16,
     },
-    /// List who takes part: how it stands, its zone, how many slots it owns, and whether it has the same ring.
+    /// List the ring's members.
+    ///
+    /// Shows each member's status, zone and number of slots, and whether its ring matches this agent's.
     Ls,
-    /// List how many slots go from whom to whom once all members have done what they say.
+    /// Show the slots that will move when pending joins and drains complete.
     Plan {
-        /// How many owners a slot has.
+        /// The number of owners per slot.
         #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
         n: u16,
     },
-    /// The agent owns its slots from now on.
+    /// Make the agent take ownership of its slots.
     Ready,
-    /// A member gives up its slots, and stays a member. Until then others can prepare for them. Exits 6 if it takes no part.
+    /// Release a member's slots.
+    ///
+    /// The member stays in the cluster. With --within, the next owners have time to prepare. Exits 6 if it is not a ring member.
     Drain {
-        /// Which member, also one whose slots are held; the agent itself unless given.
+        /// The member, which may be one that is down and whose slots are held. The default is the agent.
         name: Option<String>,
-        /// How long it still owns them. A second `drain` ends the time at once.
+        /// How long the member keeps its slots. A second `drain` releases them immediately.
         #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
         within: Duration,
     },

@@ -1,4 +1,4 @@
-//! What is asked of an agent about numbers.
+//! Builds the requests of `bruit agg`.
 
 use super::{Request, http};
 use crate::cli::{AggregateCommand, FilterOptions, QueryOptions};
@@ -8,9 +8,9 @@ pub(super) fn request(command: &AggregateCommand) -> Request {
     let path = |name: &str| format!("/v1/aggregates/{}", http::escape(name));
     let get = |path| Request { method: "GET", path, body: None };
     match command {
-        AggregateCommand::Get { name, asked } => get(path(name) + &query(asked)),
-        AggregateCommand::Watch { name, asked } => get(path(name) + "/stream" + &query(asked)),
-        AggregateCommand::Ls { whom } => get("/v1/aggregates?".to_owned() + &terms(whom)),
+        AggregateCommand::Get { name, query_options } => get(path(name) + &query(query_options)),
+        AggregateCommand::Watch { name, query_options } => get(path(name) + "/stream" + &query(query_options)),
+        AggregateCommand::Ls { filter } => get("/v1/aggregates?".to_owned() + &filter_parameters(filter)),
         AggregateCommand::Set { name, value } => {
             Request { method: "PUT", path: path(name), body: Some(json!({ "value": value })) }
         }
@@ -18,12 +18,12 @@ pub(super) fn request(command: &AggregateCommand) -> Request {
     }
 }
 
-fn query(QueryOptions { figure, whom }: &QueryOptions) -> String {
+fn query(QueryOptions { figure, filter }: &QueryOptions) -> String {
     let figure = figure.map(|figure| format!("&fn={}", http::escape(&figure.to_string())));
-    format!("?{}{}", terms(whom), figure.unwrap_or_default())
+    format!("?{}{}", filter_parameters(filter), figure.unwrap_or_default())
 }
 
-fn terms(FilterOptions { tags, node, wait }: &FilterOptions) -> String {
+fn filter_parameters(FilterOptions { tags, node, wait }: &FilterOptions) -> String {
     let tags = tags.iter().map(|tag| format!("&tag={}", http::escape(tag)));
     let node = node.iter().map(|node| format!("&node={}", http::escape(node)));
     format!("wait_ms={}", wait.as_millis()) + &tags.chain(node).collect::<String>()

@@ -1,39 +1,43 @@
-//! Which agent is meant. Where this user may not look somebody may run all the same.
+//! Finds the agent and connects to it.
+//!
+//! A socket directory that the user cannot read may still contain an agent, so it is reported as denied, not as empty.
 
 use super::Failure;
-use super::http::{ALIVE, Socket, within};
+use super::http::{LIVENESS_TIMEOUT, Socket, with_timeout};
 use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// What helps against a want of permission.
-const REMEDY: &str = "run this as the agent's user, as a member of the group that owns it, or with sudo";
+/// The remedy that is appended to permission errors.
+const PERMISSION_REMEDY: &str = "run this as the agent's user, as a member of the group that owns it, or with sudo";
 
-/// The agent of this name or at this path; of none given, the only one that runs. One's own come before the machine's.
+/// Connects to the agent with the given name, socket path, address or URL, or with `None` to the only running agent. The user's
+/// own agents take precedence over system-wide ones.
 pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
     match which {
         Some(url) if url.contains("://") => {
             match parse_url(url).map_err(|why| Failure::new(Failure::USAGE, format!("--agent {url}: {why}")))? {
-                Target::Tcp(address) => at(&address).await,
+                Target::Tcp(address) => connect_tcp(&address).await,
                 Target::Unix(path) => connect(path).await,
             }
         }
         Some(path) if path.contains('/') => connect(Path::new(path)).await,
-        Some(name) => match named(name) {
+        Some(name) => match socket_named(name) {
             Ok(Some(path)) => connect(&path).await,
-            // No name of an agent that runs here, but it reads as the address of one.
-            _ if is_address(name) => at(name).await,
-            Ok(None) => {
-                Err(Failure::new(Failure::UNREACHABLE, format!("no agent called {name:?} runs here; {}", running().await)))
-            }
+            // No local agent has this name, but it has the form of an address.
+            _ if is_address(name) => connect_tcp(name).await,
+            Ok(None) => Err(Failure::new(
+                Failure::UNREACHABLE,
+                format!("no agent named {name:?} is running; {}", describe_running().await),
+            )),
             Err(denied) => Err(denied),
         },
-        None => only().await,
+        None => only_agent().await,
     }
 }
 
-/// Where a URL leads.
+/// The endpoint that a URL refers to.
 #[derive(Debug, PartialEq, Eq)]
 enum Target<'a> {
     /// `host:port`.
@@ -55,13 +59,15 @@ fn parse_url(url: &str) -> Result<Target<'_>, &'static str> {
     }
 }
 
-fn named(name: &str) -> Result<Option<PathBuf>, Failure> {
+fn socket_named(name: &str) -> Result<Option<PathBuf>, Failure> {
     let mut denied = None;
     for folder in socket_path::folders() {
         let path = socket_path::socket(&folder, name);
         match path.try_exists() {
             Ok(true) => return Ok(Some(path)),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => denied = denied.or(Some(closed(&folder, &error))),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                denied = denied.or(Some(unreadable_directory(&folder, &error)))
+            }
             Ok(false) | Err(_) => {}
         }
     }
@@ -72,13 +78,13 @@ fn is_address(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
 }
 
-async fn only() -> Result<Socket, Failure> {
+async fn only_agent() -> Result<Socket, Failure> {
     let mut denied = None;
     for folder in socket_path::folders() {
-        let mut found = match alive(&folder).await {
+        let mut found = match live_sockets(&folder).await {
             Ok(found) => found,
             Err(error) => {
-                denied = denied.or(Some(closed(&folder, &error)));
+                denied = denied.or(Some(unreadable_directory(&folder, &error)));
                 continue;
             }
         };
@@ -86,29 +92,30 @@ async fn only() -> Result<Socket, Failure> {
             0 => {}
             1 => return connect(&found.remove(0).1).await,
             _ => {
-                let text = format!("several agents run here: say which with --agent; {}", running().await);
+                let text = format!("several agents are running, so choose one with --agent; {}", describe_running().await);
                 return Err(Failure::new(Failure::USAGE, text));
             }
         }
     }
-    let none = || Failure::new(Failure::UNREACHABLE, "no agent runs here: start one with `bruit agent`");
+    let none = || Failure::new(Failure::UNREACHABLE, "no agent is running: start one with `bruit agent`");
     Err(denied.unwrap_or_else(none))
 }
 
-async fn running() -> String {
+async fn describe_running() -> String {
     let mut names = Vec::new();
     for folder in socket_path::folders() {
-        names.extend(alive(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
+        names.extend(live_sockets(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
     }
-    if names.is_empty() { "none does".into() } else { format!("there are {}", names.join(", ")) }
+    if names.is_empty() { "start one with `bruit agent`".into() } else { format!("running agents: {}", names.join(", ")) }
 }
 
-/// Sockets that somebody listens at, or that we may not ask, or whose queue is full.
-async fn alive(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+/// Returns the sockets in `folder` that may have a listener: those that accept a connection, deny access, or have a full backlog.
+async fn live_sockets(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let mut found = Vec::new();
     for (name, path) in socket_path::sockets(folder)? {
-        let asked = UnixStream::connect(&path).await;
-        if asked.is_ok() || asked.is_err_and(|e| [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind())) {
+        let connected = UnixStream::connect(&path).await;
+        if connected.is_ok() || connected.is_err_and(|e| [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind()))
+        {
             found.push((name, path));
         }
     }
@@ -116,32 +123,35 @@ async fn alive(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
 }
 
 async fn connect(path: &Path) -> Result<Socket, Failure> {
-    let place = path.display().to_string();
-    UnixStream::connect(path).await.map(|stream| Socket::new(&place, "localhost", stream)).map_err(|e| failed(&place, &e))
+    let endpoint = path.display().to_string();
+    UnixStream::connect(path)
+        .await
+        .map(|stream| Socket::new(&endpoint, "localhost", stream))
+        .map_err(|e| connect_failure(&endpoint, &e))
 }
 
-async fn at(address: &str) -> Result<Socket, Failure> {
-    let stream = async { TcpStream::connect(address).await.map_err(|e| failed(address, &e)) };
-    let stream = within(ALIVE, address, "nothing was asked of it", stream).await?;
+async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
+    let stream = async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
+    let stream = with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await?;
     Ok(Socket::new(address, address, stream))
 }
 
-/// Of a folder of sockets that cannot be looked into.
-fn closed(folder: &Path, error: &io::Error) -> Failure {
+/// Returns the failure for a socket directory that cannot be read.
+fn unreadable_directory(folder: &Path, error: &io::Error) -> Failure {
     let folder = folder.display();
-    Failure::new(Failure::DENIED, format!("cannot look for agents in {folder}: {error}; {REMEDY}"))
+    Failure::new(Failure::DENIED, format!("cannot look for agents in {folder}: {error}; {PERMISSION_REMEDY}"))
 }
 
-fn failed(place: &str, error: &io::Error) -> Failure {
+fn connect_failure(endpoint: &str, error: &io::Error) -> Failure {
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            Failure::new(Failure::DENIED, format!("cannot reach the agent at {place}: {error}; {REMEDY}"))
+            Failure::new(Failure::DENIED, format!("cannot reach the agent at {endpoint}: {error}; {PERMISSION_REMEDY}"))
         }
-        // So many wait already.
+        // The listener's backlog is full.
         ErrorKind::WouldBlock => {
-            Failure::new(Failure::TIMEOUT, format!("the agent at {place} does not answer; nothing was asked of it"))
+            Failure::new(Failure::TIMEOUT, format!("the agent at {endpoint} is not responding; the request was not sent"))
         }
-        _ => Failure::new(Failure::UNREACHABLE, format!("cannot reach the agent at {place}: {error}")),
+        _ => Failure::new(Failure::UNREACHABLE, format!("cannot reach the agent at {endpoint}: {error}")),
     }
 }
 

@@ -1,7 +1,7 @@
-//! One request on one connection to an agent.
+//! A minimal HTTP client that uses one connection per request.
 
-use super::{Failure, HEALTH, Request};
-use crate::client::NODE_GONE;
+use super::{Failure, HEALTH_PATH, Request};
+use crate::client::AGENT_STOPPED;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
@@ -12,73 +12,74 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 
-/// An agent that runs says so within this, and then is asked: `health` ends within three seconds whatever it is.
-pub(super) const ALIVE: Duration = Duration::from_millis(2500);
-/// Longer than an agent takes for anything.
-const PATIENCE: Duration = Duration::from_secs(65);
-/// A stream on which nothing happens has a comment every 15 s; two may be late.
-const SILENCE: Duration = Duration::from_secs(40);
-/// The longest answer: a hundred thousand members of 600 bytes.
-const MAX_ANSWER: usize = 64 << 20;
-/// The longest event of a stream: a value of 1 MiB, of which JSON writes some bytes as six, and what belongs to it.
-const MAX_EVENT: usize = 7 << 20;
+/// The timeout of the liveness check that precedes each request. It keeps `bruit health` under three seconds if the agent hangs.
+pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The timeout of a request. It exceeds all of the agent's own timeouts.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
+/// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this allows for two late ones.
+const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
+/// The maximum size of a response, in bytes: enough for 100,000 members of 600 bytes each.
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// The maximum size of a stream event, in bytes: a 1 MiB value whose bytes JSON may escape as six each, plus metadata.
+const MAX_EVENT_BYTES: usize = 7 << 20;
 
 /// A connection to an agent, for one request.
 pub(super) struct Socket {
-    /// Where it leads, for people.
-    place: String,
+    /// The agent's address or socket path, for error messages.
+    endpoint: String,
     host: String,
     stream: Box<dyn Io>,
 }
 
-/// A connection's bytes, whatever carries them.
+/// A byte stream over TCP or a Unix socket.
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// What the agent answered.
+/// The agent's response.
 pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) value: Value,
 }
 
 impl Socket {
-    pub(super) fn new(place: &str, host: &str, stream: impl Io + 'static) -> Socket {
-        Socket { place: place.into(), host: host.into(), stream: Box::new(stream) }
+    pub(super) fn new(endpoint: &str, host: &str, stream: impl Io + 'static) -> Socket {
+        Socket { endpoint: endpoint.into(), host: host.into(), stream: Box::new(stream) }
     }
 
-    pub(super) async fn ask(self, request: &Request) -> Result<Reply, Failure> {
-        let place = self.place.clone();
-        let asked = async {
+    pub(super) async fn request(self, request: &Request) -> Result<Reply, Failure> {
+        let endpoint = self.endpoint.clone();
+        let exchange = async {
             let response = self.send(request, None).await?;
             let status = response.status().as_u16();
-            let body = Limited::new(response.into_body(), MAX_ANSWER).collect().await;
-            let bytes = body.map_err(|e| broken(&place, &e))?.to_bytes();
-            let value = serde_json::from_slice(&bytes).map_err(|e| broken(&place, &e))?;
+            let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
+            let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
+            let value = serde_json::from_slice(&bytes).map_err(|e| broken(&endpoint, &e))?;
             Ok(Reply { status, value })
         };
-        let patience = if request.path == HEALTH { ALIVE } else { PATIENCE };
-        within(patience, &place, "whether it did what it was asked for is not known", asked).await
+        let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
+        with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange).await
     }
 
     /// Opens a stream of server-sent events, from now on or after the event with this id.
     pub(super) async fn stream(self, path: &str, after: Option<&str>) -> Result<EventStream, Failure> {
-        let place = self.place.clone();
+        let endpoint = self.endpoint.clone();
         let response = self.send(&Request { method: "GET", path: path.into(), body: None }, after).await?;
         let status = response.status();
         if !status.is_success() {
-            let body = Limited::new(response.into_body(), MAX_EVENT).collect().await.map(|body| body.to_bytes());
+            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map(|body| body.to_bytes());
             let problem = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or(Value::Null);
-            return Err(super::refused(status.as_u16(), &problem));
+            return Err(super::error_response(status.as_u16(), &problem));
         }
-        Ok(EventStream { place, body: response.into_body(), held: Vec::new(), seen: 0, last_id: None })
+        Ok(EventStream { endpoint, body: response.into_body(), buffer: Vec::new(), scanned: 0, last_id: None })
     }
 
     async fn send(self, request: &Request, last_event_id: Option<&str>) -> Result<Response<Incoming>, Failure> {
-        let Socket { place, host, stream } = self;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&place, &e))?;
+        let Socket { endpoint, host, stream } = self;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
         tokio::spawn(connection);
-        // Whoever hangs would do it later, when nobody expects it any more.
-        within(ALIVE, &place, "nothing was asked of it", alive(&mut sender, &host, &place)).await?;
+        // Check liveness first: a stalled agent would otherwise apply the request later, after the command has reported failure.
+        with_timeout(LIVENESS_TIMEOUT, &endpoint, "the request was not sent", check_liveness(&mut sender, &host, &endpoint))
+            .await?;
         let body = request.body.as_ref().map(ToString::to_string).unwrap_or_default();
         let mut builder = hyper::Request::builder();
         if let Some(id) = last_event_id {
@@ -91,53 +92,53 @@ impl Socket {
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
-        sender.send_request(request).await.map_err(|e| broken(&place, &e))
+        sender.send_request(request).await.map_err(|e| broken(&endpoint, &e))
     }
 }
 
-/// Waits until the agent's node takes a turn; what it answers does not matter.
-async fn alive(sender: &mut SendRequest<Full<Bytes>>, host: &str, place: &str) -> Result<(), Failure> {
-    let question = hyper::Request::get("/livez").header(header::HOST, host).body(Full::default());
-    let question = question.map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
-    let answer = sender.send_request(question).await.map_err(|e| broken(place, &e))?;
-    Limited::new(answer.into_body(), MAX_EVENT).collect().await.map_err(|e| broken(place, &e))?;
-    sender.ready().await.map_err(|e| broken(place, &e))
+/// Waits for a response to `/livez`, which shows that the node's task is running. The status is ignored.
+async fn check_liveness(sender: &mut SendRequest<Full<Bytes>>, host: &str, endpoint: &str) -> Result<(), Failure> {
+    let probe = hyper::Request::get("/livez").header(header::HOST, host).body(Full::default());
+    let probe = probe.map_err(|e| Failure::new(Failure::USAGE, e.to_string()))?;
+    let response = sender.send_request(probe).await.map_err(|e| broken(endpoint, &e))?;
+    Limited::new(response.into_body(), MAX_EVENT_BYTES).collect().await.map_err(|e| broken(endpoint, &e))?;
+    sender.ready().await.map_err(|e| broken(endpoint, &e))
 }
 
-/// What becomes of it in time, or that the agent does not answer, and what that means.
-pub(super) async fn within<T>(
+/// Awaits `response` for at most `limit`. On timeout, the error says that the agent is not responding, followed by `consequence`.
+pub(super) async fn with_timeout<T>(
     limit: Duration,
-    place: &str,
-    means: &str,
-    answer: impl Future<Output = Result<T, Failure>>,
+    endpoint: &str,
+    consequence: &str,
+    response: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let late = |_| Failure::new(Failure::TIMEOUT, format!("the agent at {place} does not answer; {means}"));
-    timeout(limit, answer).await.map_err(late)?
+    let timed_out = |_| Failure::new(Failure::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"));
+    timeout(limit, response).await.map_err(timed_out)?
 }
 
-fn broken(place: &str, error: &dyn std::fmt::Display) -> Failure {
-    Failure::new(Failure::UNREACHABLE, format!("{place}: {error}"))
+fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
+    Failure::new(Failure::UNREACHABLE, format!("{endpoint}: {error}"))
 }
 
-/// Server-sent events, as they come.
+/// A stream of server-sent events.
 pub(super) struct EventStream {
-    place: String,
+    endpoint: String,
     body: Incoming,
-    held: Vec<u8>,
-    /// So much of that has no end of an event.
-    seen: usize,
+    buffer: Vec<u8>,
+    /// The length of the prefix of `buffer` that is known to contain no event terminator.
+    scanned: usize,
     /// The id of the last complete event, after which a new stream can resume.
     pub(super) last_id: Option<String>,
 }
 
 impl EventStream {
-    /// The next one's data; `None` when the agent has ended the stream.
+    /// Returns the next event's data, or `None` when the agent has closed the stream.
     pub(super) async fn next(&mut self) -> Result<Option<Value>, Failure> {
         loop {
-            // What was looked through is not looked through again, but for a line's end that may be half of the event's.
-            while let Some(end) = self.held[self.seen..].windows(2).position(|w| w == b"\n\n") {
-                let event: Vec<u8> = self.held.drain(..self.seen + end + 2).collect();
-                self.seen = 0;
+            // Scanned bytes are skipped, except for the last one, which may be the first half of a terminator.
+            while let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
+                let event: Vec<u8> = self.buffer.drain(..self.scanned + end + 2).collect();
+                self.scanned = 0;
                 if let Some(id) = field(&event, "id:") {
                     self.last_id = Some(id.to_owned());
                 }
@@ -145,21 +146,21 @@ impl EventStream {
                     return Ok(Some(data));
                 }
             }
-            self.seen = self.held.len().saturating_sub(1);
-            if self.held.len() > MAX_EVENT {
-                return Err(Failure::new(Failure::FAILED, "the agent sends an event without end"));
+            self.scanned = self.buffer.len().saturating_sub(1);
+            if self.buffer.len() > MAX_EVENT_BYTES {
+                return Err(Failure::new(Failure::FAILED, "the agent sent an event that exceeds the limit of 7 MiB"));
             }
             let frame = async { Ok(self.body.frame().await) };
-            match within(SILENCE, &self.place, "what happened since is not known", frame).await? {
-                Some(Ok(frame)) => self.held.extend(frame.into_data().unwrap_or_default()),
-                Some(Err(e)) => return Err(Failure::new(Failure::UNREACHABLE, format!("{NODE_GONE}: {e}"))),
+            match with_timeout(STREAM_READ_TIMEOUT, &self.endpoint, "events may have been missed", frame).await? {
+                Some(Ok(frame)) => self.buffer.extend(frame.into_data().unwrap_or_default()),
+                Some(Err(e)) => return Err(Failure::new(Failure::UNREACHABLE, format!("{AGENT_STOPPED}: {e}"))),
                 None => return Ok(None),
             }
         }
     }
 }
 
-/// The data of one event; nothing of a comment that keeps the connection.
+/// Returns an event's data, or `None` for a keep-alive comment.
 fn data(event: &[u8]) -> Option<Value> {
     serde_json::from_str(field(event, "data:")?).ok()
 }
@@ -168,7 +169,7 @@ fn field<'a>(event: &'a [u8], prefix: &str) -> Option<&'a str> {
     std::str::from_utf8(event).ok()?.lines().find_map(|line| line.strip_prefix(prefix)).map(str::trim_start)
 }
 
-/// A segment of a path.
+/// Percent-encodes a path segment or query value.
 pub(super) fn escape(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     text.bytes().map(|b| if plain(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()

@@ -1,11 +1,11 @@
-//! `bruit kv`: the database that is whole on every node.
+//! `bruit kv`: the client of the key-value store.
 
 mod delete;
 mod import;
 mod progress;
 
 use super::http::escape;
-use super::{Failure, Reply, Request, find, follow, print, refused};
+use super::{Failure, Reply, Request, error_response, find, follow, print};
 use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::output;
 use bruit::kv::MAX_VALUE;
@@ -25,28 +25,28 @@ use tokio::time::sleep;
 /// How long and how often a request is retried on a node that is not synced, or whose disk is behind.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// So many bytes of a value are asked for where a line shows it.
-const CUT: usize = 400;
+/// The number of bytes of each value that are requested for one-line text output.
+const PREVIEW_BYTES: usize = 400;
 
 pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output) -> Result<ExitCode, Failure> {
     let text = format == Output::Text;
     match command {
         KvCommand::Get { key, trace } => {
-            let entry = ask(agent, &get(format!("/v1/kv/{}?trace", escape(key)))).await?;
+            let entry = call(agent, &get(format!("/v1/kv/{}?trace", escape(key)))).await?;
             if text { output::checked(print::kv::value(&entry, *trace)) } else { output::json(&entry) }
         }
-        KvCommand::Put { key, value, ttl, how } => {
+        KvCommand::Put { key, value, ttl, options } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
-            let mut done = change_all(agent, vec![change], how).await?;
+            let mut done = change_all(agent, vec![change], options).await?;
             done["key"] = key.as_str().into();
             if text { print::kv::written(&done) } else { output::json(&done) }
         }
-        KvCommand::Del { prefix, all, how, .. } if prefix.is_some() || *all => {
-            let deleted = delete::run(agent, prefix.as_deref(), &how.ack).await?;
+        KvCommand::Del { prefix, all, options, .. } if prefix.is_some() || *all => {
+            let deleted = delete::run(agent, prefix.as_deref(), &options.ack).await?;
             if text { println!("deleted {}", counted(deleted, "key")) } else { output::json(&json!({ "deleted": deleted })) }
         }
-        KvCommand::Del { keys, how, .. } => {
-            let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), how).await?;
+        KvCommand::Del { keys, options, .. } => {
+            let done = change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options).await?;
             if text { keys.iter().for_each(|key| print::kv::deleted(key, &done)) } else { output::json(&done) }
         }
         KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
@@ -68,18 +68,18 @@ pub(super) async fn run(command: &KvCommand, agent: Option<&str>, format: Output
         }
         KvCommand::Watch { prefix, from } => {
             let from = from.as_ref().map_or_else(String::new, |from| format!("&from={}", escape(from)));
-            let cut = if text { format!("&cut={CUT}") } else { String::new() };
+            let cut = if text { format!("&cut={PREVIEW_BYTES}") } else { String::new() };
             let path = format!("/v1/database/stream?prefix={}{from}{cut}", escape(prefix));
             // Waits for a node that is not synced, as reads do.
-            ask(agent, &get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
+            call(agent, &get(format!("/v1/kv?prefix={}&limit=1&cut=0", escape(prefix)))).await?;
             return follow(find::agent(agent).await?, &path, format, |change| Some(print::kv::change(change))).await;
         }
         KvCommand::Status => {
-            let status = ask(agent, &get("/v1/database".into())).await?;
+            let status = call(agent, &get("/v1/database".into())).await?;
             if text { print::kv::status(&status) } else { output::json(&status) }
         }
         KvCommand::Merge { .. } => {
-            let merged = ask(agent, &post("/v1/database/merge", json!({}))).await?;
+            let merged = call(agent, &post("/v1/database/merge", json!({}))).await?;
             if text { print::kv::merged(&merged) } else { output::json(&merged) }
         }
     }
@@ -99,7 +99,7 @@ fn counted(count: u64, noun: &str) -> String {
 }
 
 /// Sends a request and returns the body of a successful response.
-async fn ask(agent: Option<&str>, request: &Request) -> Result<Value, Failure> {
+async fn call(agent: Option<&str>, request: &Request) -> Result<Value, Failure> {
     let reply = exchange(agent, request).await?;
     failure_of(&reply).map_or(Ok(reply.value), Err)
 }
@@ -108,7 +108,7 @@ async fn ask(agent: Option<&str>, request: &Request) -> Result<Value, Failure> {
 async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
     let start = Instant::now();
     loop {
-        let reply = find::agent(agent).await?.ask(request).await?;
+        let reply = find::agent(agent).await?.request(request).await?;
         if !is_temporary(&reply) || start.elapsed() >= RETRY_TIMEOUT {
             return Ok(reply);
         }
@@ -124,7 +124,7 @@ fn failure_of(reply: &Reply) -> Option<Failure> {
     if (200..300).contains(&reply.status) {
         return None;
     }
-    let failure = refused(reply.status, &reply.value);
+    let failure = error_response(reply.status, &reply.value);
     let code = match reply.status {
         _ if is_temporary(reply) => Failure::TIMEOUT,
         413 | 422 | 507 => Failure::CONFLICT,
@@ -133,9 +133,9 @@ fn failure_of(reply: &Reply) -> Option<Failure> {
     Some(Failure { code, ..failure })
 }
 
-async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, how: &WriteOptions) -> Result<Value, Failure> {
-    changes.iter_mut().for_each(|change| change.only_if.clone_from(&how.only_if));
-    write_batch(agent, &changes, &how.ack).await
+async fn change_all(agent: Option<&str>, mut changes: Vec<Change>, options: &WriteOptions) -> Result<Value, Failure> {
+    changes.iter_mut().for_each(|change| change.only_if.clone_from(&options.only_if));
+    write_batch(agent, &changes, &options.ack).await
 }
 
 async fn write_batch(agent: Option<&str>, changes: &[Change], ack: &AckOptions) -> Result<Value, Failure> {
@@ -144,16 +144,16 @@ async fn write_batch(agent: Option<&str>, changes: &[Change], ack: &AckOptions) 
         body["ack"] = nodes.into();
         body["wait"] = humantime::format_duration(ack.wait).to_string().into();
     }
-    ask(agent, &post("/v1/kv", body)).await
+    call(agent, &post("/v1/kv", body)).await
 }
 
-/// What was typed, or what it names: standard input, or a file.
-fn value_from(typed: &OsStr) -> Result<Vec<u8>, Failure> {
-    let (name, source, help): (String, Box<dyn Read>, _) = match typed.as_bytes() {
+/// Returns the value that an argument stands for: standard input for `-`, a file's contents for `@FILE`, or else the argument.
+fn value_from(argument: &OsStr) -> Result<Vec<u8>, Failure> {
+    let (name, source, help): (String, Box<dyn Read>, _) = match argument.as_bytes() {
         b"-" => ("standard input".into(), Box::new(io::stdin()), ""),
         [b'@', path @ ..] => {
             let path = Path::new(OsStr::from_bytes(path));
-            let help = "; to write a value that begins with @, give `-` and the value on standard input";
+            let help = "; to write a value that starts with @, pass `-` and provide it on standard input";
             let name = path.display().to_string();
             (name.clone(), Box::new(File::open(path).map_err(|e| unreadable(&name, &e, help))?), help)
         }
@@ -162,10 +162,7 @@ fn value_from(typed: &OsStr) -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     source.take(MAX_VALUE as u64 + 1).read_to_end(&mut value).map_err(|e| unreadable(&name, &e, help))?;
     if value.len() > MAX_VALUE {
-        return Err(Failure::new(
-            Failure::CONFLICT,
-            format!("{name} has more than {MAX_VALUE} bytes, the most that a value has"),
-        ));
+        return Err(Failure::new(Failure::CONFLICT, format!("{name} exceeds the maximum value size of {MAX_VALUE} bytes")));
     }
     Ok(value)
 }
@@ -174,14 +171,14 @@ fn unreadable(name: &str, error: &io::Error, help: &str) -> Failure {
     Failure::new(BAD_CONFIG, format!("bruit: cannot read {name}: {error}{help}"))
 }
 
-/// Keys in order, a page at a time.
+/// A paginated listing of entries in key order.
 struct Pages {
     path: String,
     after: Option<String>,
 }
 
 impl Pages {
-    /// With values of so many bytes at most, or whole.
+    /// Lists the keys under `prefix`. Values are truncated to `cut` bytes, if given.
     fn new(prefix: &str, cut: Option<usize>) -> Pages {
         let cut = cut.map_or_else(String::new, |cut| format!("&cut={cut}"));
         Pages { path: format!("/v1/kv?prefix={}{cut}", escape(prefix)), after: None }
@@ -189,28 +186,28 @@ impl Pages {
 
     async fn next(&mut self, agent: Option<&str>) -> Result<Option<Vec<Value>>, Failure> {
         let after = self.after.as_ref().map_or_else(String::new, |after| format!("&after={}", escape(after)));
-        let mut page = ask(agent, &get(self.path.clone() + &after)).await?;
+        let mut page = call(agent, &get(self.path.clone() + &after)).await?;
         self.after = page["next"].as_str().map(str::to_owned);
         let Value::Array(keys) = page["keys"].take() else { return Ok(None) };
         Ok(Some(keys).filter(|keys| !keys.is_empty()))
     }
 }
 
-/// Each page as it comes: a database may be larger than what this process should hold.
+/// Prints each page as it arrives, because the store may be too large to buffer.
 async fn list(agent: Option<&str>, prefix: &str, format: Output) -> Result<(), Failure> {
-    let mut pages = Pages::new(prefix, (format == Output::Text).then_some(CUT));
-    let mut before = "[";
+    let mut pages = Pages::new(prefix, (format == Output::Text).then_some(PREVIEW_BYTES));
+    let mut separator = "[";
     while let Some(page) = pages.next(agent).await? {
         for entry in &page {
             match format {
                 Output::Text => println!("{}", print::kv::line(entry)),
                 Output::Jsonl => output::json(entry),
-                Output::Json => print!("{}{entry}", std::mem::replace(&mut before, ",")),
+                Output::Json => print!("{}{entry}", std::mem::replace(&mut separator, ",")),
             }
         }
     }
     if format == Output::Json {
-        println!("{}]", if before == "[" { "[" } else { "" });
+        println!("{}]", if separator == "[" { "[" } else { "" });
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Answers for people.
+//! Formats the agent's responses as text.
 
 mod aggregate;
 mod event;
@@ -8,14 +8,14 @@ mod state;
 mod why;
 
 use crate::cli::{Client, EventCommand};
-pub(super) use aggregate::line as added_up;
+pub(super) use aggregate::line as aggregate_line;
 use bruit_daemon::settings::listing;
 use serde_json::Value;
 use state::key;
 pub(super) use state::rebuilt;
 use std::time::{Duration, UNIX_EPOCH};
 
-/// Prints what the agent answered to a command.
+/// Prints the agent's response to a command.
 pub(super) fn text(command: &Client, value: &Value) {
     match command {
         Client::Members { .. } => members(value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)),
@@ -25,56 +25,58 @@ pub(super) fn text(command: &Client, value: &Value) {
         Client::Health => health(value),
         Client::Join { .. } => println!("joined: {} live members", value["live"]),
         Client::Leave { .. } => println!("left"),
-        Client::ForceLeave { name, prune, .. } => println!("{name} has left{}", if *prune { " and is forgotten" } else { "" }),
-        Client::Event { of: None, say } if say.wait.is_none() => {
-            println!("{} is on its way", say.name.as_deref().unwrap_or_default())
+        Client::ForceLeave { name, prune, .. } => println!("{name} has left{}", if *prune { " and was pruned" } else { "" }),
+        Client::Event { subcommand: None, options } if options.wait.is_none() => {
+            println!("sent event {}", options.name.as_deref().unwrap_or_default())
         }
-        Client::Event { of: None, .. } => event::waited(value),
-        Client::Event { of: Some(EventCommand::Ls { tree: None }), .. } => event::recent(value),
-        Client::Event { of: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(value),
-        Client::Ping { name } => println!("{name} answers in {}", micros(&value["rtt_us"])),
+        Client::Event { subcommand: None, .. } => event::coverage(value),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: None }), .. } => event::recent(value),
+        Client::Event { subcommand: Some(EventCommand::Ls { tree: Some(_) }), .. } => event::tree(value),
+        Client::Ping { name } => println!("{name} responded in {}", micros(&value["rtt_us"])),
         Client::Reachability => reachability(value),
         Client::Reload => reload(value),
         Client::History => history(value),
         Client::Keys => keys(value),
         Client::Config { origin } => print!("{}", listing::written(value, *origin)),
-        Client::Log { .. } => println!("{}", word(&value["filter"])),
+        Client::Log { .. } => println!("{}", as_text(&value["filter"])),
         Client::Why { .. } => why::text(value),
         Client::State(command) => state::text(command, value),
         Client::Aggregate(command) => aggregate::text(command, value),
         Client::Ring(command) => ring::text(command, value),
-        Client::Monitor => println!("{}", happening(value)),
+        Client::Monitor => println!("{}", stream_line(value)),
     }
 }
 
-/// One line for one event.
-pub(super) fn happening(event: &Value) -> String {
-    let (kind, name) = (word(&event["kind"]), word(&event["name"]));
-    let member = || format!("{} {}", word(&event["member"]["name"]), word(&event["member"]["addresses"][0]));
+/// Formats an event of `/v1/stream` as one line.
+pub(super) fn stream_line(event: &Value) -> String {
+    let (kind, name) = (as_text(&event["kind"]), as_text(&event["name"]));
+    let member = || format!("{} {}", as_text(&event["member"]["name"]), as_text(&event["member"]["addresses"][0]));
     match kind {
         "event" => {
             let payload = event["payload"].as_str().or_else(|| event["payload_base64"].as_str()).unwrap_or_default();
-            format!("event {name} from {}: {}", word(&event["from"]), shown(payload))
+            format!("event {name} from {}: {}", as_text(&event["from"]), sanitize(payload))
         }
-        "infection" => format!("infection {} {}", word(&event["id"]), word(&event["state"])),
+        "infection" => format!("infection {} {}", as_text(&event["id"]), as_text(&event["state"])),
         "state" => match event["namespace"].as_str() {
-            Some(_) => format!("state {}={} by {}", key(event), shown(word(&event["value"])), shown(word(&event["node"]))),
-            None => format!("state {} {}={}", shown(word(&event["node"])), key(event), shown(word(&event["value"]))),
+            Some(_) => {
+                format!("state {}={} by {}", key(event), sanitize(as_text(&event["value"])), sanitize(as_text(&event["node"])))
+            }
+            None => format!("state {} {}={}", sanitize(as_text(&event["node"])), key(event), sanitize(as_text(&event["value"]))),
         },
         "state-removed" if event["namespace"].is_string() => {
-            format!("state {} is removed by {}", key(event), shown(word(&event["node"])))
+            format!("state {} removed by {}", key(event), sanitize(as_text(&event["node"])))
         }
-        "state-removed" => format!("state {} {} is removed", shown(word(&event["node"])), key(event)),
-        "suspect" => format!("suspect {} by {}", member(), word(&event["by"])),
+        "state-removed" => format!("state {} {} removed", sanitize(as_text(&event["node"])), key(event)),
+        "suspect" => format!("suspect {} by {}", member(), as_text(&event["by"])),
         "up" | "refuted" | "dead" | "left" | "changed" => format!("{kind} {}", member()),
         "missed" => format!("missed: {} events never reached this agent", event["missed"]),
         "lagged" if event["restarted"] == true => "lagged: the agent was restarted".into(),
         "lagged" => format!("lagged: {} missed", event["missed"]),
-        "ring-differs" => format!("ring-differs {}: {}", shown(name), word(&event["why"])),
-        "mismatch" => format!("mismatch: {} {}", word(&event["address"]), word(&event["why"])),
+        "ring-differs" => format!("ring-differs {}: {}", sanitize(name), as_text(&event["why"])),
+        "mismatch" => format!("mismatch: {} {}", as_text(&event["address"]), as_text(&event["why"])),
         "join-failed" => {
-            let through = [&event["address"], &event["seed"]].map(word).join(" ");
-            format!("join-failed: {} {}", through.trim(), word(&event["why"]))
+            let through = [&event["address"], &event["seed"]].map(as_text).join(" ");
+            format!("join-failed: {} {}", through.trim(), as_text(&event["why"]))
         }
         _ => format!("{kind} {name}").trim_end().into(),
     }
@@ -85,9 +87,9 @@ fn members(all: &[Value]) {
     let rows = all.iter().map(|m| {
         let since = Duration::from_secs(m["since_ms"].as_u64().unwrap_or_default() / 1000);
         [
-            shown(word(&m["name"])),
-            word(&m["status"]).into(),
-            word(&m["addresses"][0]).into(),
+            sanitize(as_text(&m["name"])),
+            as_text(&m["status"]).into(),
+            as_text(&m["addresses"][0]).into(),
             m["incarnation"].to_string(),
             humantime::format_duration(since).to_string(),
             tags(&m["tags"]).join(","),
@@ -99,16 +101,18 @@ fn members(all: &[Value]) {
 fn peers(value: &Value) {
     let rows = |which: &'static str| {
         let all = value[which].as_array().into_iter().flatten();
-        all.map(move |peer| [shown(word(&peer["name"])), word(&peer["addresses"][0]).into(), which.trim_end_matches('s').into()])
+        all.map(move |peer| {
+            [sanitize(as_text(&peer["name"])), as_text(&peer["addresses"][0]).into(), which.trim_end_matches('s').into()]
+        })
     };
-    table(["NAME", "ADDRESS", "IS"].map(str::to_owned), rows("neighbours").chain(rows("reserve")));
-    println!("about {} nodes in all", value["size"]);
+    table(["NAME", "ADDRESS", "ROLE"].map(str::to_owned), rows("neighbours").chain(rows("reserve")));
+    println!("about {} nodes in the cluster", value["size"]);
     if let Some(name) = value["full"].as_str() {
-        println!("{} knows all members of its cluster: to join that, this agent needs `membership = \"both\"`", shown(name));
+        println!("{} uses full membership: to join its cluster, this agent needs `membership = \"both\"`", sanitize(name));
     }
 }
 
-/// Rows in columns as wide as their widest cell.
+/// Prints a table in which each column is as wide as its widest cell.
 fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [String; N]>) {
     let rows: Vec<[String; N]> = [header].into_iter().chain(rows).collect();
     let widths: Vec<usize> = (0..N).map(|i| rows.iter().map(|r| r[i].chars().count()).max().unwrap_or_default()).collect();
@@ -122,44 +126,51 @@ fn info(value: &Value) {
     for key in ["name", "version", "pid", "phase", "bound", "http", "membership", "profile", "label", "encrypt", "data_dir"] {
         println!("{key:<12} {}", plain(&value[key]));
     }
-    let listed = |list: &Value| list.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ");
+    let listed = |list: &Value| list.as_array().into_iter().flatten().map(as_text).collect::<Vec<_>>().join(", ");
     println!("{:<12} {}", "advertised", listed(&value["advertised"]));
     let uptime = Duration::from_secs(value["uptime_ms"].as_u64().unwrap_or_default() / 1000);
     println!("{:<12} {}", "uptime", humantime::format_duration(uptime));
     println!("{:<12} {}", "tags", tags(&value["tags"]).join(","));
-    let census = value["members"].as_object().into_iter().flatten().map(|(state, n)| format!("{n} {state}"));
-    println!("{:<12} {}", "members", census.collect::<Vec<_>>().join(", "));
+    let counts = value["members"].as_object().into_iter().flatten().map(|(state, n)| format!("{n} {state}"));
+    println!("{:<12} {}", "members", counts.collect::<Vec<_>>().join(", "));
 }
 
 fn health(value: &Value) {
-    println!("{}", if value["ok"] == true { "well" } else { "not well" });
-    for (check, holds) in value["checks"].as_object().into_iter().flatten() {
-        println!("{check:<12} {}", if *holds == true { "yes" } else { "NO" });
+    println!("{}", if value["ok"] == true { "healthy" } else { "unhealthy" });
+    for (check, passes) in value["checks"].as_object().into_iter().flatten() {
+        println!("{check:<12} {}", if *passes == true { "yes" } else { "NO" });
     }
     let problems = value["problems"].as_object().into_iter().flatten();
     let other = problems.filter(|(check, _)| !["space", "stored", "united", "whole"].contains(&check.as_str()));
-    other.for_each(|(_, problem)| println!("{}", shown(word(problem))));
+    other.for_each(|(_, problem)| println!("{}", sanitize(as_text(problem))));
     // Agents of earlier releases have no `problems`, so these two fields are printed instead of their checks' entries.
     if let Some(why) = value["disk"].as_str() {
-        println!("the data directory cannot be written: {}", shown(why));
+        println!("the data directory cannot be written: {}", sanitize(why));
     }
-    value["database"].as_str().into_iter().for_each(|why| println!("{}", shown(why)));
+    if let Some(why) = value["database"].as_str() {
+        println!("{}", sanitize(why));
+    }
 }
 
 fn history(value: &Value) {
     for entry in value.as_array().into_iter().flatten() {
-        let at = moment(&entry["at_ms"]);
-        println!("{at}  {:<11}  {}  by {}", word(&entry["what"]), shown(word(&entry["node"])), shown(word(&entry["by"])));
+        let at = timestamp(&entry["at_ms"]);
+        println!(
+            "{at}  {:<11}  {}  by {}",
+            as_text(&entry["what"]),
+            sanitize(as_text(&entry["node"])),
+            sanitize(as_text(&entry["by"]))
+        );
     }
 }
 
 fn keys(value: &Value) {
-    println!("encrypt = {}", word(&value["encrypt"]));
-    crate::keys::print(value["keys"].as_array().into_iter().flatten().map(word));
+    println!("encrypt = {}", as_text(&value["encrypt"]));
+    crate::keys::print(value["keys"].as_array().into_iter().flatten().map(as_text));
 }
 
-/// Unix time in milliseconds, to the second.
-fn moment(at_ms: &Value) -> String {
+/// Formats Unix milliseconds as an RFC 3339 timestamp, to the second.
+fn timestamp(at_ms: &Value) -> String {
     let at = UNIX_EPOCH + Duration::from_millis(at_ms.as_u64().unwrap_or_default());
     humantime::format_rfc3339_seconds(at).to_string()
 }
@@ -169,45 +180,45 @@ fn micros(value: &Value) -> String {
 }
 
 fn reachability(value: &Value) {
-    println!("{} of {} members answer", value["answered"], value["asked"]);
+    println!("{} of {} members responded", value["answered"], value["asked"]);
     if !value["rtt_us"]["median"].is_null() {
-        println!("round trip: {} in the middle, {} at most", micros(&value["rtt_us"]["median"]), micros(&value["rtt_us"]["max"]));
+        println!("round trip: median {}, max {}", micros(&value["rtt_us"]["median"]), micros(&value["rtt_us"]["max"]));
     }
-    value["silent"].as_array().into_iter().flatten().for_each(|name| println!("silent: {}", shown(word(name))));
+    value["silent"].as_array().into_iter().flatten().for_each(|name| println!("no response: {}", sanitize(as_text(name))));
 }
 
 fn reload(value: &Value) {
-    let names = |list: &Value| list.as_array().into_iter().flatten().map(word).collect::<Vec<_>>().join(", ");
+    let names = |list: &Value| list.as_array().into_iter().flatten().map(as_text).collect::<Vec<_>>().join(", ");
     match (names(&value["changed"]), names(&value["restart"])) {
-        (now, later) if now.is_empty() && later.is_empty() => println!("nothing has changed"),
+        (now, later) if now.is_empty() && later.is_empty() => println!("no settings changed"),
         (now, later) => {
             [("changed", now), ("needs a restart", later)]
                 .iter()
                 .filter(|x| !x.1.is_empty())
-                .for_each(|(what, names)| println!("{what}: {names}"));
+                .for_each(|(label, names)| println!("{label}: {names}"));
         }
     }
 }
 
 fn tags(value: &Value) -> Vec<String> {
-    value.as_object().into_iter().flatten().map(|(k, v)| shown(&format!("{k}={}", word(v)))).collect()
+    value.as_object().into_iter().flatten().map(|(k, v)| sanitize(&format!("{k}={}", as_text(v)))).collect()
 }
 
-/// A word, a number, or a dash for what is not there.
+/// Formats a JSON value for a table cell, with a dash for null.
 fn plain(value: &Value) -> String {
     match value {
-        Value::String(text) => shown(text),
+        Value::String(text) => sanitize(text),
         Value::Null => "-".into(),
         other => other.to_string(),
     }
 }
 
-fn word(value: &Value) -> &str {
+fn as_text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Others wrote this: nothing in it may move the cursor.
-fn shown(text: &str) -> String {
+/// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences.
+fn sanitize(text: &str) -> String {
     let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(escape).collect()
 }
@@ -218,15 +229,15 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_happening_is_a_line() {
+    fn stream_events_are_formatted_as_single_lines() {
         let event = json!({ "kind": "event", "name": "deploy", "from": "a", "payload": "v2\n\u{1b}[2J" });
-        assert_eq!(happening(&event), "event deploy from a: v2\\n\\u{1b}[2J");
+        assert_eq!(stream_line(&event), "event deploy from a: v2\\n\\u{1b}[2J");
         let up = json!({ "kind": "up", "member": { "name": "b", "addresses": ["127.0.0.1:1"] } });
-        assert_eq!(happening(&up), "up b 127.0.0.1:1");
-        assert_eq!(happening(&json!({ "kind": "isolated" })), "isolated");
+        assert_eq!(stream_line(&up), "up b 127.0.0.1:1");
+        assert_eq!(stream_line(&json!({ "kind": "isolated" })), "isolated");
         let own = json!({ "kind": "state", "node": "b", "key": "load", "value": "1" });
-        assert_eq!(happening(&own), "state b load=1");
+        assert_eq!(stream_line(&own), "state b load=1");
         let shared = json!({ "kind": "state", "node": "b", "namespace": "bucket", "key": "n_val", "value": "3" });
-        assert_eq!(happening(&shared), "state bucket/n_val=3 by b");
+        assert_eq!(stream_line(&shared), "state bucket/n_val=3 by b");
     }
 }

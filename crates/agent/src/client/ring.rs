@@ -1,4 +1,4 @@
-//! What is asked of an agent about the ring.
+//! Builds the requests of `bruit ring`.
 
 use super::{Request, http};
 use crate::cli::RingCommand;

@@ -1,27 +1,27 @@
-//! Lines of hex: a datagram each. Spaces and colons between bytes are left out, as are empty lines and comments behind `#`.
+//! Parses hex input with one datagram per line. Whitespace, colons, empty lines and `#` comments are ignored.
 
-use super::{Bad, Datagram, Place};
+use super::{Datagram, InputError, Position};
 
-pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
-    let (mut found, mut bad) = (Vec::new(), Vec::new());
+pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
+    let (mut found, mut errors) = (Vec::new(), Vec::new());
     for (i, line) in input.split(|byte| *byte == b'\n').enumerate() {
-        let at = Place::Line(i + 1);
+        let at = Position::Line(i + 1);
         match bytes(line) {
             Ok(bytes) if bytes.is_empty() => {}
             Ok(bytes) => found.push(Datagram { at, seen: None, bytes }),
-            Err(wrong) => bad.push((at, wrong)),
+            Err(error) => errors.push((at, error)),
         }
     }
-    (found, bad)
+    (found, errors)
 }
 
 fn bytes(line: &[u8]) -> Result<Vec<u8>, String> {
-    let text = std::str::from_utf8(line).map_err(|_| "neither a pcap file nor hex: these bytes are no text")?;
+    let text = std::str::from_utf8(line).map_err(|_| "neither a pcap file nor hex: the line is not valid UTF-8")?;
     let (mut bytes, mut half) = (Vec::new(), None);
     let code = text.split('#').next().unwrap_or_default();
     for (column, c) in code.chars().enumerate().filter(|(_, c)| !c.is_whitespace() && *c != ':') {
-        let wrong = || format!("column {}: {c:?} is no hexadecimal digit", column + 1);
-        let digit = c.to_digit(16).ok_or_else(wrong)? as u8;
+        let error = || format!("column {}: {c:?} is not a hexadecimal digit", column + 1);
+        let digit = c.to_digit(16).ok_or_else(error)? as u8;
         half = match half.take() {
             None => Some(digit),
             Some(high) => {
@@ -38,12 +38,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_read_and_the_wrong_one_is_named() {
-        let (found, bad) = read(b"102d 0b0a # a ping\n\n10:2d\r\n10zz\n102\n\xff\xfe");
+    fn valid_lines_are_parsed_and_invalid_ones_are_reported() {
+        let (found, errors) = read(b"102d 0b0a # a ping\n\n10:2d\r\n10zz\n102\n\xff\xfe");
         let lines: Vec<_> = found.iter().map(|one| (one.at, one.bytes.as_slice())).collect();
-        assert_eq!(lines, [(Place::Line(1), &[0x10, 0x2d, 0x0b, 0x0a][..]), (Place::Line(3), &[0x10, 0x2d])]);
-        let places: Vec<Place> = bad.iter().map(|x| x.0).collect();
-        assert_eq!(places, [Place::Line(4), Place::Line(5), Place::Line(6)]);
-        assert!(bad[0].1.contains("column 3: 'z'") && bad[1].1.contains("odd"), "{bad:?}");
+        assert_eq!(lines, [(Position::Line(1), &[0x10, 0x2d, 0x0b, 0x0a][..]), (Position::Line(3), &[0x10, 0x2d])]);
+        let places: Vec<Position> = errors.iter().map(|x| x.0).collect();
+        assert_eq!(places, [Position::Line(4), Position::Line(5), Position::Line(6)]);
+        assert!(errors[0].1.contains("column 3: 'z'") && errors[1].1.contains("odd"), "{errors:?}");
     }
 }

@@ -1,6 +1,6 @@
-//! Captures as tcpdump and Wireshark write them: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any` and raw IP.
+//! Reads pcap and pcapng captures: UDP over IPv4 and IPv6, on Ethernet, loopback, Linux's `any` device and raw IP.
 
-use super::{Bad, Datagram, Place};
+use super::{Datagram, InputError, Position};
 use etherparse::{EtherType, NetSlice, SlicedPacket, TransportSlice};
 use pcap_parser::traits::PcapNGPacketBlock;
 use pcap_parser::{Block, Linktype, PcapBlockOwned, PcapError, create_reader};
@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-/// What is read at once. A block may be longer: then there is more room.
-const BUFFER: usize = 1 << 20;
-/// The address family in front of a packet on loopback.
-const FAMILY: usize = 4;
+/// The initial size of the read buffer, in bytes. It grows for larger blocks.
+const INITIAL_BUFFER_BYTES: usize = 1 << 20;
+/// The length of the address family that precedes a loopback packet, in bytes.
+const FAMILY_HEADER_BYTES: usize = 4;
 /// The link type of Linux cooked captures, version 2.
 const LINUX_SLL2: Linktype = Linktype(276);
 
-/// Why a packet of a capture is not printed.
+/// The reason why a captured packet is not printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Skipped {
     NotUdp,
@@ -27,11 +27,11 @@ pub(super) enum Skipped {
     LinkType(i32),
 }
 
-/// How many packets were skipped, by reason.
+/// The number of skipped packets per reason.
 pub(super) type Skips = BTreeMap<Skipped, usize>;
 
 impl Skipped {
-    /// Whether the packet may be one of bruit's that could not be read.
+    /// Returns whether the packet may be a bruit packet that could not be read.
     pub(super) fn is_unreadable(self) -> bool {
         !matches!(self, Skipped::NotUdp | Skipped::Foreign)
     }
@@ -51,24 +51,24 @@ impl fmt::Display for Skipped {
     }
 }
 
-/// Whether these are the first bytes of a capture.
+/// Returns whether `input` starts with the magic number of a capture.
 pub(super) fn is_pcap(input: &[u8]) -> bool {
     let Some(magic) = input.first_chunk::<4>() else { return false };
     let either = |number: u32| [number.to_be_bytes(), number.to_le_bytes()].contains(magic);
     either(0xA1B2_C3D4) || either(0xA1B2_3C4D) || *magic == [0x0A, 0x0D, 0x0D, 0x0A]
 }
 
-/// An interface of a capture: its link, how its clock counts.
+/// A capture interface: its link type and timestamp format.
 #[derive(Clone, Copy)]
 struct Interface {
     link: Linktype,
     per_second: u128,
-    /// Seconds to be added.
+    /// The offset to add to timestamps, in seconds.
     offset: i64,
 }
 
 impl Interface {
-    /// Microseconds since 1970 of what this clock says; the first or the last that there are, if it says something else.
+    /// Converts a timestamp to Unix microseconds, saturating if it is out of range.
     fn micros(&self, ts: u64) -> u64 {
         // 2^64 * 10^6 is below 2^84.
         let counted = u128::from(ts) * 1_000_000 / self.per_second;
@@ -77,7 +77,7 @@ impl Interface {
     }
 }
 
-/// Ticks a second by `if_tsresol`: a negative power of 10, or, with the top bit, of 2.
+/// Returns the ticks per second for `if_tsresol`, which is a negative power of 10, or of 2 if the top bit is set.
 fn per_second(resolution: u8) -> u128 {
     match (resolution & 0x80 != 0, u32::from(resolution & 0x7F)) {
         (true, power) => 1 << power,
@@ -85,13 +85,13 @@ fn per_second(resolution: u8) -> u128 {
     }
 }
 
-pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<Bad>) {
-    let (mut capture, mut bad) = (Capture::default(), Vec::new());
-    let mut reader = match create_reader(BUFFER, input) {
+pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<InputError>) {
+    let (mut capture, mut errors) = (Capture::default(), Vec::new());
+    let mut reader = match create_reader(INITIAL_BUFFER_BYTES, input) {
         Ok(reader) => reader,
-        Err(wrong) => return (Vec::new(), vec![(Place::Packet(0), format!("the capture cannot be read: {wrong}"))]),
+        Err(error) => return (Vec::new(), vec![(Position::Packet(0), format!("the capture cannot be read: {error}"))]),
     };
-    let mut size = BUFFER;
+    let mut size = INITIAL_BUFFER_BYTES;
     let ended = loop {
         let more = match reader.next() {
             Ok((read, block)) => {
@@ -106,23 +106,23 @@ pub(super) fn read(input: &[u8], skips: &mut Skips) -> (Vec<Datagram>, Vec<Bad>)
                 size = (2 * size).min(input.len() + 1);
                 reader.grow(size)
             }
-            Err(wrong) => break wrong.to_owned_vec(),
+            Err(error) => break error.to_owned_vec(),
         };
-        if more && let Err(wrong) = reader.refill() {
-            break wrong.to_owned_vec();
+        if more && let Err(error) = reader.refill() {
+            break error.to_owned_vec();
         }
     };
     if !matches!(ended, PcapError::Eof) {
-        bad.push((Place::Packet(capture.packets + 1), format!("the capture is cut off or damaged here: {ended}")));
+        errors.push((Position::Packet(capture.packets + 1), format!("the capture is truncated or damaged here: {ended}")));
     }
-    (capture.found, bad)
+    (capture.found, errors)
 }
 
 #[derive(Default)]
 struct Capture {
     found: Vec<Datagram>,
     interfaces: Vec<Interface>,
-    /// So many so far, of any kind.
+    /// The number of packets read so far, including skipped ones.
     packets: usize,
 }
 
@@ -169,12 +169,12 @@ impl Capture {
             Skipped::Malformed if data.len() < original_length as usize => Skipped::Truncated,
             _ => reason,
         })?;
-        self.found.push(Datagram { at: Place::Packet(self.packets), seen: Some((micros, from, to)), bytes });
+        self.found.push(Datagram { at: Position::Packet(self.packets), seen: Some((micros, from, to)), bytes });
         Ok(())
     }
 }
 
-/// The UDP datagram in a frame: source, destination and payload.
+/// Extracts the source, destination and payload of the UDP datagram in a frame.
 fn datagram(link: Linktype, data: &[u8]) -> Result<(SocketAddr, SocketAddr, Vec<u8>), Skipped> {
     let split = |header: usize| data.split_at_checked(header).ok_or(Skipped::Malformed);
     // A cooked header has the same layout for every hardware type, so only its protocol field matters.
@@ -184,7 +184,7 @@ fn datagram(link: Linktype, data: &[u8]) -> Result<(SocketAddr, SocketAddr, Vec<
     };
     let packet = match link {
         Linktype::ETHERNET => SlicedPacket::from_ethernet(data),
-        Linktype::NULL | Linktype::LOOP => SlicedPacket::from_ip(split(FAMILY)?.1),
+        Linktype::NULL | Linktype::LOOP => SlicedPacket::from_ip(split(FAMILY_HEADER_BYTES)?.1),
         Linktype::LINUX_SLL => cooked(16, 14)?,
         LINUX_SLL2 => cooked(20, 0)?,
         Linktype::RAW | Linktype::IPV4 | Linktype::IPV6 => SlicedPacket::from_ip(data),
@@ -209,22 +209,22 @@ mod tests {
     use super::*;
     use etherparse::PacketBuilder;
 
-    const SAID: &[u8] = b"a datagram";
+    const PAYLOAD: &[u8] = b"a datagram";
 
-    fn read(input: &[u8]) -> (Vec<Datagram>, Vec<Bad>) {
+    fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
         super::read(input, &mut Skips::new())
     }
 
     fn ethernet() -> Vec<u8> {
         let mut out = Vec::new();
         let ip = PacketBuilder::ethernet2([1; 6], [2; 6]).ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64);
-        ip.udp(7946, 7947).write(&mut out, SAID).expect("written");
+        ip.udp(7946, 7947).write(&mut out, PAYLOAD).expect("written");
         out
     }
 
     fn ipv6() -> Vec<u8> {
         let mut out = Vec::new();
-        PacketBuilder::ipv6([1; 16], [2; 16], 64).udp(7946, 7947).write(&mut out, SAID).expect("written");
+        PacketBuilder::ipv6([1; 16], [2; 16], 64).udp(7946, 7947).write(&mut out, PAYLOAD).expect("written");
         out
     }
 
@@ -240,15 +240,15 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_come_out_of_every_link_and_both_families() {
+    fn datagrams_are_extracted_for_every_link_type_and_ip_version() {
         let loopback = [&[2, 0, 0, 0], &ethernet()[14..]].concat();
         for (link, frame) in [(1, ethernet()), (0, loopback), (101, ipv6()), (229, ipv6())] {
             let file = pcap(link, &[frame.clone(), vec![1, 2, 3], frame]);
             assert!(is_pcap(&file));
-            let (found, bad) = read(&file);
-            assert!(bad.is_empty() && found.len() == 2, "link {link}: {bad:?}");
+            let (found, errors) = read(&file);
+            assert!(errors.is_empty() && found.len() == 2, "link {link}: {errors:?}");
             let (micros, from, to) = found[1].seen.expect("seen");
-            assert_eq!((found[1].at, &found[1].bytes[..], micros), (Place::Packet(3), SAID, 5_000_007));
+            assert_eq!((found[1].at, &found[1].bytes[..], micros), (Position::Packet(3), PAYLOAD, 5_000_007));
             assert_eq!((from.port(), to.port()), (7946, 7947));
         }
     }
@@ -261,7 +261,7 @@ mod tests {
                 let v1 = [&[0; 2][..], &hardware, &[0; 10], &protocol, packet].concat();
                 let v2 = [&protocol[..], &[0; 6], &hardware, &[0; 10], packet].concat();
                 for file in [pcap(113, &[v1]), pcap(276, &[v2])] {
-                    assert_eq!(read(&file).0[0].bytes, SAID);
+                    assert_eq!(read(&file).0[0].bytes, PAYLOAD);
                 }
             }
         }
@@ -286,14 +286,14 @@ mod tests {
         }
     }
 
-    /// A block of pcapng: its type, what it holds, its length before and behind.
+    /// Builds a pcapng block: type, length, padded body, and the length again.
     fn block(kind: u32, body: &[u8]) -> Vec<u8> {
         let body = [body, &vec![0; body.len().next_multiple_of(4) - body.len()]].concat();
         let size = (body.len() as u32 + 12).to_le_bytes();
         [&kind.to_le_bytes()[..], &size, &body, &size].concat()
     }
 
-    /// A section with one interface, whose clock has this resolution (`if_tsresol`) and offset, and a packet seen at `ts`.
+    /// Builds a section with one interface of the given `if_tsresol` and offset, and one packet with the timestamp `ts`.
     fn pcapng(between: &[u8], resolution: u8, offset: i64, ts: u64) -> Vec<u8> {
         let header = block(0x0A0D_0D0A, &[&0x1A2B_3C4D_u32.to_le_bytes()[..], &[1, 0, 0, 0], &[0xFF; 8]].concat());
         let options = [&[9, 0, 1, 0, resolution, 0, 0, 0, 14, 0, 8, 0][..], &offset.to_le_bytes(), &[0; 4]].concat();
@@ -306,36 +306,36 @@ mod tests {
 
     #[test]
     fn a_block_may_be_longer_than_any_packet() {
-        // The secrets of TLS sessions, as Wireshark keeps them.
+        // A block of TLS secrets, as Wireshark writes it.
         let size = 3_u32 << 20;
         let secrets = block(10, &[&0x544C_534B_u32.to_le_bytes()[..], &size.to_le_bytes(), &vec![7; size as usize]].concat());
-        let (found, bad) = read(&pcapng(&secrets, 6, 0, 5_000_007));
-        assert!(bad.is_empty() && found.len() == 1, "{bad:?}");
+        let (found, errors) = read(&pcapng(&secrets, 6, 0, 5_000_007));
+        assert!(errors.is_empty() && found.len() == 1, "{errors:?}");
         assert_eq!(found[0].seen.expect("seen").0, 5_000_007);
     }
 
     #[test]
-    fn a_clock_counts_in_powers_of_ten_and_of_two() {
+    fn timestamp_resolution_may_be_decimal_or_binary() {
         const AT: u64 = 1_700_000_000;
         for (resolution, ts) in
             [(6, AT * 1_000_000), (9, AT * 1_000_000_000), (0x80 | 20, AT << 20), (0x80 | 32, AT << 32), (0, AT)]
         {
-            let (found, bad) = read(&pcapng(&[], resolution, 0, ts));
-            assert!(bad.is_empty(), "{bad:?}");
+            let (found, errors) = read(&pcapng(&[], resolution, 0, ts));
+            assert!(errors.is_empty(), "{errors:?}");
             assert_eq!(found[0].seen.expect("seen").0, AT * 1_000_000, "{resolution:#x}");
         }
-        // Half a second, an offset, and what no clock says.
+        // Half-second ticks with an offset, then out-of-range timestamps.
         assert_eq!(read(&pcapng(&[], 0x80 | 1, 10, 3)).0[0].seen.expect("seen").0, 11_500_000);
         assert_eq!(read(&pcapng(&[], 6, -10, 3)).0[0].seen.expect("seen").0, 0);
         assert_eq!(read(&pcapng(&[], 0xFF, i64::MAX, u64::MAX)).0.len(), 1);
     }
 
     #[test]
-    fn a_capture_that_is_cut_off_gives_what_it_has_and_says_where() {
+    fn truncated_capture_yields_its_complete_packets_and_an_error() {
         let mut file = pcap(1, &[ethernet(), ethernet()]);
         file.truncate(file.len() - 5);
-        let (found, bad) = read(&file);
-        assert_eq!((found.len(), bad.len()), (1, 1));
-        assert_eq!(bad[0].0, Place::Packet(2));
+        let (found, errors) = read(&file);
+        assert_eq!((found.len(), errors.len()), (1, 1));
+        assert_eq!(errors[0].0, Position::Packet(2));
     }
 }

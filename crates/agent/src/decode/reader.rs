@@ -1,4 +1,4 @@
-//! What one datagram says, with what was learned from those before it.
+//! Decodes datagrams, using the names and sessions found in earlier ones.
 
 use super::Datagram;
 use crate::cli::DecodeOptions;
@@ -12,33 +12,33 @@ use std::fmt;
 
 type Message = <Full as Protocol>::Message;
 
-/// The most receivers' sessions that are tried for a packet: a few microseconds each.
+/// The maximum number of receiver sessions to try per packet. Each attempt takes a few microseconds.
 const MAX_SESSIONS: usize = 1_024;
-/// The most names kept.
+/// The maximum number of node names to remember.
 const MAX_NAMES: usize = 65_536;
 
-/// What holds for a whole capture.
+/// The decoder's state for one capture.
 pub(super) struct Reader<'a> {
     keys: Option<KeyRing>,
     label: &'a str,
     names: BTreeMap<PeerId, String>,
-    /// Sessions that send or were named, and whose they are, where that is known.
+    /// The sessions that send in the capture or were given with `--session`, each with its node if known.
     sessions: BTreeMap<u64, Option<PeerId>>,
 }
 
-/// What a datagram says.
+/// The contents of a datagram.
 #[derive(Debug)]
 pub(super) struct Decoded {
     pub(super) sender: Option<String>,
-    /// In the open: whether it verifies for somebody who is known. Sealed, if it was opened it does.
+    /// For plaintext, whether the checksum matches a known receiver. A decrypted datagram is always verified.
     pub(super) verified: Option<bool>,
     pub(super) sealed: Option<Sealed>,
-    /// `None`: it is sealed, and could not be opened.
+    /// The messages, or `None` if the datagram could not be decrypted.
     pub(super) notes: Option<Vec<Note>>,
     pub(super) unreadable: Option<String>,
 }
 
-/// What stands in the open of a sealed datagram.
+/// The plaintext header of an encrypted datagram.
 #[derive(Debug)]
 pub(super) struct Sealed {
     pub(super) hello: bool,
@@ -77,36 +77,36 @@ impl<'a> Reader<'a> {
         Reader { keys, label: &options.label, names, sessions: sessions.collect() }
     }
 
-    /// Reads one datagram.
+    /// Decodes one datagram.
     ///
     /// # Errors
-    /// It is no datagram of bruit's.
+    /// Fails if it is not a bruit datagram.
     pub(super) fn read(&mut self, packet: &[u8]) -> Result<Decoded, Malformed> {
         match Captured::read(packet)? {
             Captured::Open { sender, body, .. } => {
-                let mut told = self.told(sender, body);
-                told.verified = Some(self.verifies(sender, packet));
-                Ok(told)
+                let mut decoded = self.decode_body(sender, body);
+                decoded.verified = Some(self.verifies(sender, packet));
+                Ok(decoded)
             }
             Captured::Sealed { hello, group, key, session, counter, .. } => {
                 let id = |keys: &KeyRing| keys.ids().find(|id| (id.0 & 0x1F) as u8 == key).map(|id| id.to_string());
                 let sealed = Sealed { hello, group, key, key_id: self.keys.as_ref().and_then(id), session, counter };
-                let told = self.unsealed(hello || group, session, packet);
-                Ok(Decoded { sealed: Some(sealed), ..told })
+                let decoded = self.decrypt(hello || group, session, packet);
+                Ok(Decoded { sealed: Some(sealed), ..decoded })
             }
         }
     }
 
-    fn unsealed(&mut self, nobody: bool, session: u64, packet: &[u8]) -> Decoded {
-        let closed = |why: Option<&str>| Decoded {
+    fn decrypt(&mut self, has_no_receiver: bool, session: u64, packet: &[u8]) -> Decoded {
+        let undecrypted = |why: Option<&str>| Decoded {
             sender: None,
             verified: None,
             sealed: None,
             notes: None,
             unreadable: why.map(str::to_owned),
         };
-        let Some(keys) = &self.keys else { return closed(None) };
-        let receivers: Vec<u64> = if nobody { vec![0] } else { self.sessions.keys().copied().collect() };
+        let Some(keys) = &self.keys else { return undecrypted(None) };
+        let receivers: Vec<u64> = if has_no_receiver { vec![0] } else { self.sessions.keys().copied().collect() };
         for receiver in receivers {
             match unseal(keys, self.label, receiver, packet) {
                 Ok(Some(Unsealed { sender, body })) => {
@@ -114,36 +114,36 @@ impl<'a> Reader<'a> {
                         *owner = sender;
                     }
                     let sender = sender.or_else(|| self.sessions.get(&session).copied().flatten());
-                    let mut told = self.told(sender.unwrap_or(PeerId::NONE), &body);
-                    told.verified = Some(true);
-                    return told;
+                    let mut decoded = self.decode_body(sender.unwrap_or(PeerId::NONE), &body);
+                    decoded.verified = Some(true);
+                    return decoded;
                 }
                 Ok(None) => {}
-                Err(wrong) => return closed(Some(wrong.0)),
+                Err(error) => return undecrypted(Some(error.0)),
             }
         }
-        closed(Some("for a session that is not known, or of another label: see --session and --label"))
+        undecrypted(Some("for a session that is not known, or of another label: see --session and --label"))
     }
 
-    /// Messages, which may name nodes that are not known by name yet.
-    fn told(&mut self, sender: PeerId, body: &[u8]) -> Decoded {
-        self.learn(sender, body);
-        let (notes, wrong) = notes::<Message>(body, &|id| self.name(id));
+    /// Decodes a plaintext body, after recording any node names that it contains.
+    fn decode_body(&mut self, sender: PeerId, body: &[u8]) -> Decoded {
+        self.record_names(sender, body);
+        let (notes, error) = notes::<Message>(body, &|id| self.name(id));
         let left =
-            |(at, wrong): (usize, Malformed)| format!("{} bytes from byte {at} on cannot be read: {wrong}", body.len() - at);
+            |(at, error): (usize, Malformed)| format!("{} bytes from byte {at} on cannot be read: {error}", body.len() - at);
         let sender = (sender != PeerId::NONE).then(|| self.name(sender));
-        Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable: wrong.map(left) }
+        Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable: error.map(left) }
     }
 
     fn name(&self, id: PeerId) -> String {
         self.names.get(&id).filter(|name| !name.is_empty()).cloned().unwrap_or_else(|| format!("{id:?}"))
     }
 
-    /// Who is who: records say names, and a sender without one is at least somebody to verify by.
-    fn learn(&mut self, sender: PeerId, body: &[u8]) {
+    /// Records the names in membership records. An unnamed sender is recorded too, as a candidate receiver for checksums.
+    fn record_names(&mut self, sender: PeerId, body: &[u8]) {
         for message in messages::<Message>(body) {
-            let beside::Message::Swim(said) = message else { continue };
-            let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = said else { continue };
+            let beside::Message::Swim(swim) = message else { continue };
+            let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = swim else { continue };
             if self.names.len() < MAX_NAMES {
                 self.names.insert(record.id(), record.name().to_owned());
             }

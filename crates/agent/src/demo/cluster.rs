@@ -1,6 +1,6 @@
-//! The nodes of the demo, and what is done to them.
+//! The demo's nodes and the faults that can be injected into them.
 
-use super::faults::{Direction, Islands};
+use super::faults::{Direction, Partitions};
 use anyhow::{Context, Result, bail};
 use bruit::ring::Standing;
 use bruit::stacks::state::Detector;
@@ -10,22 +10,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a round of endpoint state lasts here: five times as fast as in production, or one would wait.
+/// The round interval of endpoint state. It is five times shorter than in production, to keep the scenes short.
 pub(super) const ROUND: Duration = Duration::from_millis(200);
-/// The number that each node says.
+/// The name of the gauge that each node publishes.
 pub(super) const LOAD: &str = "load";
-/// Seeds of whoever starts again.
-const SEEDS: usize = 3;
+/// The number of seeds through which a restarted node joins.
+const RESTART_SEEDS: usize = 3;
 
-/// One place in the cluster: a name and a port, and the process that runs there, if one does.
+/// A node's name and address, which survive restarts, and its current process.
 pub(super) struct Slot {
     pub(super) name: String,
     pub(super) at: SocketAddr,
-    /// In percent, whichever process runs.
+    /// The value of the load gauge, in percent.
     load: f64,
     process: Option<Process>,
-    /// What earlier processes here have sent: packets and bytes.
-    before: (u64, u64),
+    /// The packets and bytes that earlier processes in this slot sent.
+    sent_before: (u64, u64),
 }
 
 struct Process {
@@ -34,45 +34,54 @@ struct Process {
     paused: Option<Paused>,
 }
 
-/// The cluster.
+/// The demo cluster.
 pub(super) struct Cluster {
     pub(super) slots: Vec<Slot>,
     pub(super) observer: Observer,
-    /// Whom each node knows.
     pub(super) membership: Membership,
-    /// Whether they share a ring.
+    /// Whether the hash ring is enabled.
     ring: bool,
     core: CoreConfig,
     state: Arc<StateConfig>,
     aggregate: Arc<AggregateConfig>,
-    islands: Islands,
+    partitions: Partitions,
     loss: u32,
 }
 
 impl Cluster {
-    /// Of no nodes yet.
+    /// Creates a cluster without nodes.
     pub(super) fn empty(observer: Observer, spread: Spread, membership: Membership, ring: bool) -> Cluster {
         let state = StateConfig { detector: Detector::Both, every: ROUND, ..StateConfig::default() };
         let core = CoreConfig { spread, ..CoreConfig::default() };
         let (state, aggregate) = (state.into(), Arc::default());
-        Cluster { slots: Vec::new(), observer, membership, ring, core, state, aggregate, islands: Islands::default(), loss: 0 }
+        Cluster {
+            slots: Vec::new(),
+            observer,
+            membership,
+            ring,
+            core,
+            state,
+            aggregate,
+            partitions: Partitions::default(),
+            loss: 0,
+        }
     }
 
-    /// Binds and starts `n` nodes; none knows another.
+    /// Starts `n` nodes without joining them.
     pub(super) async fn start(&mut self, n: u16, port: Option<u16>) -> Result<()> {
         for i in 0..n {
             let port = match port {
-                Some(first) => first.checked_add(i).context("the last port is above 65535: give a lower --port")?,
+                Some(first) => first.checked_add(i).context("the last node's port would exceed 65535: use a lower --port")?,
                 None => 0,
             };
             let at = SocketAddr::from(([127, 0, 0, 1], port));
-            self.slots.push(Slot { name: format!("n{}", i + 1), at, load: any_load()?, process: None, before: (0, 0) });
+            self.slots.push(Slot { name: format!("n{}", i + 1), at, load: random_load()?, process: None, sent_before: (0, 0) });
             self.run(usize::from(i)).await?;
         }
         Ok(())
     }
 
-    /// Every node but the first joins it, all at once.
+    /// Joins all other nodes to the first, concurrently.
     pub(super) fn join_all(&self) -> Result<()> {
         let seed = self.slots[0].at.to_string();
         for slot in &self.slots[1..] {
@@ -92,43 +101,43 @@ impl Cluster {
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
         let mut average = node.aggregate().watch(Question::of(LOAD)?).await?;
-        // All want to know it until they stop, so each side of a cut goes on asking.
+        // Every node holds the standing query until it stops, so that it continues on both sides of a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });
         let (observer, watched, source) = (self.observer.clone(), node.clone(), node.events());
         self.observer.watch(Watched::running(&node));
         tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
         slot.process = Some(Process { events: node.events(), node, paused: None });
-        self.break_links().await
+        self.apply_faults().await
     }
 
-    /// Gives each running node another load; what they are.
+    /// Gives each running node a new random load, and returns the loads.
     pub(super) async fn change_loads(&mut self) -> Result<Vec<f64>> {
         let mut loads = Vec::new();
         for slot in self.slots.iter_mut().filter(|slot| slot.process.is_some()) {
-            slot.load = any_load()?;
+            slot.load = random_load()?;
             slot.node()?.aggregate().set(LOAD, slot.load).await?;
             loads.push(slot.load);
         }
         Ok(loads)
     }
 
-    /// Which slot has this name.
+    /// Returns the index of the slot with this name.
     pub(super) fn find(&self, name: &str) -> Result<usize> {
-        self.slots.iter().position(|slot| slot.name == name).with_context(|| format!("there is no node {name}"))
+        self.slots.iter().position(|slot| slot.name == name).with_context(|| format!("unknown node {name}"))
     }
 
-    /// The node in a slot.
+    /// Returns the node in slot `i`, if it is running.
     pub(super) fn node(&self, i: usize) -> Result<&Node> {
         self.slots[i].node()
     }
 
-    /// Stops it without a word.
+    /// Stops node `i` without a graceful leave.
     pub(super) async fn kill(&mut self, i: usize) {
         self.slots[i].stop().await;
         self.observer.turn(&self.slots[i].name, Runs::Stopped);
     }
 
-    /// Starts a new process in its place, which joins through the others. If somebody took its port meanwhile, it takes another.
+    /// Restarts node `i` and joins it through other nodes. It gets a new port if the old one has been taken.
     pub(super) async fn restart(&mut self, i: usize) -> Result<()> {
         self.kill(i).await;
         match self.run(i).await {
@@ -139,16 +148,17 @@ impl Cluster {
             started => started?,
         }
         self.observer.turn(&self.slots[i].name, Runs::Freely);
-        let others: Vec<String> = self.running().filter(|j| *j != i).map(|j| self.slots[j].at.to_string()).take(SEEDS).collect();
+        let others: Vec<String> =
+            self.running().filter(|j| *j != i).map(|j| self.slots[j].at.to_string()).take(RESTART_SEEDS).collect();
         let node = self.node(i)?.clone();
         tokio::spawn(async move { node.join(others).await });
         Ok(())
     }
 
-    /// As SIGSTOP does.
+    /// Pauses node `i`, like SIGSTOP.
     pub(super) async fn pause(&mut self, i: usize) -> Result<()> {
         if self.is_paused(i) {
-            bail!("{} is paused", self.slots[i].name);
+            bail!("{} is already paused", self.slots[i].name);
         }
         let paused = self.node(i)?.faults().pause().await?;
         self.slots[i].process()?.paused = Some(paused);
@@ -156,56 +166,56 @@ impl Cluster {
         Ok(())
     }
 
-    /// As SIGCONT does.
+    /// Resumes node `i`, like SIGCONT.
     pub(super) async fn resume(&mut self, i: usize) -> Result<()> {
         self.slots[i].process()?.paused = None;
-        self.break_links().await
+        self.apply_faults().await
     }
 
-    /// From now on nothing gets through between these and all others.
-    pub(super) async fn cut(&mut self, island: Vec<usize>, way: Direction) -> Result<()> {
-        self.islands.add(island, way);
-        self.break_links().await
+    /// Partitions the nodes in `island` from all others, in the given direction.
+    pub(super) async fn cut(&mut self, island: Vec<usize>, direction: Direction) -> Result<()> {
+        self.partitions.add(island, direction);
+        self.apply_faults().await
     }
 
-    /// Nothing is cut any more.
+    /// Removes all partitions.
     pub(super) async fn heal(&mut self) -> Result<()> {
-        self.islands = Islands::default();
-        self.break_links().await
+        self.partitions = Partitions::default();
+        self.apply_faults().await
     }
 
-    /// Loses so many percent of all datagrams.
+    /// Drops `percent` percent of all datagrams.
     pub(super) async fn lose(&mut self, percent: u32) -> Result<()> {
         self.loss = percent;
         self.observer.lose(percent);
-        self.break_links().await
+        self.apply_faults().await
     }
 
-    /// Tells each node what is cut and how much is lost; one that is paused, when it goes on.
-    async fn break_links(&self) -> Result<()> {
+    /// Applies the current partitions and packet loss to each node. A paused node is updated when it resumes.
+    async fn apply_faults(&self) -> Result<()> {
         let addresses: Vec<SocketAddr> = self.slots.iter().map(|slot| slot.at).collect();
         for i in self.running().filter(|i| !self.is_paused(*i)) {
             let faults = self.slots[i].node()?.faults();
-            faults.cut(self.islands.around(i, &addresses)).await?;
+            faults.cut(self.partitions.blocked_links(i, &addresses)).await?;
             faults.lose(self.loss * 10_000).await?;
             self.show(i);
         }
         Ok(())
     }
 
-    /// Shows what is the matter with it.
+    /// Reports the run state of node `i` to the observer.
     fn show(&self, i: usize) {
         let slot = &self.slots[i];
         let runs = match &slot.process {
             None => Runs::Stopped,
             Some(process) if process.paused.is_some() => Runs::Paused,
-            Some(_) if self.islands.hold(i) => Runs::Cut,
+            Some(_) if self.partitions.contains(i) => Runs::Cut,
             Some(_) => Runs::Freely,
         };
         self.observer.turn(&slot.name, runs);
     }
 
-    /// It says goodbye and stops.
+    /// Makes node `i` leave gracefully, and stops it.
     pub(super) async fn leave(&mut self, i: usize) -> Result<()> {
         if self.is_paused(i) {
             bail!("{} is paused", self.slots[i].name);
@@ -219,25 +229,25 @@ impl Cluster {
         self.slots[i].process.as_ref().is_some_and(|process| process.paused.is_some())
     }
 
-    /// Those whose process runs, paused or not.
+    /// Returns the indices of the running nodes, including paused ones.
     pub(super) fn running(&self) -> impl Iterator<Item = usize> {
         (0..self.slots.len()).filter(|i| self.slots[*i].process.is_some())
     }
 
-    /// Takes what happened at node `i` since it was last asked.
-    pub(super) fn news(&mut self, i: usize) -> Vec<Event> {
+    /// Returns the events of node `i` since the last call.
+    pub(super) fn drain_events(&mut self, i: usize) -> Vec<Event> {
         let process = self.slots[i].process.as_mut();
         process.map(|process| std::iter::from_fn(|| process.events.try_next()).collect()).unwrap_or_default()
     }
 
-    /// Bytes that all have sent so far.
+    /// Returns the total bytes sent by all nodes.
     pub(super) fn bytes(&self) -> u64 {
         self.slots.iter().map(|slot| slot.sent().1).sum()
     }
 }
 
-/// From 0 to 100 %, in whole ones: in whichever order they are added up, the sum is the same.
-fn any_load() -> Result<f64> {
+/// Returns a random load from 0 to 100. It is an integer, so that sums do not depend on the order of addition.
+fn random_load() -> Result<f64> {
     Ok((getrandom::u64()? % 101) as f64)
 }
 
@@ -246,21 +256,21 @@ impl Slot {
         if let Some(Process { node, .. }) = self.process.take() {
             node.stop().await;
             let traffic = node.traffic();
-            self.before = (self.before.0 + traffic.packets_out, self.before.1 + traffic.bytes_out());
+            self.sent_before = (self.sent_before.0 + traffic.packets_out, self.sent_before.1 + traffic.bytes_out());
         }
     }
 
-    /// Packets and bytes that its processes have sent so far.
+    /// Returns the packets and bytes sent by all processes in this slot.
     fn sent(&self) -> (u64, u64) {
         let now = self.process.as_ref().map(|process| process.node.traffic()).unwrap_or_default();
-        (self.before.0 + now.packets_out, self.before.1 + now.bytes_out())
+        (self.sent_before.0 + now.packets_out, self.sent_before.1 + now.bytes_out())
     }
 
     fn node(&self) -> Result<&Node> {
-        self.process.as_ref().map(|process| &process.node).with_context(|| format!("{} does not run", self.name))
+        self.process.as_ref().map(|process| &process.node).with_context(|| format!("{} is not running", self.name))
     }
 
     fn process(&mut self) -> Result<&mut Process> {
-        self.process.as_mut().with_context(|| format!("{} does not run", self.name))
+        self.process.as_mut().with_context(|| format!("{} is not running", self.name))
     }
 }

@@ -1,10 +1,10 @@
-//! Who is cut off from whom.
+//! Network partitions between the demo's nodes.
 
 use bruit::Cut;
 use serde::Deserialize;
 use std::net::SocketAddr;
 
-/// Which way nothing gets through, seen from those who are cut off.
+/// The direction in which traffic is blocked, as seen from the partitioned nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Direction {
@@ -14,26 +14,26 @@ pub(super) enum Direction {
     Out,
 }
 
-/// Cuts that were made. Two nodes are apart if one cut has the one inside and the other outside.
+/// The active partitions, each a set of nodes. A link is blocked if a partition contains exactly one of its ends.
 #[derive(Debug, Default)]
-pub(super) struct Islands(Vec<(Vec<usize>, Direction)>);
+pub(super) struct Partitions(Vec<(Vec<usize>, Direction)>);
 
-impl Islands {
-    pub(super) fn add(&mut self, island: Vec<usize>, way: Direction) {
-        self.0.push((island, way));
+impl Partitions {
+    pub(super) fn add(&mut self, island: Vec<usize>, direction: Direction) {
+        self.0.push((island, direction));
     }
 
-    /// Whether this one is in one.
-    pub(super) fn hold(&self, i: usize) -> bool {
+    /// Returns whether node `i` is inside any partition.
+    pub(super) fn contains(&self, i: usize) -> bool {
         self.0.iter().any(|(island, _)| island.contains(&i))
     }
 
-    /// What is cut around node `i`. Both ends of a link are told, so that connections end, too.
-    pub(super) fn around(&self, i: usize, addresses: &[SocketAddr]) -> Cut {
+    /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open connections also break.
+    pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Cut {
         let lost = |from: usize, to: usize| {
-            self.0.iter().any(|(island, way)| match (island.contains(&from), island.contains(&to)) {
-                (true, false) => *way != Direction::In,
-                (false, true) => *way != Direction::Out,
+            self.0.iter().any(|(island, direction)| match (island.contains(&from), island.contains(&to)) {
+                (true, false) => *direction != Direction::In,
+                (false, true) => *direction != Direction::Out,
                 _ => false,
             })
         };

@@ -1,50 +1,53 @@
-//! Who is connected with whom, where each node knows its neighbours alone.
+//! Checks that the overlay is connected under partial membership.
 
 use super::stage::{Outcome, Stage, Views};
 use bruit::PeerId;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The running nodes, and the links that both ends know of.
+/// The graph of running nodes, with the links that both ends have in their active view.
 pub(super) struct Neighbours {
-    of: BTreeMap<PeerId, BTreeSet<PeerId>>,
+    links: BTreeMap<PeerId, BTreeSet<PeerId>>,
 }
 
 impl Neighbours {
     fn among(stage: &Stage, views: &Views) -> Neighbours {
         let id = |i: usize| PeerId::named(stage.name(i));
         let running: BTreeSet<PeerId> = stage.cluster.running().map(id).collect();
-        let near = |i: usize| -> BTreeSet<PeerId> {
+        let neighbours = |i: usize| -> BTreeSet<PeerId> {
             let known = views[i].iter().flatten().filter(|(_, belief)| belief.status.is_live()).map(|(peer, _)| *peer);
             known.filter(|peer| *peer != id(i) && running.contains(peer)).collect()
         };
-        let all: BTreeMap<PeerId, BTreeSet<PeerId>> = stage.cluster.running().map(|i| (id(i), near(i))).collect();
-        let mutual = |(peer, near): (&PeerId, &BTreeSet<PeerId>)| {
-            (*peer, near.iter().filter(|other| all[other].contains(peer)).copied().collect())
+        let all: BTreeMap<PeerId, BTreeSet<PeerId>> = stage.cluster.running().map(|i| (id(i), neighbours(i))).collect();
+        let mutual = |(peer, neighbours): (&PeerId, &BTreeSet<PeerId>)| {
+            (*peer, neighbours.iter().filter(|other| all[other].contains(peer)).copied().collect())
         };
-        Neighbours { of: all.iter().map(mutual).collect() }
+        Neighbours { links: all.iter().map(mutual).collect() }
     }
 
-    /// Waits until all are connected.
+    /// Waits until the overlay is connected.
     pub(super) async fn connect(stage: &mut Stage) -> Outcome {
-        stage.until(|stage, views| Neighbours::among(stage, views).are_one()).await
+        stage.until(|stage, views| Neighbours::among(stage, views).is_connected()).await
     }
 
-    /// Whether all are connected, and how.
-    fn are_one(&self) -> (bool, String) {
-        let all = self.of.len();
-        let degrees = || self.of.values().map(BTreeSet::len);
-        let (least, most) = (degrees().min().unwrap_or_default(), degrees().max().unwrap_or_default());
-        let reached = self.reached();
-        let some = least > 0 || all == 1;
-        (reached == all && some, format!("{reached} of {all} are connected, by {least} to {most} neighbours each"))
+    /// Returns whether the graph is connected, and a description of it.
+    fn is_connected(&self) -> (bool, String) {
+        let all = self.links.len();
+        let degrees = || self.links.values().map(BTreeSet::len);
+        let (min, max) = (degrees().min().unwrap_or_default(), degrees().max().unwrap_or_default());
+        let component_size = self.component_size();
+        let none_isolated = min > 0 || all == 1;
+        (
+            component_size == all && none_isolated,
+            format!("{component_size} of {all} nodes are connected, with {min} to {max} neighbours each"),
+        )
     }
 
-    /// How many the first of them is connected with, itself included.
-    fn reached(&self) -> usize {
-        let mut next: Vec<PeerId> = self.of.keys().next().copied().into_iter().collect();
+    /// Returns the size of the first node's connected component.
+    fn component_size(&self) -> usize {
+        let mut next: Vec<PeerId> = self.links.keys().next().copied().into_iter().collect();
         let mut seen: BTreeSet<PeerId> = next.iter().copied().collect();
         while let Some(peer) = next.pop() {
-            next.extend(self.of[&peer].iter().filter(|other| seen.insert(**other)));
+            next.extend(self.links[&peer].iter().filter(|other| seen.insert(**other)));
         }
         seen.len()
     }

@@ -1,4 +1,4 @@
-//! The scenes of the demo, in order: each is a file of its own, with what it claims and how long it may take.
+//! The demo's scenes. Each has its own file, with a caption and a time limit.
 
 mod average;
 mod cut;
@@ -16,18 +16,18 @@ mod restart;
 mod resume;
 mod stop;
 
-use super::stage::{Outcome, Playing, Stage};
+use super::stage::{Outcome, SceneFuture, Stage};
 use anyhow::Result;
 use bruit::Membership;
 use std::time::Duration;
 
-/// One scene.
+/// A scripted step of the demo.
 pub(super) struct Scene {
     pub(super) step: &'static str,
     pub(super) claim: &'static str,
-    /// Seconds that it may take.
+    /// The time limit, in seconds.
     pub(super) bound: u64,
-    pub(super) play: for<'a> fn(&'a mut Stage) -> Playing<'a>,
+    pub(super) play: for<'a> fn(&'a mut Stage) -> SceneFuture<'a>,
 }
 
 impl Scene {
@@ -36,8 +36,8 @@ impl Scene {
     }
 }
 
-/// All but the last, after which nothing is left to play with.
-const SCENES: [Scene; 11] = [
+/// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to interact with.
+const FULL_SCENES: [Scene; 11] = [
     join::SCENE,
     event::SCENE,
     exchange::SCENE,
@@ -51,33 +51,33 @@ const SCENES: [Scene; 11] = [
     leave::SCENE,
 ];
 
-/// The same where nodes know their neighbours alone.
-const NEAR: [Scene; 5] = [meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
+/// The scenes for partial membership, in order.
+const PARTIAL_SCENES: [Scene; 5] = [meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
 
-/// The scenes for nodes of this membership.
+/// Returns the scenes for a membership mode.
 pub(super) fn of(membership: Membership) -> &'static [Scene] {
-    if membership == Membership::Partial { &NEAR } else { &SCENES }
+    if membership == Membership::Partial { &PARTIAL_SCENES } else { &FULL_SCENES }
 }
 
-/// The end of a script.
+/// The final scene of a scripted run.
 pub(super) const LAST: Scene = stop::SCENE;
 
-/// Who is killed and restarted.
+/// Returns the node that is killed and restarted.
 fn victim(stage: &Stage) -> usize {
     stage.cluster.slots.len() / 2
 }
 
-/// Who is paused.
-fn sleeper(stage: &Stage) -> usize {
+/// Returns the node that is paused and resumed.
+fn paused_node(stage: &Stage) -> usize {
     stage.cluster.slots.len() - 1
 }
 
-/// Who leaves.
+/// Returns the node that leaves.
 fn leaver(stage: &Stage) -> usize {
     stage.cluster.slots.len() / 3
 }
 
-/// A scene from an `async fn`.
+/// Defines `SCENE` from a name, a time limit, a caption and an `async fn`.
 macro_rules! scene {
     ($step:literal, $bound:literal s, $claim:literal, $play:path) => {
         pub(super) const SCENE: super::Scene =

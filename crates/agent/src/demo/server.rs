@@ -1,7 +1,7 @@
-//! The page of the demo: the picture of all its nodes, and the controls that break them.
+//! The demo's web server: the observer's page, plus routes that inject faults.
 
+use super::command::{Command, CommandRequest};
 use super::faults::Direction;
-use super::order::{Asked, Order};
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;
@@ -14,29 +14,29 @@ use serde_json::json;
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
 
-/// What a request of the page finds.
+/// The state that request handlers share.
 #[derive(Clone)]
-pub(crate) struct Served {
+pub(crate) struct AppState {
     pub(super) observer: Observer,
-    pub(super) orders: mpsc::Sender<Asked>,
+    pub(super) commands: mpsc::Sender<CommandRequest>,
 }
 
-/// Serves the page at `at`; where that is.
-pub(super) async fn serve(at: &str, served: Served) -> Result<(Server, SocketAddr)> {
-    let router = served.observer.router().merge(router(routes(), served));
+/// Starts serving the page at `at`. Returns the server and its bound address.
+pub(super) async fn serve(at: &str, state: AppState) -> Result<(Server, SocketAddr)> {
+    let router = state.observer.router().merge(router(routes(), state));
     Server::at(at, bruit_daemon::refuse_undeclared_parameters(router))
         .await
         .with_context(|| format!("cannot serve the page at {at}"))
 }
 
-/// What only the demo serves.
-fn routes() -> Routes<Served> {
+/// Returns the routes that exist only in the demo.
+fn routes() -> Routes<AppState> {
     vec![
         ("POST", "/v1/leave", post(leave)),
-        ("POST", "/v1/demo/kill", post(|served, body| one(served, body, Order::Kill))),
-        ("POST", "/v1/demo/pause", post(|served, body| one(served, body, Order::Pause))),
-        ("POST", "/v1/demo/resume", post(|served, body| one(served, body, Order::Resume))),
-        ("POST", "/v1/demo/restart", post(|served, body| one(served, body, Order::Restart))),
+        ("POST", "/v1/demo/kill", post(|state, body| node_command(state, body, Command::Kill))),
+        ("POST", "/v1/demo/pause", post(|state, body| node_command(state, body, Command::Pause))),
+        ("POST", "/v1/demo/resume", post(|state, body| node_command(state, body, Command::Resume))),
+        ("POST", "/v1/demo/restart", post(|state, body| node_command(state, body, Command::Restart))),
         ("POST", "/v1/demo/cut", post(cut)),
         ("POST", "/v1/demo/heal", post(heal)),
         ("POST", "/v1/demo/loss", post(loss)),
@@ -44,12 +44,12 @@ fn routes() -> Routes<Served> {
     ]
 }
 
-/// Has it done, and says whether it was.
-async fn order(served: &Served, order: Order) -> Answer {
-    let over = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the demo is over");
-    let (answer, answered) = oneshot::channel();
-    served.orders.send((order, answer)).await.map_err(|_| over())?;
-    match answered.await.map_err(|_| over())? {
+/// Submits a command to the cluster and waits for its result.
+async fn submit(state: &AppState, command: Command) -> Answer {
+    let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the demo has stopped");
+    let (reply, result) = oneshot::channel();
+    state.commands.send((command, reply)).await.map_err(|_| stopped())?;
+    match result.await.map_err(|_| stopped())? {
         Ok(()) => Ok(Json(json!({ "done": true }))),
         Err(why) => Err(Problem::new(StatusCode::CONFLICT, "not-running", format!("{why:#}"))),
     }
@@ -57,13 +57,13 @@ async fn order(served: &Served, order: Order) -> Answer {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct One {
+struct NodeRequest {
     node: String,
 }
 
-async fn one(State(served): State<Served>, body: Body, what: fn(String) -> Order) -> Answer {
-    let One { node } = body_json(&body)?;
-    order(&served, what(node)).await
+async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> Answer {
+    let NodeRequest { node } = body_json(&body)?;
+    submit(&state, make_command(node)).await
 }
 
 #[derive(Deserialize)]
@@ -71,8 +71,8 @@ struct At {
     at: String,
 }
 
-async fn leave(State(served): State<Served>, Query(At { at }): Query<At>) -> Answer {
-    order(&served, Order::Leave(at)).await.map(|_| Json(json!({ "left": true })))
+async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> Answer {
+    submit(&state, Command::Leave(at)).await.map(|_| Json(json!({ "left": true })))
 }
 
 #[derive(Deserialize)]
@@ -83,13 +83,13 @@ struct Island {
     way: Direction,
 }
 
-async fn cut(State(served): State<Served>, body: Body) -> Answer {
+async fn cut(State(state): State<AppState>, body: Body) -> Answer {
     let Island { nodes, way } = body_json(&body)?;
-    order(&served, Order::Cut(nodes, way)).await
+    submit(&state, Command::Cut(nodes, way)).await
 }
 
-async fn heal(State(served): State<Served>) -> Answer {
-    order(&served, Order::Heal).await
+async fn heal(State(state): State<AppState>) -> Answer {
+    submit(&state, Command::Heal).await
 }
 
 #[derive(Deserialize)]
@@ -98,14 +98,14 @@ struct Loss {
     percent: u32,
 }
 
-async fn loss(State(served): State<Served>, body: Body) -> Answer {
+async fn loss(State(state): State<AppState>, body: Body) -> Answer {
     let Loss { percent } = body_json(&body)?;
-    order(&served, Order::Loss(percent)).await
+    submit(&state, Command::Loss(percent)).await
 }
 
-/// The scenes that were played, in order.
-async fn scenes(State(served): State<Served>) -> Answer {
-    Ok(Json(served.observer.scenes()))
+/// Returns the results of the scenes played so far, in order.
+async fn scenes(State(state): State<AppState>) -> Answer {
+    Ok(Json(state.observer.scenes()))
 }
 
 #[cfg(test)]
@@ -113,20 +113,20 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    /// A key may have slashes, for which OpenAPI has no sign.
+    /// Returns each route's method and path. OpenAPI has no syntax for wildcard segments, so `{*key}` becomes `{key}`.
     fn named<S>(routes: Routes<S>) -> impl Iterator<Item = (String, String)> {
         routes.into_iter().map(|(method, path, _)| (method.to_owned(), path.replace("{*", "{")))
     }
 
     #[test]
-    fn the_document_describes_every_route_and_no_other() {
+    fn openapi_document_matches_the_routes() {
         let document: serde_json::Value = serde_json::from_str(bruit_daemon::OPENAPI).expect("JSON");
         let mut described = BTreeSet::new();
         for (path, methods) in document["paths"].as_object().expect("paths") {
             let named = methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");
             described.extend(named.map(|method| (method.to_uppercase(), path.clone())));
         }
-        let served = named(routes()).chain(named(bruit_daemon::routes())).chain(named(bruit_observer::routes()));
-        assert_eq!(described, served.collect());
+        let state = named(routes()).chain(named(bruit_daemon::routes())).chain(named(bruit_observer::routes()));
+        assert_eq!(described, state.collect());
     }
 }

@@ -1,7 +1,7 @@
-//! Where scenes are played: the cluster, what was heard of it, and the clock of each scene.
+//! The context in which scenes run: the cluster, the observed suspicions, and the current scene's timer.
 
 use super::cluster::Cluster;
-use super::opinions::Opinions;
+use super::status_counts::StatusCounts;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
 use bruit_observer::View;
@@ -11,32 +11,32 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// How often a scene looks whether it is done.
-pub(super) const LOOK: Duration = Duration::from_millis(20);
-/// A scene that misses its bound goes on for this much longer, to tell a slow machine from a failure.
+/// The interval at which a scene checks its goal.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a scene continues past its time limit, to distinguish a slow machine from a failure.
 const OVERTIME: Duration = Duration::from_secs(60);
-/// A probe that began before a fault ended has failed by then: one period.
-const CALM: Duration = Duration::from_secs(1);
+/// One protocol period. A probe that started before a fault ended has failed within this time.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
-/// What became of a scene.
+/// The result of a scene.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Played {
+pub(super) struct SceneResult {
     pub(super) step: &'static str,
     pub(super) claim: &'static str,
     pub(super) seen: String,
-    /// Milliseconds that it may take.
+    /// The time limit, in milliseconds.
     pub(super) bound: u64,
-    /// Whether it reached its goal, however late.
+    /// Whether the scene reached its goal, even if late.
     pub(super) done: bool,
-    /// Whether it reached its goal within the bound.
+    /// Whether the scene reached its goal within the time limit.
     pub(super) ok: bool,
-    /// Milliseconds that it took.
+    /// The duration, in milliseconds.
     pub(super) ms: u64,
-    /// Bytes that all nodes sent meanwhile.
+    /// The bytes that all nodes sent during the scene.
     pub(super) bytes: u64,
 }
 
-/// What a scene has come to.
+/// Whether a scene reached its goal, and a description of what it observed.
 pub(super) struct Outcome {
     pub(super) done: bool,
     pub(super) seen: String,
@@ -48,50 +48,50 @@ impl Outcome {
     }
 }
 
-/// What is on now, for whoever watches at the terminal.
+/// The current scene, as the terminal UI shows it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Now {
+pub(super) struct CurrentScene {
     pub(super) step: &'static str,
     pub(super) claim: &'static str,
     pub(super) lines: Vec<String>,
 }
 
-/// The cluster, and what scenes need beside it.
+/// The cluster and the state of the current scene.
 pub(super) struct Stage {
     pub(super) cluster: Cluster,
-    /// Members that somebody heard are suspected, and by whom, or are dead, since it was last emptied.
+    /// The members that were reported as suspect (with the accuser) or dead (with `None`) since this list was last cleared.
     pub(super) accused: Vec<(String, Option<PeerId>)>,
-    now: watch::Sender<Now>,
-    /// When the scene began, what it may take, and when it was done.
+    now: watch::Sender<CurrentScene>,
+    /// The start of the current scene. `bound` is its time limit, and `took` its duration once it has reached its goal.
     start: Instant,
     bound: Duration,
     took: Duration,
-    /// Bytes that all had sent when it began.
+    /// The total bytes sent when the scene began.
     sent: u64,
 }
 
-/// What each node that can be asked sees, by slot.
+/// Each node's membership view, by slot. It is `None` for a node that cannot be queried.
 pub(super) type Views = Vec<Option<View>>;
 
 impl Stage {
-    pub(super) fn new(cluster: Cluster, now: watch::Sender<Now>) -> Stage {
+    pub(super) fn new(cluster: Cluster, now: watch::Sender<CurrentScene>) -> Stage {
         let (start, none) = (Instant::now(), Duration::ZERO);
         Stage { cluster, accused: Vec::new(), now, start, bound: none, took: none, sent: 0 }
     }
 
-    /// The clock starts.
+    /// Begins a scene and starts its timer.
     pub(super) fn begin(&mut self, step: &'static str, claim: &'static str, bound: Duration) {
         (self.start, self.bound, self.took) = (Instant::now(), bound, Duration::ZERO);
         self.sent = self.cluster.bytes();
         self.accused.clear();
-        self.now.send_replace(Now { step, claim, lines: Vec::new() });
+        self.now.send_replace(CurrentScene { step, claim, lines: Vec::new() });
     }
 
-    /// What the scene that began last came to.
-    pub(super) fn end(&self, outcome: Outcome) -> Played {
+    /// Ends the current scene and returns its result.
+    pub(super) fn end(&self, outcome: Outcome) -> SceneResult {
         let took = if self.took.is_zero() { self.start.elapsed() } else { self.took };
         let (step, claim) = (self.now.borrow().step, self.now.borrow().claim);
-        Played {
+        SceneResult {
             step,
             claim,
             seen: outcome.seen,
@@ -103,7 +103,7 @@ impl Stage {
         }
     }
 
-    /// Shows these lines below the scene.
+    /// Shows these lines below the scene's caption.
     pub(super) fn show(&self, lines: Vec<String>) {
         self.now.send_if_modified(|now| {
             let new = now.lines != lines;
@@ -112,26 +112,26 @@ impl Stage {
         });
     }
 
-    /// Looks until `check` says that it is done, or patience ends. The scene took as long as that.
+    /// Polls until `check` returns true or the overtime has passed, and records the elapsed time as the scene's duration.
     pub(super) async fn until(&mut self, mut check: impl FnMut(&mut Stage, &Views) -> (bool, String)) -> Outcome {
         loop {
-            self.listen();
+            self.collect_suspicions();
             let views = self.views().await;
             let (done, seen) = check(self, &views);
             self.took = self.start.elapsed();
             if done || self.took > self.bound + OVERTIME {
                 return Outcome { done, seen };
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until what earlier scenes made nodes say of each other has died down, and starts the clock again.
-    pub(super) async fn calm(&mut self) {
-        while self.is_patient() {
+    /// Waits until the suspicions caused by earlier scenes have subsided, then restarts the timer.
+    pub(super) async fn wait_until_quiet(&mut self) {
+        while self.has_time_left() {
             self.accused.clear();
-            sleep(CALM).await;
-            self.listen();
+            sleep(QUIET_PERIOD).await;
+            self.collect_suspicions();
             if self.accused.is_empty() {
                 break;
             }
@@ -139,21 +139,21 @@ impl Stage {
         (self.start, self.sent) = (Instant::now(), self.cluster.bytes());
     }
 
-    /// What each node sees.
+    /// Returns each node's membership view.
     pub(super) async fn views(&self) -> Views {
         self.cluster.observer.views(&self.cluster.observer.everyone()).await
     }
 
-    /// How the others see node `i`.
-    pub(super) fn seen(&self, i: usize, views: &Views) -> Opinions {
+    /// Summarises how the other nodes see node `i`.
+    pub(super) fn seen(&self, i: usize, views: &Views) -> StatusCounts {
         let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
-        Opinions::by(others, &self.cluster.slots[i].name)
+        StatusCounts::by(others, &self.cluster.slots[i].name)
     }
 
-    /// Takes what the nodes have said.
-    pub(super) fn listen(&mut self) {
+    /// Drains the nodes' events and records suspicions and deaths in `accused`.
+    pub(super) fn collect_suspicions(&mut self) {
         for i in 0..self.cluster.slots.len() {
-            for event in self.cluster.news(i) {
+            for event in self.cluster.drain_events(i) {
                 match event {
                     Event::Suspect { member, by } => self.accused.push((member.record.name().into(), Some(by))),
                     Event::Down(member) => self.accused.push((member.record.name().into(), None)),
@@ -163,36 +163,36 @@ impl Stage {
         }
     }
 
-    /// Since the scene began.
+    /// Returns the time since the scene began.
     pub(super) fn elapsed(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// The scene took until now.
+    /// Records the elapsed time as the scene's duration.
     pub(super) fn done(&mut self) {
         self.took = self.start.elapsed();
     }
 
-    /// Whether a scene that is late is still waited for.
-    pub(super) fn is_patient(&self) -> bool {
+    /// Returns whether the scene is still within its time limit plus overtime.
+    pub(super) fn has_time_left(&self) -> bool {
         self.start.elapsed() <= self.bound + OVERTIME
     }
 
-    /// What the running nodes hold of a shared key: each value once.
+    /// Returns the distinct values of a shared key on the running nodes.
     pub(super) async fn values(&self, (namespace, key): (&str, &str)) -> Vec<String> {
         let mut values = Vec::new();
         for i in self.cluster.running().filter(|i| !self.cluster.is_paused(*i)) {
             let Ok(node) = self.cluster.node(i) else { continue };
-            let held = node.state().get_in(namespace, key).await.ok().flatten();
-            values.push(held.map_or("nothing".into(), |shared| shared.value.value.to_string()));
+            let shared = node.state().get_in(namespace, key).await.ok().flatten();
+            values.push(shared.map_or("unset".into(), |shared| shared.value.value.to_string()));
         }
         values.sort_unstable();
         values.dedup();
         values
     }
 
-    /// Who that is.
-    pub(super) fn named(&self, id: PeerId) -> String {
+    /// Returns the name of the node with this id.
+    pub(super) fn name_of(&self, id: PeerId) -> String {
         let slot = self.cluster.slots.iter().find(|slot| PeerId::named(&slot.name) == id);
         slot.map_or_else(|| format!("{id:?}"), |slot| slot.name.clone())
     }
@@ -201,29 +201,29 @@ impl Stage {
         &self.cluster.slots[i].name
     }
 
-    /// Whether every running node is alive to all others, and how many are.
-    pub(super) fn all_know_all(&self, views: &Views) -> (bool, String) {
+    /// Returns whether every running node is alive in all other views, and a description.
+    pub(super) fn all_alive(&self, views: &Views) -> (bool, String) {
         let running: Vec<usize> = self.cluster.running().collect();
         let known = running.iter().filter(|i| self.seen(**i, views).alive == running.len() - 1).count();
-        (known == running.len(), format!("{known} of {} are alive to all", running.len()))
+        (known == running.len(), format!("{known} of {} nodes are alive in every view", running.len()))
     }
 
-    /// Whether all others see node `i` so, and how they see it.
-    pub(super) fn all_see(&self, views: &Views, i: usize, status: fn(&Opinions) -> usize) -> (bool, String) {
+    /// Returns whether all other nodes report the status that `status` counts for node `i`, and a description.
+    pub(super) fn all_see(&self, views: &Views, i: usize, status: fn(&StatusCounts) -> usize) -> (bool, String) {
         let seen = self.seen(i, views);
-        (status(&seen) == seen.of(), format!("{} is {seen}", self.name(i)))
+        (status(&seen) == seen.total(), format!("{} is {seen}", self.name(i)))
     }
 
-    /// How many of those in the views hold what `status` says of node `i`.
-    pub(super) fn held(views: &Views, name: &str, status: Status) -> usize {
+    /// Counts the views in which the node `name` has this status.
+    pub(super) fn count_status(views: &Views, name: &str, status: Status) -> usize {
         let id = PeerId::named(name);
-        views.iter().flatten().filter(|view| view.get(&id).is_some_and(|belief| belief.status == status)).count()
+        views.iter().flatten().filter(|view| view.get(&id).is_some_and(|entry| entry.status == status)).count()
     }
 }
 
-impl fmt::Display for Played {
+impl fmt::Display for SceneResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Played { step, seen, bound, done, ok, ms, bytes, .. } = self;
+        let SceneResult { step, seen, bound, done, ok, ms, bytes, .. } = self;
         let verdict = match (ok, done) {
             (true, _) => "ok",
             (false, true) => "LATE",
@@ -233,5 +233,5 @@ impl fmt::Display for Played {
     }
 }
 
-/// Whoever plays: its part must be ready when the scene begins.
-pub(super) type Playing<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Outcome>> + 'a>>;
+/// The future that plays a scene.
+pub(super) type SceneFuture<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Outcome>> + 'a>>;

@@ -1,9 +1,9 @@
-//! `bruit demo` on a terminal: each node as the others see it, the scene that is played, and keys to do things to a node.
+//! The demo's terminal UI: each node's status as the others see it, the current scene, and keys that inject faults.
 
+use super::command::{Command, CommandRequest};
 use super::faults::Direction;
-use super::opinions::Opinions;
-use super::order::{Asked, Order};
-use super::stage::Now;
+use super::stage::CurrentScene;
+use super::status_counts::StatusCounts;
 use anyhow::Result;
 use bruit_observer::{Observer, Runs, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
@@ -18,171 +18,173 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-/// How often it is drawn.
-const DRAW: Duration = Duration::from_millis(200);
-/// Lines kept of what happened.
-const LOG: usize = 100;
-/// Keys that wait to be obeyed.
-const KEYS: usize = 16;
-/// How wide a node is.
-const CELL: u16 = 26;
-/// Nodes that a line of the log names one by one.
-const NAMED: usize = 6;
-/// Lines below a scene's claim.
-const DETAILS: u16 = 4;
-const HELP: &str = "arrows  k kill  r restart  p pause  c cut off  h heal  l leave  e event  q quit";
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_LOG_LINES: usize = 100;
+const MAX_PENDING_KEYS: usize = 16;
+/// The width of a node's cell, in characters.
+const CELL_WIDTH: u16 = 26;
+/// The maximum number of nodes that one log line lists by name.
+const MAX_LISTED_NODES: usize = 6;
+/// The number of lines below a scene's caption.
+const DETAIL_LINES: u16 = 4;
+const HELP: &str = "arrows  k kill  r restart  p pause  c partition  h heal  l leave  e event  q quit";
 
 pub(super) struct Table {
     observer: Observer,
-    now: watch::Receiver<Now>,
-    orders: mpsc::Sender<Asked>,
+    now: watch::Receiver<CurrentScene>,
+    commands: mpsc::Sender<CommandRequest>,
     page: SocketAddr,
-    nodes: Vec<(Watched, Opinions)>,
-    /// Scenes that the log tells of.
-    told: usize,
+    nodes: Vec<(Watched, StatusCounts)>,
+    /// The number of scenes whose results have been logged.
+    logged_scenes: usize,
     log: VecDeque<String>,
     selected: usize,
     columns: usize,
     start: Instant,
     events: u32,
-    /// What an order came to that failed.
-    failed: Vec<oneshot::Receiver<Result<()>>>,
+    /// The results of submitted commands. Failures are logged when they arrive.
+    pending: Vec<oneshot::Receiver<Result<()>>>,
 }
 
 impl Table {
-    pub(super) fn new(observer: Observer, now: watch::Receiver<Now>, orders: mpsc::Sender<Asked>, page: SocketAddr) -> Table {
+    pub(super) fn new(
+        observer: Observer,
+        now: watch::Receiver<CurrentScene>,
+        commands: mpsc::Sender<CommandRequest>,
+        page: SocketAddr,
+    ) -> Table {
         Table {
             observer,
             now,
-            orders,
+            commands,
             page,
             nodes: Vec::new(),
-            told: 0,
+            logged_scenes: 0,
             log: VecDeque::new(),
             selected: 0,
             columns: 1,
             start: Instant::now(),
             events: 0,
-            failed: Vec::new(),
+            pending: Vec::new(),
         }
     }
 
-    /// Draws and obeys until somebody quits, in a thread of its own: the nodes live on while the terminal stands still.
+    /// Runs the UI until the user quits. It has a dedicated thread, so that the nodes keep running if the terminal blocks.
     pub(super) async fn run(self) -> Result<()> {
-        let (over, ended) = oneshot::channel();
-        std::thread::Builder::new().name("table".into()).spawn(move || drop(over.send(self.show())))?;
+        let (done_tx, ended) = oneshot::channel();
+        std::thread::Builder::new().name("table".into()).spawn(move || drop(done_tx.send(self.show())))?;
         ended.await?
     }
 
     fn show(mut self) -> Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let terminal = ratatui::init();
-        let result = runtime.block_on(self.turns(terminal));
+        let result = runtime.block_on(self.event_loop(terminal));
         ratatui::restore();
         result
     }
 
-    async fn turns(&mut self, mut terminal: DefaultTerminal) -> Result<()> {
+    async fn event_loop(&mut self, mut terminal: DefaultTerminal) -> Result<()> {
         let mut keys = keys();
-        let mut draw = interval(DRAW);
+        let mut draw = interval(REDRAW_INTERVAL);
         draw.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 key = keys.recv() => match key {
                     None | Some(KeyCode::Char('q') | KeyCode::Esc) => return Ok(()),
-                    Some(key) => self.obey(key).await,
+                    Some(key) => self.handle_key(key).await,
                 },
                 _ = draw.tick() => {
-                    self.look().await;
+                    self.refresh().await;
                     terminal.draw(|frame| self.draw(frame))?;
                 }
             }
         }
     }
 
-    async fn obey(&mut self, key: KeyCode) {
+    async fn handle_key(&mut self, key: KeyCode) {
         let Some((node, _)) = self.nodes.get(self.selected) else { return };
         let (name, last) = (node.name.clone(), self.nodes.len() - 1);
-        let order = match key {
+        let command = match key {
             KeyCode::Left => return self.selected = self.selected.saturating_sub(1),
             KeyCode::Right => return self.selected = (self.selected + 1).min(last),
             KeyCode::Up => return self.selected = self.selected.saturating_sub(self.columns),
             KeyCode::Down => return self.selected = (self.selected + self.columns).min(last),
-            KeyCode::Char('k') => Order::Kill(name),
-            KeyCode::Char('r') => Order::Restart(name),
-            KeyCode::Char('p') if node.runs == Runs::Paused => Order::Resume(name),
-            KeyCode::Char('p') => Order::Pause(name),
-            KeyCode::Char('c') => Order::Cut(vec![name], Direction::Both),
-            KeyCode::Char('h') => Order::Heal,
-            KeyCode::Char('l') => Order::Leave(name),
+            KeyCode::Char('k') => Command::Kill(name),
+            KeyCode::Char('r') => Command::Restart(name),
+            KeyCode::Char('p') if node.runs == Runs::Paused => Command::Resume(name),
+            KeyCode::Char('p') => Command::Pause(name),
+            KeyCode::Char('c') => Command::Cut(vec![name], Direction::Both),
+            KeyCode::Char('h') => Command::Heal,
+            KeyCode::Char('l') => Command::Leave(name),
             KeyCode::Char('e') => return self.event(&name).await,
             _ => return,
         };
-        self.say(order.to_string());
-        let (answer, answered) = oneshot::channel();
-        // Full: the last orders are still being done.
-        if self.orders.try_send((order, answer)).is_ok() {
-            self.failed.push(answered);
+        self.log_line(command.to_string());
+        let (reply, result) = oneshot::channel();
+        // If the queue is full, earlier commands are still running, and this one is dropped.
+        if self.commands.try_send((command, reply)).is_ok() {
+            self.pending.push(result);
         }
     }
 
     async fn event(&mut self, name: &str) {
         self.events += 1;
         let event = format!("event-{}", self.events);
-        let said = match self.observer.node(Some(name)) {
+        let sent = match self.observer.node(Some(name)) {
             Ok(node) => node.event(&event, b"").await.map_err(|e| e.to_string()),
             Err(problem) => Err(problem.detail().into()),
         };
-        self.say(match said {
-            Ok(_) => format!("{name} says {event}"),
+        self.log_line(match sent {
+            Ok(_) => format!("{name} sent {event}"),
             Err(why) => why,
         });
     }
 
-    /// Asks every node what it sees, and says what has changed.
-    async fn look(&mut self) {
+    /// Fetches every node's view, and logs status changes, finished scenes and failed commands.
+    async fn refresh(&mut self) {
         let watched = self.observer.everyone();
         let views = self.observer.views(&watched).await;
         let (mut nodes, mut changed) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for (i, one) in watched.into_iter().enumerate() {
             let others = views.iter().enumerate().filter(|(j, _)| *j != i).filter_map(|(_, view)| view.as_ref());
-            let seen = Opinions::by(others, &one.name);
-            if self.nodes.get(i).is_some_and(|(_, before)| before.words() != seen.words()) {
+            let seen = StatusCounts::by(others, &one.name);
+            if self.nodes.get(i).is_some_and(|(_, before)| before.statuses_present() != seen.statuses_present()) {
                 changed.entry(seen.to_string()).or_default().push(one.name.clone());
             }
             nodes.push((one, seen));
         }
         self.nodes = nodes;
         for (seen, names) in changed {
-            let more = names.len().saturating_sub(NAMED);
+            let more = names.len().saturating_sub(MAX_LISTED_NODES);
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            self.say(format!("{}{more}: {seen}", names[..names.len().min(NAMED)].join(", ")));
+            self.log_line(format!("{}{more}: {seen}", names[..names.len().min(MAX_LISTED_NODES)].join(", ")));
         }
         let scenes = self.observer.scenes();
         let scenes = scenes.as_array().map(Vec::as_slice).unwrap_or_default();
-        for scene in scenes.iter().skip(self.told) {
+        for scene in scenes.iter().skip(self.logged_scenes) {
             let verdict = if scene["ok"] == true { "ok" } else { "LATE" };
             let (step, seen) = (scene["step"].as_str().unwrap_or_default(), scene["seen"].as_str().unwrap_or_default());
-            self.say(format!("{step} {verdict}, {} of {} ms: {seen}", scene["ms"], scene["bound"]));
+            self.log_line(format!("{step} {verdict}, {} of {} ms: {seen}", scene["ms"], scene["bound"]));
         }
-        self.told = scenes.len();
+        self.logged_scenes = scenes.len();
         let failed: Vec<String> =
-            self.failed.iter_mut().filter_map(|x| x.try_recv().ok()?.err()).map(|e| format!("{e:#}")).collect();
-        failed.into_iter().for_each(|why| self.say(why));
-        self.failed.retain(|x| !x.is_terminated());
+            self.pending.iter_mut().filter_map(|x| x.try_recv().ok()?.err()).map(|e| format!("{e:#}")).collect();
+        failed.into_iter().for_each(|why| self.log_line(why));
+        self.pending.retain(|x| !x.is_terminated());
     }
 
-    fn say(&mut self, line: String) {
+    fn log_line(&mut self, line: String) {
         self.log.push_back(format!("{:>6.1} s  {line}", self.start.elapsed().as_secs_f64()));
-        if self.log.len() > LOG {
+        if self.log.len() > MAX_LOG_LINES {
             self.log.pop_front();
         }
     }
 
     fn draw(&mut self, frame: &mut Frame<'_>) {
-        self.columns = usize::from((frame.area().width.saturating_sub(2) / CELL).max(1));
+        self.columns = usize::from((frame.area().width.saturating_sub(2) / CELL_WIDTH).max(1));
         let rows = self.nodes.len().div_ceil(self.columns) as u16 + 2;
-        let parts = [Constraint::Max(rows), Constraint::Length(DETAILS + 4), Constraint::Min(3), Constraint::Length(1)];
+        let parts = [Constraint::Max(rows), Constraint::Length(DETAIL_LINES + 4), Constraint::Min(3), Constraint::Length(1)];
         let [top, scene, log, bottom] = Layout::vertical(parts).areas(frame.area());
         self.draw_nodes(frame, top);
         self.draw_scene(frame, scene);
@@ -199,15 +201,15 @@ impl Table {
 
     fn draw_scene(&self, frame: &mut Frame<'_>, area: Rect) {
         let now = self.now.borrow().clone();
-        let playing = now.step.is_empty();
-        let title = if playing { " yours ".into() } else { format!(" {} ", now.step) };
+        let interactive = now.step.is_empty();
+        let title = if interactive { " interactive ".into() } else { format!(" {} ", now.step) };
         let mut lines = vec![Line::styled(now.claim, Style::new().add_modifier(Modifier::BOLD))];
         lines.extend(now.lines.iter().map(|line| Line::from(line.as_str())));
-        if let Some((node, seen)) = self.nodes.get(self.selected).filter(|_| playing) {
+        if let Some((node, seen)) = self.nodes.get(self.selected).filter(|_| interactive) {
             let phi = seen.phi.map_or("-".into(), |phi| format!("{phi:.1}"));
             lines = vec![
                 Line::from(format!("{} at {}, {}", node.name, node.address, node.runs.word())),
-                Line::from(format!("the others: {seen}, incarnation {}, phi at most {phi}", seen.incarnation)),
+                Line::from(format!("seen by others as {seen}, incarnation {}, max phi {phi}", seen.incarnation)),
             ];
         }
         frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }).block(Block::bordered().title(title)), area);
@@ -217,31 +219,31 @@ impl Table {
         let fits = usize::from(area.height.saturating_sub(2));
         let lines: Vec<Line<'_>> =
             self.log.iter().skip(self.log.len().saturating_sub(fits)).map(|line| Line::from(line.as_str())).collect();
-        frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" what happened ")), area);
+        frame.render_widget(Paragraph::new(lines).block(Block::bordered().title(" log ")), area);
     }
 }
 
-/// One node as the others see it: a sign and a colour for the worst that anyone says, and by how many.
-fn cell((node, seen): &(Watched, Opinions), selected: bool) -> Span<'static> {
+/// Renders a node with the worst status that any other node reports for it, and the number of nodes that report it.
+fn cell((node, seen): &(Watched, StatusCounts), selected: bool) -> Span<'static> {
     let (sign, word, by, colour) = match seen {
-        Opinions { dead: by @ 1.., .. } => ('x', "dead", *by, Color::Red),
-        Opinions { suspect: by @ 1.., .. } => ('?', "suspect", *by, Color::Yellow),
-        Opinions { left: by @ 1.., .. } => ('-', "left", *by, Color::DarkGray),
-        Opinions { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
+        StatusCounts { dead: by @ 1.., .. } => ('x', "dead", *by, Color::Red),
+        StatusCounts { suspect: by @ 1.., .. } => ('?', "suspect", *by, Color::Yellow),
+        StatusCounts { left: by @ 1.., .. } => ('-', "left", *by, Color::DarkGray),
+        StatusCounts { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
         _ => ('.', "unknown", seen.unknown, Color::Gray),
     };
     let runs = match node.runs {
         Runs::Freely => "",
         other => other.word(),
     };
-    let text = format!("{sign} {:<4}{word:<8}{:<6}{runs:<8}", node.name, format!("{by}/{}", seen.of()));
+    let text = format!("{sign} {:<4}{word:<8}{:<6}{runs:<8}", node.name, format!("{by}/{}", seen.total()));
     let style = Style::new().fg(colour);
     Span::styled(text, if selected { style.add_modifier(Modifier::REVERSED) } else { style })
 }
 
-/// Keys, read by a thread of their own: the terminal's reads block.
+/// Returns a channel of key presses. A dedicated thread reads them, because terminal reads block.
 fn keys() -> mpsc::Receiver<KeyCode> {
-    let (pressed, keys) = mpsc::channel(KEYS);
+    let (pressed, keys) = mpsc::channel(MAX_PENDING_KEYS);
     std::thread::spawn(move || {
         while let Ok(input) = event::read() {
             let Input::Key(key) = input else { continue };

@@ -1,4 +1,4 @@
-//! `bruit lab article`: what texts say of gossip, measured now.
+//! `bruit lab article`: measures published claims about gossip.
 
 use crate::cli::{ArticleOptions, Format};
 use crate::lab::paper::line;
@@ -7,7 +7,7 @@ use anyhow::Result;
 use bruit_lab::article::{CLAIMS, Claim, Effort, Row};
 use std::process::ExitCode;
 
-/// `lab article`.
+/// Runs `lab article`.
 pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> {
     let wanted = |claim: &&Claim| options.rows.is_empty() || options.rows.iter().any(|row| row == claim.name);
     let claims: Vec<&Claim> = CLAIMS.iter().filter(wanted).collect();
@@ -42,7 +42,7 @@ mod tests {
     use clap::Parser;
 
     #[test]
-    fn the_command_behind_each_row_is_one() {
+    fn every_claim_has_a_valid_command() {
         for Claim { name, command, .. } in CLAIMS {
             let parsed = Cli::try_parse_from(command.split(' '));
             assert!(parsed.is_ok(), "{name}: {command}: {}", parsed.err().map(|e| e.to_string()).unwrap_or_default());

@@ -1,4 +1,4 @@
-//! `bruit lab check` and `bruit lab replay`: nodes in the deterministic world, checked and replayed.
+//! `bruit lab check` and `bruit lab replay`: checks the invariants of simulated nodes, and replays failing cases.
 
 use crate::cli::{CheckOptions, Format, ReplayOptions};
 use crate::lab::sweep::{self, table};
@@ -13,46 +13,50 @@ use std::io::{ErrorKind, Write, stdout};
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Cases to try while one that failed is made small.
-const EFFORT: u32 = 300;
+/// The maximum number of candidates to try when minimising a failing case.
+const SHRINK_ATTEMPTS: u32 = 300;
 
-/// `lab check`.
+/// Runs `lab check`.
 pub(crate) fn run(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     if options.mutants {
         return mutants(options, format);
     }
     let bar = progress(options.seeds.into(), "cases");
-    let setup =
-        check::Options { seeds: options.seeds.into(), first_seed: options.seed, threads: output::threads(), effort: EFFORT };
+    let setup = check::Options {
+        seeds: options.seeds.into(),
+        first_seed: options.seed,
+        threads: output::threads(),
+        effort: SHRINK_ATTEMPTS,
+    };
     if format == Format::Text {
         println!("{} cases from seed {}", options.seeds, options.seed);
     }
-    let tell_failure = |seed, verdict: &Verdict| {
+    let print_failure = |seed, verdict: &Verdict| {
         bar.inc(1);
         if let Some(violation) = &verdict.violation {
             bar.suspend(|| eprintln!("seed {seed}: {violation}"));
         }
     };
     let report = if options.partial {
-        check::run_partial(&setup, tell_failure)
+        check::run_partial(&setup, print_failure)
     } else if options.ring {
-        check::run_ring(&setup, tell_failure)
+        check::run_ring(&setup, print_failure)
     } else {
-        check::run(&setup, tell_failure)
+        check::run(&setup, print_failure)
     };
     bar.finish_and_clear();
-    tell(options, &report, format)?;
+    print_report(options, &report, format)?;
     Ok(output::exit_code(report.failures.is_empty() && report.missed().is_empty()))
 }
 
-fn tell(options: &CheckOptions, report: &Report, format: Format) -> Result<()> {
-    let (middle, last) = report.agreed_after;
+fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Result<()> {
+    let (median, last) = report.agreed_after;
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
     let mut failures = Vec::new();
     for Failure { seed, violation, case } in &report.failures {
         let file = write(case, &format!("bruit-case-{seed}.json"))?;
         if format == Format::Text {
-            println!("seed {seed}, made small to {} acts: {violation}\n  bruit lab replay {file}", case.script.len());
+            println!("seed {seed}, minimised to {} actions: {violation}\n  bruit lab replay {file}", case.script.len());
         }
         failures.push(json!({ "seed": seed, "violation": violation.to_string(), "file": file }));
     }
@@ -61,25 +65,25 @@ fn tell(options: &CheckOptions, report: &Report, format: Format) -> Result<()> {
             "cases": report.cases,
             "first_seed": options.seed,
             "virtual_hours": hours,
-            "agreed_after_ms": { "median": middle.as_millis() as u64, "max": last.as_millis() as u64 },
+            "agreed_after_ms": { "median": median.as_millis() as u64, "max": last.as_millis() as u64 },
             "failures": failures,
             "marks": report.marks,
         })),
         Format::Text => println!(
-            "{} cases, {hours:.1} virtual hours, {} failed; after the faults all agreed within {:.1} s, half of them within {:.1} s",
+            "{} cases, {hours:.1} virtual hours, {} failed; convergence after the last fault: max {:.1} s, median {:.1} s",
             report.cases,
             failures.len(),
             last.as_secs_f64(),
-            middle.as_secs_f64(),
+            median.as_secs_f64(),
         ),
     }
     if format == Format::Text {
-        report.missed().iter().for_each(|mark| println!("in no case: {mark}"));
+        report.missed().iter().for_each(|mark| println!("not covered by any case: {mark}"));
     }
     Ok(())
 }
 
-/// Writes a case into the current folder; the file's name.
+/// Writes a case to `file` in the current directory, and returns the file name.
 fn write(case: &Case, file: &str) -> Result<String> {
     crate::files::overwrite(Path::new(file), &case.text())?;
     Ok(file.into())
@@ -90,22 +94,22 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     use bruit_lab::check::Options;
     use bruit_lab::mutants::{ALL, Outcome, run};
 
-    /// Each mutant must be caught within so many cases.
-    const CASES: u64 = 500;
-    /// Nobody replays them: that a case is caught is what counts.
-    const EFFORT: u32 = 4;
+    /// Each mutant must be caught within this many cases.
+    const MAX_CASES: u64 = 500;
+    /// These cases are never replayed, so they need little minimisation.
+    const SHRINK_ATTEMPTS: u32 = 4;
 
     let bar = progress(ALL.len() as u64, "mutants");
-    let setup = Options { seeds: CASES, first_seed: options.seed, threads: output::threads(), effort: EFFORT };
-    // A mutant may well panic; that it does is printed as what caught it.
+    let setup = Options { seeds: MAX_CASES, first_seed: options.seed, threads: output::threads(), effort: SHRINK_ATTEMPTS };
+    // A mutant may panic. That counts as being caught, and is reported with its outcome.
     std::panic::set_hook(Box::new(|_| {}));
     let show = |Outcome { mutant, cases, caught }: &Outcome| {
         let violation = caught.as_ref().map(|(_, violation)| violation.to_string());
         match format {
             Format::Json => output::json(&json!({ "mutant": mutant.name, "cases": cases, "caught": violation })),
             Format::Text => {
-                let fate = violation.unwrap_or_else(|| "SURVIVES".into());
-                println!("{:<50} {cases:>4} cases  {fate}", mutant.name);
+                let result = violation.unwrap_or_else(|| "SURVIVES".into());
+                println!("{:<50} {cases:>4} cases  {result}", mutant.name);
             }
         }
     };
@@ -115,16 +119,16 @@ fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     });
     bar.finish_and_clear();
     let survivors: Vec<&str> = outcomes.iter().filter(|o| o.caught.is_none()).map(|o| o.mutant.name).collect();
-    anyhow::ensure!(survivors.is_empty(), "{} mutants survive: {}", survivors.len(), survivors.join(", "));
+    anyhow::ensure!(survivors.is_empty(), "{} mutants survived: {}", survivors.len(), survivors.join(", "));
     Ok(ExitCode::SUCCESS)
 }
 
 #[cfg(not(feature = "mutants"))]
 fn mutants(_: &CheckOptions, _: Format) -> Result<ExitCode> {
-    anyhow::bail!("this build holds no mutants: build with `--features mutants`")
+    anyhow::bail!("this build has no mutants: rebuild with `--features mutants`")
 }
 
-/// `lab replay`.
+/// Runs `lab replay`.
 pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode> {
     if table::Kind::of(&options.file).is_some() {
         return sweep::replay(options, format);
@@ -136,9 +140,9 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
             return Ok(ExitCode::from(BAD_CONFIG));
         }
     };
-    let mut story: Box<dyn Write> = if format == Format::Json { Box::new(std::io::sink()) } else { Box::new(stdout().lock()) };
-    let told = replay::Options { packets: options.packets, ..replay::Options::default() };
-    let violation = match replay::run(&case, told, &mut *story) {
+    let mut trace: Box<dyn Write> = if format == Format::Json { Box::new(std::io::sink()) } else { Box::new(stdout().lock()) };
+    let settings = replay::Options { packets: options.packets, ..replay::Options::default() };
+    let violation = match replay::run(&case, settings, &mut *trace) {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(ExitCode::SUCCESS),
         result => output::checked(result),
     };
@@ -150,5 +154,5 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
 
 fn read(file: &Path) -> Result<Case> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Case::parse(&text).map_err(|why| anyhow::anyhow!("{} is no case: {why}", file.display()))
+    Case::parse(&text).map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
 }

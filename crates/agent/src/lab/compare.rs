@@ -8,7 +8,7 @@ use bruit_lab::compare::{self, Row};
 use serde::Serialize;
 use std::process::ExitCode;
 
-/// One detector as JSON.
+/// The JSON output for one detector.
 #[derive(Serialize)]
 struct Report {
     detector: &'static str,
@@ -16,9 +16,9 @@ struct Report {
     row: Row,
 }
 
-/// `lab compare`.
+/// Runs `lab compare`.
 pub(crate) fn run(options: &CompareOptions, format: Format) -> Result<ExitCode> {
-    match options.compared().unwrap_or_else(|wrong| output::misused(&wrong)) {
+    match options.compared().unwrap_or_else(|error| output::usage_error(&error)) {
         Compared::Detectors(options) => detectors(&options, format),
         Compared::Setups(setups, experiment) => experiment::compare(&setups, &experiment, format),
     }
@@ -26,11 +26,11 @@ pub(crate) fn run(options: &CompareOptions, format: Format) -> Result<ExitCode> 
 
 fn detectors(options: &DetectorOptions, format: Format) -> Result<ExitCode> {
     let DetectorOptions { crash, nodes, loss, seed, .. } = *options;
-    anyhow::ensure!(crash + 2 <= nodes, "{crash} of {nodes} nodes crash: leave at least two");
+    anyhow::ensure!(crash + 2 <= nodes, "cannot crash {crash} of {nodes} nodes: at least two must survive");
     let compared = compare::run(compare::Options { nodes, crash, loss_ppm: loss.0, seed });
-    let compared = compared.context("the nodes never knew each other")?;
+    let compared = compared.context("the simulated cluster did not converge")?;
     if format == Format::Text {
-        println!("{nodes} nodes, {} % of packets lost, {crash} crash", f64::from(loss.0) / 10_000.0);
+        println!("{nodes} nodes, {} % packet loss, {crash} crashed", f64::from(loss.0) / 10_000.0);
         println!("{:<8} {:>9} {:>9} {:>15} {:>12}", "", "first s", "all s", "false positives", "B/node/s");
     }
     for detector in &options.detectors {

@@ -1,4 +1,4 @@
-//! `bruit lab run` and `bruit lab compare`: experiments with protocols, their course and their figures.
+//! `bruit lab run` and `bruit lab compare`: runs protocol experiments, and prints their progress and results.
 
 use crate::cli::{Format, RunOptions};
 use crate::lab::memory;
@@ -8,10 +8,10 @@ use bruit_lab::experiment::{Experiment, Known, Outcome, Round, Setup, Share};
 use serde::Serialize;
 use std::process::ExitCode;
 
-/// How many characters all live nodes are.
-const BAR: u64 = 40;
+/// The width of the bar that represents all live nodes, in characters.
+const BAR_WIDTH: u64 = 40;
 
-/// The figures as JSON.
+/// The JSON output for a run.
 #[derive(Serialize)]
 struct Report<'a> {
     setup: String,
@@ -23,9 +23,9 @@ struct Report<'a> {
     replay: String,
 }
 
-/// A cycle as JSON.
+/// The JSON output for one cycle.
 #[derive(Serialize)]
-struct Stepped<'a> {
+struct CycleReport<'a> {
     #[serde(flatten)]
     round: &'a Round,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,9 +38,9 @@ impl<'a> Report<'a> {
     }
 }
 
-/// `lab run`.
+/// Runs `lab run`.
 pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
-    let setup = options.setup.as_ref().expect("required where no form of its own is named");
+    let setup = options.setup.as_ref().expect("clap requires a setup if there is no subcommand");
     let experiment = options.world.experiment();
     let step = |round: &Round, hash: Option<u64>| {
         if options.step {
@@ -48,7 +48,7 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
         }
     };
     let (known, mut hash) = (read(setup, &experiment), None);
-    memory::demand([(setup, &experiment)], 1);
+    memory::ensure_fits([(setup, &experiment)], 1);
     let outcome = match known.is_timed(&experiment) {
         false => known.watch(&experiment, |round| step(round, None)),
         true => known.watch_timed(&experiment, |course| {
@@ -57,26 +57,30 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
             true
         }),
     };
-    let mut told = Report { hash: hash.map(hex), ..Report::new(setup, &experiment, &outcome) };
+    let mut report = Report { hash: hash.map(hex), ..Report::new(setup, &experiment, &outcome) };
     if options.step {
-        told.replay.push_str(" --step");
+        report.replay.push_str(" --step");
     }
     match format {
-        Format::Json => output::json(&told),
+        Format::Json => output::json(&report),
         Format::Text => {
             print(&outcome);
-            known.caveat(&experiment).into_iter().for_each(|caveat| println!("{caveat}"));
-            told.hash.iter().for_each(|hash| println!("hash {hash}"));
-            println!("{}", told.replay);
+            if let Some(caveat) = known.caveat(&experiment) {
+                println!("{caveat}");
+            }
+            if let Some(hash) = &report.hash {
+                println!("hash {hash}");
+            }
+            println!("{}", report.replay);
         }
     }
     Ok(output::exit_code(outcome.over))
 }
 
-/// `lab compare` of protocols.
+/// Runs `lab compare` for protocols.
 pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format) -> Result<ExitCode> {
     let known: Vec<Known> = setups.iter().map(|setup| read(setup, experiment)).collect();
-    memory::demand(setups.iter().map(|setup| (setup, experiment)), 1);
+    memory::ensure_fits(setups.iter().map(|setup| (setup, experiment)), 1);
     let names: Vec<String> = setups.iter().map(Setup::spelled).collect();
     let width = names.iter().map(String::len).max().unwrap_or(0);
     let estimates = known.iter().any(Known::estimates);
@@ -101,86 +105,86 @@ pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format)
     Ok(output::exit_code(over))
 }
 
-/// A protocol with its settings; what is wrong with them ends the command.
+/// Resolves a protocol and its settings, or exits with a usage error.
 fn read(setup: &Setup, experiment: &Experiment) -> Known {
-    Known::new(setup, experiment).unwrap_or_else(|wrong| output::misused(&wrong))
+    Known::new(setup, experiment).unwrap_or_else(|error| output::usage_error(&error))
 }
 
-/// Tells of a cycle, with the hash of a timed run so far.
+/// Prints one cycle. A timed run also has the trace hash so far.
 pub(crate) fn show(round: &Round, hash: Option<u64>, format: Format) {
     match format {
-        Format::Json => output::json(&Stepped { round, hash: hash.map(hex) }),
+        Format::Json => output::json(&CycleReport { round, hash: hash.map(hex) }),
         Format::Text => println!("{}{}", line(round), hash.map_or(String::new(), |hash| format!(" hash {}", hex(hash)))),
     }
 }
 
-/// A hash as it is told everywhere.
+/// Formats a trace hash.
 fn hex(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
-/// A cycle: its figures, and removed, infective and susceptible nodes as a bar.
+/// Formats a cycle's counts, with a bar of the removed, infective and susceptible nodes.
 fn line(round: &Round) -> String {
     let Round { cycle, susceptible, infective, removed, messages, error } = *round;
     let live = u64::from(round.live());
     let width = live.to_string().len();
-    let cells = |nodes: u32| (u64::from(nodes) * BAR / live) as usize;
+    let cells = |nodes: u32| (u64::from(nodes) * BAR_WIDTH / live) as usize;
     let (removed_to, know_to) = (cells(removed), cells(round.know()));
-    let bar = ["=".repeat(removed_to), "#".repeat(know_to - removed_to), ".".repeat(BAR as usize - know_to)].concat();
+    let bar = ["=".repeat(removed_to), "#".repeat(know_to - removed_to), ".".repeat(BAR_WIDTH as usize - know_to)].concat();
     let states = format!("{susceptible:>width$} susceptible {infective:>width$} infective {removed:>width$} removed");
     let error = error.map_or(String::new(), |error| format!(", off by {}", percent(error)));
     format!("cycle {cycle:>3} {bar} {states} {messages:>width$} messages{error}")
 }
 
-/// A moment in cycles, or none.
-fn moment(cycles: Option<f64>) -> String {
+/// Formats a time in cycles, or "never".
+fn format_cycles(cycles: Option<f64>) -> String {
     cycles.map_or("never".to_owned(), |cycles| if cycles.fract() == 0.0 { cycles.to_string() } else { format!("{cycles:.3}") })
 }
 
-/// How far estimates are off.
+/// Formats a relative error as a percentage.
 fn percent(error: f64) -> String {
     format!("{:.4}%", error * 100.0)
 }
 
-/// An outcome's figures.
+/// Prints the results of a run.
 pub(crate) fn print(outcome: &Outcome) {
     let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over } = *outcome;
-    println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3} a node");
-    println!("t50 {}  t99 {}  last {}  of {cycles} cycles", moment(t50), moment(t99), moment(Some(last)));
+    println!("residue {residue:.5}  traffic {traffic:.3}  messages {messages:.3} per node");
+    println!("t50 {}  t99 {}  last {}  of {cycles} cycles", format_cycles(t50), format_cycles(t99), format_cycles(Some(last)));
     if wasted > 0.0 {
-        println!("{wasted:.3} messages a node to nodes that were gone");
+        println!("{wasted:.3} messages per node were sent to departed nodes");
     }
     if found > 0.0 {
-        println!("{found:.5} of the nodes served by anti-entropy");
+        println!("{found:.5} of the nodes were reached by anti-entropy");
     }
     if let Some(error) = error {
         println!("estimates off by {} of the average", percent(error));
     }
     match error {
         _ if over => {}
-        None => println!("some node still passes it on at the horizon"),
-        Some(_) => println!("some node is still off by more than its accuracy at the horizon"),
+        None => println!("the item was still spreading at the horizon"),
+        Some(_) => println!("some estimates had not reached the required accuracy at the horizon"),
     }
 }
 
-/// An outcome's figures in a line; with a column for the error if any outcome has one.
+/// Formats the results as a table row. `estimates` adds a column for the error.
 fn columns(outcome: &Outcome, estimates: bool) -> String {
     let Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over } = *outcome;
     let error = if estimates { format!(" {:>8}", error.map_or("-".into(), percent)) } else { String::new() };
-    let ([t50, t99, last], open) = ([t50, t99, Some(last)].map(moment), if over { "" } else { ", and not over" });
+    let ([t50, t99, last], open) = ([t50, t99, Some(last)].map(format_cycles), if over { "" } else { ", unfinished" });
     let found = if found > 0.0 { format!(", {found:.5} by anti-entropy") } else { String::new() };
     format!(
         "{residue:>7.5} {traffic:>8.3} {messages:>8.3} {wasted:>7.3} {t50:>6} {t99:>6} {last:>6} {cycles:>6}{error}{found}{open}"
     )
 }
 
-/// What all live through.
+/// Describes the simulated environment.
 fn world(experiment: &Experiment) -> String {
     let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, .. } = experiment;
     let mut words = vec![format!("{nodes} nodes"), format!("{} of messages lost", Share(*loss_ppm))];
     words.extend(crash.map(|crash| format!("{crash} crash")));
-    words.extend((*churn_ppm > 0).then(|| format!("{} leave and join in each cycle", Share(*churn_ppm))));
-    words.extend(cut.map(|cut| format!("halves cut off in {cut}")));
+    words.extend((*churn_ppm > 0).then(|| format!("{} churn per cycle", Share(*churn_ppm))));
+    words.extend(cut.map(|cut| format!("partitioned in cycles {cut}")));
     words.extend(latency.map(|latency| format!("latency {latency}")));
     words.push(format!("seed {seed}"));
     words.join(", ")

@@ -1,4 +1,4 @@
-//! `bruit lab run hyparview`, `plumtree` and `cyclon`: partial views of which a share fails.
+//! `bruit lab run hyparview`, `plumtree` and `cyclon`: partial views under mass failure.
 
 use crate::cli::Format;
 use crate::output;
@@ -8,13 +8,13 @@ use bruit_lab::overlay::{self, Outcome, Protocol, Setup};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Runs it, and fails if the nodes that are left are not one island in the end.
+/// Runs the experiment. Exits 1 if the surviving nodes end up partitioned.
 pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
     let outcome = overlay::run(setup);
     let Outcome { live, ref items, copies, control, degree, largest } = outcome;
     let [first, last] = [items.first(), items.last()].map(|item| item.map_or(0.0, |item| item.reached));
     let hops = items.iter().map(|item| item.hops).max().unwrap_or(0);
-    // An item goes to all but who sends it.
+    // Normalise per receiver: an item goes to every live node except its sender.
     let [copies, control] = [copies, control].map(|messages| messages / f64::from(live.max(2) - 1));
     match format {
         Format::Json => output::json(&json!({
@@ -23,7 +23,7 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
         })),
         Format::Text => {
             let percent = |share: f64| format!("{:.2}%", share * 100.0);
-            println!("{live} of {} nodes left, {largest} of them in the largest island", setup.nodes);
+            println!("{live} of {} nodes survived, {largest} of them in the largest connected component", setup.nodes);
             println!(
                 "items reached {} of them: the first {}, the last {}",
                 percent(outcome.reached()),
@@ -31,7 +31,7 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
                 percent(last)
             );
             println!(
-                "copies {copies:.3}  other messages {control:.3} a node and item  at most {hops} hops  {degree:.3} neighbours"
+                "copies {copies:.3}  other messages {control:.3} per node and item  at most {hops} hops  {degree:.3} neighbours"
             );
             println!("{}", command(setup));
         }
@@ -39,7 +39,7 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
     Ok(output::exit_code(largest == live))
 }
 
-/// The command that runs it again.
+/// Returns the command line that reproduces the run.
 fn command(setup: &Setup) -> String {
     let Setup { protocol, nodes, settle, fail_ppm, items, loss_ppm, seed, .. } = *setup;
     let protocol = match protocol {

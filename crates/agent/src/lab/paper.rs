@@ -1,4 +1,4 @@
-//! `bruit lab paper`: what was published, run again.
+//! `bruit lab paper`: reproduces published experiments.
 
 use crate::cli::{Format, PaperOptions, Papers};
 use crate::output::{self, progress, threads};
@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
 
-/// A paper as JSON.
+/// The JSON output for one paper.
 #[derive(Serialize)]
 struct Report<'a> {
     #[serde(flatten)]
@@ -18,23 +18,23 @@ struct Report<'a> {
     ok: bool,
 }
 
-/// `lab paper`.
+/// Runs `lab paper`.
 pub(crate) fn run(options: &PaperOptions, format: Format) -> Result<ExitCode> {
     let ok = match &options.which {
         None => {
             list(format);
             true
         }
-        Some(how @ Papers { one: Some(entry), .. }) => one(entry, how, options, format)?,
-        Some(how) => all(how, options, format)?,
+        Some(papers @ Papers { one: Some(entry), .. }) => one(entry, papers, options, format)?,
+        Some(papers) => all(papers, options, format)?,
     };
     Ok(output::exit_code(ok))
 }
 
-fn one(entry: &Entry, how: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
-    let paper = paper(entry, how);
+fn one(entry: &Entry, papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
+    let paper = paper(entry, papers);
     let ok = paper.holds();
-    let picture = paper.picture(entry.about, &typed());
+    let picture = paper.picture(entry.about, &command_line());
     match format {
         Format::Json => output::json(&Report { paper: &paper, ok }),
         Format::Text => {
@@ -51,8 +51,8 @@ fn one(entry: &Entry, how: &Papers, options: &PaperOptions, format: Format) -> R
     Ok(ok)
 }
 
-/// The command as it was typed, but for where its picture goes.
-pub(crate) fn typed() -> String {
+/// Returns the current command line without its `--svg` option.
+pub(crate) fn command_line() -> String {
     let words = std::env::args().skip(1);
     let mut kept = vec![String::from("bruit")];
     let mut to_file = false;
@@ -64,14 +64,14 @@ pub(crate) fn typed() -> String {
     kept.join(" ")
 }
 
-/// All papers, a line each with what is missed; whether nothing is.
-fn all(how: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
-    anyhow::ensure!(options.svg.is_none() && !options.plot, "one paper at a time is drawn");
+/// Runs all papers, and prints a summary and the failed claims of each. Returns whether all claims hold.
+fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
+    anyhow::ensure!(options.svg.is_none() && !options.plot, "--svg and --plot require a single paper, not `all`");
     let bar = progress(PAPERS.len() as u64, "papers");
     let mut ok = true;
     for entry @ Entry { name, .. } in PAPERS {
         bar.set_message(*name);
-        let paper = paper(entry, how);
+        let paper = paper(entry, papers);
         ok &= paper.holds();
         bar.inc(1);
         bar.suspend(|| match format {
@@ -83,7 +83,7 @@ fn all(how: &Papers, options: &PaperOptions, format: Format) -> Result<bool> {
     Ok(ok)
 }
 
-/// A paper in `all`, as JSON.
+/// Returns a paper's JSON summary for `lab paper all`.
 fn summary(name: &str, paper: &Paper) -> serde_json::Value {
     let missed: Vec<&Verdict> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
     json!({ "paper": name, "ok": paper.holds(), "claims": paper.verdicts.len(), "missed": missed })
@@ -122,14 +122,14 @@ fn print(paper: &Paper) {
     println!("{}", paper.source);
     let width = paper.verdicts.iter().map(|verdict| verdict.claim.len()).max().unwrap_or(0);
     if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Seen::Figure(_))) {
-        println!("{:<width$} {:>12} {:>23}", "claim", "seen", "bound");
+        println!("{:<width$} {:>12} {:>23}", "claim", "measured", "bound");
     }
     paper.verdicts.iter().for_each(|verdict| println!("{}", line(verdict, width)));
     paper.drawing.iter().for_each(|line| println!("{line}"));
     paper.notes.iter().for_each(|note| println!("note: {note}"));
 }
 
-/// Figures in columns, words below their claim.
+/// Formats a verdict. A numeric result is one table row, and a textual result goes on separate lines below its claim.
 pub(crate) fn line(verdict: &Verdict, width: usize) -> String {
     let Verdict { claim, seen, bound, ok } = verdict;
     let ok = if *ok { "ok" } else { "MISSED" };
@@ -148,11 +148,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_paper_is_a_line_and_what_it_misses() {
+    fn summary_lists_only_failed_claims() {
         let holds = Verdict::range("a", 1.0, 0.0, 2.0);
         let missed = Verdict::range("b", 3.0, 0.0, 2.0);
-        let mut paper = Paper { source: "of somebody", verdicts: vec![holds], ..Paper::default() };
-        assert_eq!(summary_lines("it", &paper), ["it                     1 of   1  ok      of somebody"]);
+        let mut paper = Paper { source: "Author 2000", verdicts: vec![holds], ..Paper::default() };
+        assert_eq!(summary_lines("it", &paper), ["it                     1 of   1  ok      Author 2000"]);
         paper.verdicts.push(missed);
         let lines = summary_lines("it", &paper);
         assert!(

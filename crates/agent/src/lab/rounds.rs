@@ -6,34 +6,34 @@ use anyhow::{Context, Result};
 use bruit_lab::rounds::{self, Seen};
 use std::process::ExitCode;
 
-/// Picks of more nodes do not fit a screen.
-const SHOWN: u32 = 16;
+/// The largest cluster for which every exchange is listed. More would not fit on a screen.
+const MAX_LISTED_NODES: u32 = 16;
 
-/// `lab run state`.
+/// Runs `lab run state`.
 pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode> {
     let RunStateOptions { peers, nodes, seed } = *options;
-    let seen = rounds::run(rounds::Options { nodes, peers, seed }).context("the nodes never knew each other")?;
+    let seen = rounds::run(rounds::Options { nodes, peers, seed }).context("the simulated cluster did not converge")?;
     if format == Format::Text {
-        println!("{nodes} nodes, {peers} random peers a round; node 0 says something");
+        println!("{nodes} nodes, {peers} random peers per round; node 0 sets a value");
     }
     for round in &seen {
         match format {
             Format::Json => output::json(round),
-            Format::Text => println!("round {:>2}: {:>4} of {nodes} know it; {}", round.round, round.know, picks(round, nodes)),
+            Format::Text => println!("round {:>2}: {:>4} of {nodes} have it; {}", round.round, round.know, picks(round, nodes)),
         }
     }
     let all = seen.last().is_some_and(|last| last.know == nodes);
     Ok(output::exit_code(all))
 }
 
-/// Who talked to whom, or how many were talked to.
+/// Lists the round's exchanges, or in a large cluster counts the nodes that were contacted.
 fn picks(seen: &Seen, nodes: u32) -> String {
-    if nodes <= SHOWN {
+    if nodes <= MAX_LISTED_NODES {
         let pairs: Vec<String> = seen.picks.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         return pairs.join(" ");
     }
     let mut times = vec![0; nodes as usize];
     seen.picks.iter().for_each(|(_, to)| times[*to as usize] += 1);
     let picked = times.iter().filter(|times| **times > 0).count();
-    format!("{picked} were picked, one {} times", times.iter().max().copied().unwrap_or(0))
+    format!("{picked} nodes were contacted, at most {} times each", times.iter().max().copied().unwrap_or(0))
 }

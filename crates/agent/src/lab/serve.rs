@@ -1,5 +1,5 @@
-//! `bruit lab serve`: a page for runs of the lab. A run is decided by its address: the server runs it and streams what
-//! happens, the page holds all of it and shows any moment.
+//! `bruit lab serve`: a web page that animates simulations. The URL fully determines a run. The server streams the run's events,
+//! and the page keeps all of them, so that it can show any point in time.
 
 mod line;
 mod page;
@@ -17,14 +17,13 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-/// Runs at once: two panes, and those that nobody looks at any more but that have not noticed yet. Another waits.
-const RUNS: usize = 4;
+/// The maximum number of concurrent runs: two panes, plus abandoned runs that have not stopped yet. Further requests wait.
+const MAX_RUNS: usize = 4;
 
-/// Places for runs.
-type Places = Arc<Semaphore>;
+/// The permits that limit concurrent runs.
+type Permits = Arc<Semaphore>;
 
-/// What is asked how.
-fn routes() -> Routes<Places> {
+fn routes() -> Routes<Permits> {
     vec![
         ("GET", "/", get(page::index)),
         ("GET", "/page/{file}", get(bruit_observer::page_file)),
@@ -33,12 +32,12 @@ fn routes() -> Routes<Places> {
     ]
 }
 
-/// `lab serve`: until it is interrupted.
+/// Runs `lab serve` until it is interrupted.
 pub(crate) fn run(options: &ServeOptions, format: Format) -> Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let wanted = &options.http;
-        let router = router(routes(), Arc::new(Semaphore::new(RUNS)));
+        let router = router(routes(), Arc::new(Semaphore::new(MAX_RUNS)));
         let (server, at) = Server::at(wanted, router).await.with_context(|| format!("cannot serve the page at {wanted}"))?;
         let page = format!("http://{at}/");
         match format {

@@ -37,7 +37,7 @@ export class Controls {
     this.#protocols[0].replaceChildren(...this.#rules("setup", settings.setup, settings.beside ? "Left" : "Protocol"));
     this.#protocols[1].hidden = settings.beside === "";
     this.#protocols[1].replaceChildren(...this.#rules("beside", settings.beside, "Right"));
-    say(this.#beside, settings.beside ? "One alone" : "Compare with another");
+    say(this.#beside, settings.beside ? "Stop comparing" : "Compare with another");
     this.#world.replaceChildren(...this.#faults(settings));
     if (focus) document.getElementById(focus)?.focus();
   }
@@ -91,7 +91,7 @@ export class Controls {
     const comes = (/** @type {any} */ { target }) => this.#change({ churn: `${target.value}%` });
     const list = chosen(h("select", { id: "latency", change: at("latency") }, ...options(LATENCIES)), latency);
     return [
-      h("h2", {}, "World"),
+      h("h2", {}, "Cluster and faults"),
       h(
         "div",
         { class: "fields" },
@@ -100,7 +100,7 @@ export class Controls {
       ),
       labelled("Latency", list),
       labelled(`Loss ${loss}`, range("loss", loss.replace("%", ""), (e) => this.#change({ loss: `${e.target.value}%` }))),
-      labelled(`Leave and join in a cycle ${churn}`, range("churn", churn.replace("%", ""), comes, 10)),
+      labelled(`Churn per cycle ${churn}`, range("churn", churn.replace("%", ""), comes, 10)),
       h(
         "div",
         { class: "fields" },
@@ -109,8 +109,8 @@ export class Controls {
         ...(loops || root
           ? [labelled("Root crashes after % of its sends", chosen(h("select", atRoot, ...options(["", "25", "50", "75"])), root), "wide")]
           : []),
-        labelled("Cut from cycle", number("cut-from", from, cuts), "half"),
-        labelled("until before", number("cut-to", to, cuts), "half"),
+        labelled("Partition at cycle", number("cut-from", from, cuts), "half"),
+        labelled("Heal at cycle", number("cut-to", to, cuts), "half"),
       ),
     ];
   }

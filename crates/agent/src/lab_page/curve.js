@@ -42,7 +42,7 @@ export class Curve {
     this.#to = Math.max(LEAST * CYCLE, end) / 1_000;
     const [s, i, r] = course.curve;
     const theory = logistic(course.reached, course.nodes);
-    const rate = theory ? `; dashed: logistic growth, r = ${theory.rate.toFixed(2)} a cycle` : "";
+    const rate = theory ? `; dashed: logistic growth, r = ${theory.rate.toFixed(2)} per cycle` : "";
     this.#plot.draw({
       title: `Nodes by cycle${rate}`,
       curves: [

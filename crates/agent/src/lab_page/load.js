@@ -18,7 +18,7 @@ export async function load(address, signal, meter, told) {
     const answer = await fetch(address, { signal });
     if (!answer.ok || !answer.body) {
       const problem = await answer.json().catch(() => ({}));
-      return problem.detail ?? `the server answers ${answer.status}`;
+      return problem.detail ?? `the server returned HTTP ${answer.status}`;
     }
     const reader = answer.body.pipeThrough(/** @type {any} */ (new TextDecoderStream())).getReader();
     const head = /** @type {{course?: Course}} */ ({});
@@ -33,9 +33,9 @@ export async function load(address, signal, meter, told) {
       // A cycle a frame: the page stays quick, and the server waits.
       await new Promise((next) => (document.hidden ? setTimeout(next) : requestAnimationFrame(next)));
     }
-    return head.course?.outcome ? "" : "the run broke off";
+    return head.course?.outcome ? "" : "the run ended unexpectedly";
   } catch {
-    return signal.aborted ? "" : "the server does not answer";
+    return signal.aborted ? "" : "cannot reach the server";
   }
 }
 

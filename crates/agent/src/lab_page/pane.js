@@ -24,10 +24,10 @@ export class Pane {
   #stage = new Stage();
   #curve;
   #title = h("h2", {});
-  #hash = h("code", { class: "hash", title: "Over the state of all nodes at the end of each cycle" });
+  #hash = h("code", { class: "hash", title: "Hash of all nodes' states at the end of each cycle" });
   #facts = h("p", { class: "facts soft" });
   #outcome = h("p", { class: "outcome" });
-  #command = h("code", { class: "command", tabindex: 0, "aria-label": "The same on the command line" });
+  #command = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command line" });
 
   #meter;
 
@@ -110,7 +110,7 @@ export class Pane {
   #tell(course, { counts, hash, cycle }) {
     const [s, i, r, x] = counts;
     const { one_in } = course.cycles[Math.max(0, Math.min(cycle + 1, course.cycles.length - 1))] ?? { one_in: 1 };
-    const facts = [`S ${s}`, `I ${i}`, `R ${r}`, ...(x > 0 ? [`gone ${x}`] : [])];
+    const facts = [`S ${s}`, `I ${i}`, `R ${r}`, ...(x > 0 ? [`down ${x}`] : [])];
     say(this.#hash, hex(hash));
     set(this.#hash, "data-cycle", cycle);
     say(this.#facts, `${facts.join("  ·  ")}${one_in > 1 ? `  ·  one message in ${one_in} is shown` : ""}`);
@@ -124,8 +124,8 @@ export class Pane {
 function summed({ outcome, end }) {
   if (!outcome) return `running: cycle ${Math.max(0, end / CYCLE)}`;
   const { residue, traffic, t50, t99, cycles, over } = outcome;
-  const times = [t50 === null ? "" : `half by cycle ${t50}`, t99 === null ? "" : `99 % by ${t99}`].filter(Boolean);
+  const times = [t50 === null ? "" : `50 % by cycle ${t50}`, t99 === null ? "" : `99 % by cycle ${t99}`].filter(Boolean);
   const missed = `${(residue * 100).toFixed(2)} % missed`;
-  const ended = over ? `over after ${cycles}` : `cut short after ${cycles}`;
-  return [missed, `told ${traffic.toFixed(2)} times a node`, ...times, ended].join(" · ");
+  const ended = over ? `finished after ${cycles} cycles` : `stopped after ${cycles} cycles`;
+  return [missed, `${traffic.toFixed(2)} copies per node`, ...times, ended].join(" · ");
 }

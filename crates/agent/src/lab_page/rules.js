@@ -17,7 +17,7 @@ export const PROTOCOLS = {
     { key: "k", label: "k", usual: "3", most: 1000, when: counts },
     { key: "stop", label: "Stop", usual: "counter", options: ["counter", "coin", "linked"] },
     { key: "feedback", label: "Feedback", usual: "true", options: ["true", "false"], when: counts },
-    { key: "rumor-every", label: "Cycles apart", usual: "1", most: 1000 },
+    { key: "rumor-every", label: "Interval", usual: "1", most: 1000 },
     BACKED,
     { key: "redistribute", label: "Redistribute", usual: "true", options: ["true", "false"], when: backed },
     { key: "copies", label: "Copies", usual: "4", most: 20, when: floods },
@@ -28,21 +28,21 @@ export const PROTOCOLS = {
     { key: "compare", label: "Compare", usual: "merkle", options: ["full", "recent", "peel-back", "merkle"], wide: true },
   ],
   mail: [
-    { key: "known", label: "Known", usual: "100%", options: ["100%", "99%", "90%", "50%"] },
-    { key: "burst", label: "Sends a cycle", usual: "8", most: 1000 },
+    { key: "known", label: "Coverage", usual: "100%", options: ["100%", "99%", "90%", "50%"] },
+    { key: "burst", label: "Sends/cycle", usual: "8", most: 1000 },
     BACKED,
   ],
   tree: [
     { key: "fan-out", label: "Fan-out", usual: "8", most: 1024 },
     { key: "repair", label: "Repair", usual: "none", options: ["none", "ack", "nak"] },
-    { key: "burst", label: "Sends a cycle", usual: "8", most: 1000 },
+    { key: "burst", label: "Sends/cycle", usual: "8", most: 1000 },
   ],
   // Whole nodes, one of whose protocols is watched.
-  events: [{ key: "spread", label: "Spread", usual: "backlog", options: ["backlog", "rumor", "mail", "tree"], wide: true }],
+  events: [{ key: "spread", label: "Dissemination", usual: "backlog", options: ["backlog", "rumor", "mail", "tree"], wide: true }],
   membership: [{ key: "gossip", label: "Gossip", usual: "true", options: ["true", "false"] }],
   "endpoint-state": [
-    { key: "spread", label: "Ahead of rounds", usual: "true", options: ["true", "false"] },
-    { key: "live", label: "Peers a round", usual: "1", most: 3 },
+    { key: "spread", label: "Eager push", usual: "true", options: ["true", "false"] },
+    { key: "live", label: "Peers/round", usual: "1", most: 3 },
   ],
 };
 

@@ -91,7 +91,7 @@ export class Transport {
     const { at, playing, speed } = this.#head;
     const moves = playing && at < this.#end;
     say(this.#play, moves ? "❚❚" : "▶");
-    set(this.#play, "aria-label", moves ? "Stop here" : "Play");
+    set(this.#play, "aria-label", moves ? "Pause" : "Play");
     if (document.activeElement !== this.#speed) this.#speed.value = String(speed);
     set(this.#range, "max", this.#end);
     if (document.activeElement !== this.#range || moves) this.#range.value = String(at);

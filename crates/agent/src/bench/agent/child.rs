@@ -2,7 +2,7 @@ use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// An agent of this very binary, with a runtime folder of its own; both are gone when it is dropped.
+/// An agent that runs as a child process of the current binary, with a private runtime directory. Dropping it removes both.
 pub(super) struct Child {
     process: std::process::Child,
     folder: PathBuf,
@@ -11,10 +11,10 @@ pub(super) struct Child {
 
 impl Child {
     pub(super) fn start(name: &str, seed: &str) -> Result<Child> {
-        // Short: the path of a socket has 107 bytes at most.
+        // Keep this short: a Unix socket path is limited to 107 bytes.
         let folder = std::env::temp_dir().join(format!("bruit-bench-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-        let mut command = Command::new(std::env::current_exe().context("where is this program?")?);
+        std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let mut command = Command::new(std::env::current_exe().context("cannot locate the current executable")?);
         command.args(["agent", "--node", name, "--bind", "127.0.0.1:0", "--join", seed, "--log", "warn"]);
         for (variable, _) in std::env::vars_os().filter(|x| x.0.to_string_lossy().starts_with("BRUIT_")) {
             command.env_remove(variable);

@@ -3,40 +3,40 @@ use bruit_lab::experiment::{Churn, Crash, Experiment, Halves, Latency, Setup};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
-/// Several failure detectors, or several set-ups.
+/// The arguments of `bruit lab compare`.
 #[derive(Args, Debug)]
 pub(crate) struct CompareOptions {
-    /// swim and phi; or protocols with their settings, as rumor:k=2 and tree:fan-out=4. In this order.
+    /// The failure detectors swim and phi, or protocols with their settings, such as rumor:k=2 and tree:fan-out=4.
     #[arg(required = true, value_name = "DETECTOR|SETUP")]
-    what: Vec<String>,
-    /// How many nodes crash, all at once, 1 unless given; of set-ups a share after a cycle, as 20%@5, or the root
-    /// after a share of its sends, as root@50%, none unless given.
+    subjects: Vec<String>,
+    /// For detectors, the number of nodes that crash at once (default 1). For protocols, a percentage of nodes after a cycle, as
+    /// in 20%@5, or the root after a percentage of its sends, as in root@50% (default none).
     #[arg(long, value_name = "N|SHARE@CYCLE|root@SHARE")]
     crash: Option<String>,
-    /// How many nodes; 64 unless given, 1000 of set-ups.
+    /// The number of nodes. The default is 64 for detectors and 1000 for protocols.
     #[arg(short, long)]
     nodes: Option<u32>,
-    /// Packets lost, in percent: datagrams are gone, streams wait. Of set-ups messages.
+    /// The packet or message loss, in percent. Datagrams are dropped, and streams are delayed.
     #[arg(long, default_value = "0", value_parser = percent)]
     loss: Ppm,
-    /// Of set-ups: the percentage of nodes that leave in each cycle, and of those that join; see `lab run`.
+    /// The percentage of nodes that are replaced in each cycle; see `lab run`. Protocols only.
     #[arg(long, value_name = "SHARE")]
     churn: Option<Churn>,
-    /// Of set-ups: nothing passes between the halves from one cycle until before another: 3..8.
+    /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive). Protocols only.
     #[arg(long, value_name = "FROM..TO")]
     cut: Option<Halves>,
-    /// Of set-ups: how long packets are under way; see `lab run`.
+    /// The message latency; see `lab run`. Protocols only.
     #[arg(long)]
     latency: Option<Latency>,
-    /// Of set-ups: the most cycles; 1000 unless given.
+    /// The maximum number of cycles (default 1000). Protocols only.
     #[arg(long)]
     horizon: Option<u64>,
-    /// Seed of all dice.
+    /// The random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
-/// What is compared.
+/// The validated arguments of a comparison.
 pub(crate) enum Compared {
     Detectors(DetectorOptions),
     Setups(Vec<Setup>, Experiment),
@@ -44,52 +44,50 @@ pub(crate) enum Compared {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Detector {
-    /// Pings, requests to ping, suspicion: the members' own.
+    /// SWIM: direct pings, indirect pings and suspicion.
     Swim,
-    /// Heartbeats in endpoint state, and the suspicion that their absence accrues.
+    /// Phi accrual failure detection from the heartbeats in endpoint state.
     Phi,
 }
 
-/// Detectors, and their world.
+/// The failure detectors to compare, and the simulated environment.
 pub(crate) struct DetectorOptions {
-    /// Which, in this order.
+    /// The detectors, in output order.
     pub(crate) detectors: Vec<Detector>,
-    /// How many nodes crash, all at once.
+    /// The number of nodes that crash at once.
     pub(crate) crash: u32,
-    /// How many nodes.
     pub(crate) nodes: u32,
-    /// Packets lost.
+    /// The packet loss.
     pub(crate) loss: Ppm,
-    /// Seed of all dice.
     pub(crate) seed: u64,
 }
 
 impl CompareOptions {
-    /// Says which of the two it is.
+    /// Determines whether detectors or protocols are compared, and validates the options for that kind.
     ///
     /// # Errors
-    /// Names what is given and does not belong to it.
+    /// Returns a message that names the invalid or inapplicable option.
     pub(crate) fn compared(&self) -> Result<Compared, String> {
-        let detectors: Vec<Detector> = self.what.iter().filter_map(|word| Detector::from_str(word, false).ok()).collect();
+        let detectors: Vec<Detector> = self.subjects.iter().filter_map(|word| Detector::from_str(word, false).ok()).collect();
         match detectors.len() {
             0 => self.setups(),
-            some if some == self.what.len() => self.detectors(detectors),
-            _ => Err("detectors and protocols have no figure in common: compare either".into()),
+            some if some == self.subjects.len() => self.detectors(detectors),
+            _ => Err("cannot compare failure detectors with protocols: list only one kind".into()),
         }
     }
 
     fn detectors(&self, detectors: Vec<Detector>) -> Result<Compared, String> {
         if self.churn.is_some() || self.cut.is_some() || self.latency.is_some() || self.horizon.is_some() {
-            return Err("--churn, --cut, --latency and --horizon are for set-ups".into());
+            return Err("--churn, --cut, --latency and --horizon apply only to protocols, not to failure detectors".into());
         }
         let crash = self.crash.as_deref().unwrap_or("1").parse().ok().filter(|crash| *crash >= 1);
-        let crash = crash.ok_or("of detectors --crash is a number of nodes, from 1")?;
+        let crash = crash.ok_or("for failure detectors, --crash must be a number of nodes, at least 1")?;
         let (nodes, loss, seed) = (self.nodes(64, 3..=1000)?, self.loss, self.seed);
         Ok(Compared::Detectors(DetectorOptions { detectors, crash, nodes, loss, seed }))
     }
 
     fn setups(&self) -> Result<Compared, String> {
-        let setups = self.what.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
+        let setups = self.subjects.iter().map(|word| word.parse()).collect::<Result<_, String>>()?;
         let (nodes, cut, latency) = (self.nodes(1000, Experiment::NODES)?, self.cut, self.latency);
         let crash = self.crash.as_deref().map(str::parse::<Crash>).transpose()?;
         let horizon = self.horizon.unwrap_or(Experiment::HORIZON);
@@ -97,11 +95,11 @@ impl CompareOptions {
         Ok(Compared::Setups(setups, Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon }))
     }
 
-    fn nodes(&self, usual: u32, range: RangeInclusive<u32>) -> Result<u32, String> {
-        let nodes = self.nodes.unwrap_or(usual);
+    fn nodes(&self, default: u32, range: RangeInclusive<u32>) -> Result<u32, String> {
+        let nodes = self.nodes.unwrap_or(default);
         match range.contains(&nodes) {
             true => Ok(nodes),
-            false => Err(format!("--nodes is from {} to {}", range.start(), range.end())),
+            false => Err(format!("--nodes must be from {} to {}", range.start(), range.end())),
         }
     }
 }

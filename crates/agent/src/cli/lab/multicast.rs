@@ -2,21 +2,21 @@ use super::{RunOptions, WorldOptions};
 use bruit_lab::experiment::Setup;
 use clap::Args;
 
-/// How, and in which world.
+/// The arguments of `bruit lab run multicast`.
 #[derive(Args, Debug)]
 pub(crate) struct RunMulticastOptions {
-    /// direct-mail, tree or gossip, with settings behind the name: tree:fan-out=4.
+    /// direct-mail, tree or gossip, optionally with settings, as in tree:fan-out=4.
     #[arg(long, value_parser = mode)]
     mode: Setup,
     #[command(flatten)]
     world: WorldOptions,
-    /// Print who is susceptible, infective and removed, cycle by cycle.
+    /// Print the number of susceptible, infective and removed nodes after each cycle.
     #[arg(long)]
     step: bool,
 }
 
 impl RunMulticastOptions {
-    /// The same with the mode as a set-up.
+    /// Converts these into the equivalent options of `lab run SETUP`.
     pub(crate) fn into_run(self) -> RunOptions {
         RunOptions { setup: Some(self.mode), world: self.world, step: self.step }
     }
@@ -26,6 +26,6 @@ fn mode(text: &str) -> Result<Setup, String> {
     let setup: Setup = text.parse()?;
     match setup.name.as_str() {
         "mail" | "tree" | "rumor" => Ok(setup),
-        other => Err(format!("mode is direct-mail, tree or gossip, not {other}")),
+        other => Err(format!("the mode must be direct-mail, tree or gossip, not {other}")),
     }
 }

@@ -1,4 +1,4 @@
-//! `bruit lab paper NAME`: a command for each paper of the catalog.
+//! `bruit lab paper NAME`: one subcommand per paper in the catalog.
 
 use bruit_lab::paper::cassandra_round::ROUNDS;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Takes};
@@ -6,10 +6,10 @@ use bruit_lab::paper::demers::Rules;
 use clap::error::{Error, ErrorKind};
 use clap::{ArgMatches, Command, FromArgMatches, Subcommand, arg, value_parser};
 
-/// Which papers, and how.
+/// The selected papers and their options.
 #[derive(Debug)]
 pub(crate) struct Papers {
-    /// All, if none.
+    /// The selected paper, or `None` for all.
     pub(crate) one: Option<&'static Entry>,
     pub(crate) quick: bool,
     pub(crate) rounds: u32,
@@ -18,8 +18,8 @@ pub(crate) struct Papers {
 
 impl Subcommand for Papers {
     fn augment_subcommands(command: Command) -> Command {
-        let all = Command::new("all").about("All of them: a line each, and what is missed");
-        command.subcommand(all.arg(arg!(--quick "Each as its own `--quick` has it"))).subcommands(PAPERS.iter().map(subcommand))
+        let all = Command::new("all").about("Run all papers, and print a summary and the failed claims of each");
+        command.subcommand(all.arg(arg!(--quick "Run each paper with `--quick`"))).subcommands(PAPERS.iter().map(subcommand))
     }
     fn augment_subcommands_for_update(command: Command) -> Command {
         Papers::augment_subcommands(command)
@@ -30,9 +30,9 @@ impl Subcommand for Papers {
 }
 
 fn subcommand(paper: &Entry) -> Command {
-    let quick = arg!(--quick "A smaller run, with bounds as much wider as its error");
-    let rounds = arg!(--rounds <ROUNDS>).help(format!("How many rounds of each cluster [default: {ROUNDS}]"));
-    let set = arg!(--set <"RULE=VALUE"> ... "Other rules, which give other figures: `reset=false`, `connections=1`, `hunt=1`");
+    let quick = arg!(--quick "Use a smaller run, with bounds widened to match its larger error");
+    let rounds = arg!(--rounds <ROUNDS>).help(format!("The number of rounds per cluster [default: {ROUNDS}]"));
+    let set = arg!(--set <"RULE=VALUE"> ... "Change a rule, which changes the results: `reset=false`, `connections=1`, `hunt=1`");
     Command::new(paper.name).about(paper.about).args(match paper.takes {
         Takes::Nothing => vec![],
         Takes::Quick => vec![quick],
@@ -43,13 +43,13 @@ fn subcommand(paper: &Entry) -> Command {
 
 impl FromArgMatches for Papers {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Papers, Error> {
-        let (name, given) = matches.subcommand().ok_or_else(|| Error::new(ErrorKind::MissingSubcommand))?;
-        let mut set = given.try_get_many::<String>("set").into_iter().flatten().flatten();
+        let (name, args) = matches.subcommand().ok_or_else(|| Error::new(ErrorKind::MissingSubcommand))?;
+        let mut set = args.try_get_many::<String>("set").into_iter().flatten().flatten();
         let rules = set.try_fold(Rules::default(), |rules, text| with_rule(rules, text));
         Ok(Papers {
             one: PAPERS.iter().find(|paper| paper.name == name),
-            quick: matches!(given.try_get_one("quick"), Ok(Some(true))),
-            rounds: given.try_get_one("rounds").ok().flatten().copied().unwrap_or(ROUNDS),
+            quick: matches!(args.try_get_one("quick"), Ok(Some(true))),
+            rounds: args.try_get_one("rounds").ok().flatten().copied().unwrap_or(ROUNDS),
             rules: rules.map_err(|why| Error::raw(ErrorKind::ValueValidation, format!("--set: {why}\n")))?,
         })
     }
@@ -59,14 +59,14 @@ impl FromArgMatches for Papers {
 }
 
 fn with_rule(rules: Rules, text: &str) -> Result<Rules, String> {
-    let (rule, value) = text.split_once('=').ok_or("a rule reads as reset=false")?;
-    let number = |least: u32| {
-        value.parse().ok().filter(|n| (least..=64).contains(n)).ok_or_else(|| format!("{rule} is a number from {least} to 64"))
+    let (rule, value) = text.split_once('=').ok_or("expected RULE=VALUE, such as reset=false")?;
+    let number = |min: u32| {
+        value.parse().ok().filter(|n| (min..=64).contains(n)).ok_or_else(|| format!("{rule} must be from {min} to 64"))
     };
     match rule {
-        "reset" => Ok(Rules { reset: Some(value.parse().map_err(|_| "reset is true or false")?), ..rules }),
+        "reset" => Ok(Rules { reset: Some(value.parse().map_err(|_| "reset must be true or false")?), ..rules }),
         "connections" => Ok(Rules { connections: Some(number(1)?), ..rules }),
         "hunt" => Ok(Rules { hunt: Some(number(0)?), ..rules }),
-        _ => Err(format!("there is no rule {rule}: reset, connections or hunt")),
+        _ => Err(format!("unknown rule {rule}: expected reset, connections or hunt")),
     }
 }

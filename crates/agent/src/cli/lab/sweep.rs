@@ -6,27 +6,27 @@ use std::path::PathBuf;
 
 #[derive(Args, Debug)]
 pub(crate) struct SweepOptions {
-    /// Protocols with their settings, as rumor:exchange=pull or tree; see `lab run`.
+    /// Protocols with their settings, such as rumor:exchange=pull or tree; see `lab run`.
     #[arg(required = true)]
     pub(crate) setup: Vec<Setup>,
-    /// A setting of the protocols or an option of the world, and its values: k=1..5, both ends included, or loss=0,5,10; of
-    /// several the product is run.
+    /// A protocol setting or simulation option to vary, with its values: k=1..5 (inclusive) or loss=0,5,10. If repeated, every
+    /// combination is run.
     #[arg(long, value_name = "KEY=VALUES")]
     pub(crate) vary: Vec<Axis>,
-    /// Runs of each cell; their seeds follow the first, and are the same in each cell.
+    /// The number of runs per combination. Their seeds count up from --seed, and are the same for every combination.
     #[arg(long, default_value_t = 10)]
     pub(crate) runs: u64,
-    /// The world, where it does not vary.
+    /// The values of the options that are not varied.
     #[command(flatten)]
     pub(crate) world: WorldOptions,
-    /// Write to this file, .csv or .jsonl; what is in there already is not run again. To standard output unless given, as CSV,
-    /// or as JSON lines with -o json.
+    /// Write to this .csv or .jsonl file, skipping the runs that it already has. The default is standard output, as CSV, or as
+    /// JSON lines with -o json.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
-    /// Run only one share of so many, the first is 0: `lab report` merges them.
+    /// Run only shard I of N, counting from 0. `lab report` merges the shards.
     #[arg(long, value_name = "I/N", default_value = "0/1")]
     pub(crate) shard: Shard,
-    /// How many runs at once; as many as there are cores unless given.
+    /// The number of parallel runs. The default is the number of cores.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) threads: Option<u16>,
 }
@@ -36,13 +36,13 @@ pub(crate) struct ReportOptions {
     /// The files of all shards of one sweep.
     #[arg(required = true, value_name = "FILE")]
     pub(crate) files: Vec<PathBuf>,
-    /// Draw it into this file, as SVG.
+    /// Write a plot to this file as SVG.
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
-    /// Draw it in characters, too.
+    /// Also print a plot as text.
     #[arg(long)]
     pub(crate) plot: bool,
-    /// Draw it over this setting; over the one with the most values unless given.
+    /// The setting on the x axis. The default is the one with the most values.
     #[arg(long, value_name = "KEY")]
     pub(crate) x: Option<String>,
 }

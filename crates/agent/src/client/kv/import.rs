@@ -20,7 +20,7 @@ use std::io::{self, BufRead, Read};
 use std::path::Path;
 use std::time::Duration;
 
-/// The most JSON in one batch. The agent accepts 8 MiB per request.
+/// The maximum size of a batch as JSON, in bytes. The agent accepts 8 MiB per request.
 const MAX_BATCH_JSON: usize = 7 << 20;
 
 /// A valid change, with the sizes that count towards the limits of a batch.
@@ -102,7 +102,7 @@ pub(super) async fn run(
         batch.push(entry, scanner.position());
     };
     import.write(batch).await?;
-    end.map_err(|why| import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "none from it on"))?;
+    end.map_err(|why| import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "the rest are not"))?;
     Ok(Imported { changes: import.written, warnings: converter.warnings(scanner.etcd_count) })
 }
 
@@ -135,7 +135,7 @@ impl Import<'_> {
                     size = part.len() / 2;
                     continue;
                 }
-                Failure::CONFLICT | Failure::USAGE | Failure::DENIED => "none from it on".into(),
+                Failure::CONFLICT | Failure::USAGE | Failure::DENIED => "the rest are not".into(),
                 Failure::PARTIAL => format!("the next {} are applied but unconfirmed: run the import again", part.len()),
                 _ => format!("the next {} may or may not be: run the import again", part.len()),
             };

@@ -12,7 +12,8 @@ pub(super) struct Progress {
 impl Progress {
     /// Counts `unit`, such as "keys deleted". With the size of the input in bytes, it also shows a bar.
     pub(super) fn new(unit: &'static str, input_size: Option<u64>) -> Progress {
-        let target = if output::draws(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+        let target =
+            if output::is_interactive(&std::io::stderr()) { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let template = if input_size.is_some() { "{bar:30} {percent:>3}% {msg}, {eta} left" } else { "{msg} in {elapsed}" };
         let style = ProgressStyle::with_template(template).expect("a valid template");
         let bar = ProgressBar::with_draw_target(input_size, target).with_style(style).with_finish(ProgressFinish::AndClear);

@@ -1,22 +1,22 @@
-//! Events for people: who has one, how each stands here, and the tree in which one spread.
+//! Text output of `bruit event`: delivery coverage, recent events and dissemination trees.
 
-use super::{plain, shown, table, word};
+use super::{as_text, plain, sanitize, table};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Names of missing members that are printed; the rest is counted.
+/// The maximum number of missing members that are listed by name. The rest are counted.
 const MAX_MISSING: usize = 20;
 
-pub(super) fn waited(value: &Value) {
-    println!("{}", waited_line(value));
+pub(super) fn coverage(value: &Value) {
+    println!("{}", coverage_line(value));
 }
 
-fn waited_line(value: &Value) -> String {
+fn coverage_line(value: &Value) -> String {
     let (covered, addressed) = (&value["covered"], &value["addressed"]);
     let seconds = value["took_ms"].as_u64().unwrap_or_default() as f64 / 1_000.0;
     let line = format!("{covered}/{addressed} in {seconds:.1} s");
-    let missing: Vec<String> = value["missing"].as_array().into_iter().flatten().map(|name| shown(word(name))).collect();
+    let missing: Vec<String> = value["missing"].as_array().into_iter().flatten().map(|name| sanitize(as_text(name))).collect();
     match missing.len().saturating_sub(MAX_MISSING) {
         _ if missing.is_empty() => line,
         0 => format!("{line}; missing: {}", missing.join(", ")),
@@ -27,7 +27,7 @@ fn waited_line(value: &Value) -> String {
 pub(super) fn recent(value: &Value) {
     let header = ["ID", "NAME", "FROM", "AGE", "STATE", "HOP", "VIA"].map(str::to_owned);
     let row = |event: &Value| {
-        let state = match word(&event["state"]) {
+        let state = match as_text(&event["state"]) {
             "susceptible" => "S".into(),
             "infective" => event["sends_left"].as_u64().map_or_else(|| "I".into(), |left| format!("I ({left} left)")),
             _ => "R".into(),
@@ -52,52 +52,54 @@ pub(super) fn tree(value: &Value) {
     lines(value).iter().for_each(|line| println!("{line}"));
 }
 
-/// Nodes by the name of who handed the event over.
+/// Nodes, grouped by the name of the node from which they received the event.
 type Children<'a> = BTreeMap<&'a str, Vec<&'a Value>>;
 
-/// A node a line, below who handed the event to it; the milliseconds since the event came to the first of them.
+/// Draws the tree with one node per line, below the node that sent it the event. Times are relative to the origin.
 fn lines(value: &Value) -> Vec<String> {
     let nodes: Vec<&Value> = value["nodes"].as_array().into_iter().flatten().collect();
-    // Ages travel in whole milliseconds, so that a child may seem to have it before its origin.
-    let times = |is: fn(&&&Value) -> bool| nodes.iter().filter(is).filter_map(|node| node["at_ms"].as_u64()).min();
+    // Ages are sent in whole milliseconds, so a child's time can be earlier than the origin's.
+    let times = |predicate: fn(&&&Value) -> bool| nodes.iter().filter(predicate).filter_map(|node| node["at_ms"].as_u64()).min();
     let first = times(|node| node["via"].is_null()).or_else(|| times(|_| true)).unwrap_or_default();
     let mut children = Children::new();
     for node in nodes.iter().filter(|node| node["via"].is_string()) {
-        children.entry(word(&node["via"])).or_default().push(node);
+        children.entry(as_text(&node["via"])).or_default().push(node);
     }
     let mut out = vec![format!("{} {}", plain(&value["name"]), plain(&value["id"]))];
-    let known = |name: &str| nodes.iter().any(|node| word(&node["node"]) == name);
-    // The origin, and whose parent did not answer.
-    let roots = nodes.iter().filter(|node| !known(word(&node["via"])));
+    let known = |name: &str| nodes.iter().any(|node| as_text(&node["node"]) == name);
+    // The roots are the origin and any node whose parent did not respond.
+    let roots = nodes.iter().filter(|node| !known(as_text(&node["via"])));
     for root in roots {
-        let via = root["via"].as_str().map(|via| format!("  (by {}, who is not here)", shown(via))).unwrap_or_default();
+        let via = root["via"].as_str().map(|via| format!("  (via {}, which is not listed)", sanitize(via))).unwrap_or_default();
         out.push(format!("{}{via}", label(root, first)));
-        below(word(&root["node"]), "", first, &mut children, &mut out);
+        draw_subtree(as_text(&root["node"]), "", first, &mut children, &mut out);
     }
-    // Nodes that name each other: nobody can have said that in good faith.
-    let circle: Vec<&Value> = std::mem::take(&mut children).into_values().flatten().filter(|n| known(word(&n["via"]))).collect();
-    out.extend(circle.iter().map(|node| format!("{}  (by {}, in a circle)", label(node, first), plain(&node["via"]))));
-    for (what, list) in [("does not have it", &value["lacking"]), ("does not answer", &value["silent"])] {
-        out.extend(list.as_array().into_iter().flatten().map(|name| format!("{what}: {}", shown(word(name)))));
+    // The remaining nodes form cycles, which correct nodes cannot report.
+    let cycle: Vec<&Value> =
+        std::mem::take(&mut children).into_values().flatten().filter(|n| known(as_text(&n["via"]))).collect();
+    out.extend(cycle.iter().map(|node| format!("{}  (via {}, in a cycle)", label(node, first), plain(&node["via"]))));
+    for (heading, list) in [("not received", &value["lacking"]), ("no response", &value["silent"])] {
+        out.extend(list.as_array().into_iter().flatten().map(|name| format!("{heading}: {}", sanitize(as_text(name)))));
     }
     out
 }
 
-/// Each list of children is taken out once, so that circles end. As deep as there are hops: 255 at most.
-fn below(of: &str, indent: &str, first: u64, children: &mut Children<'_>, out: &mut Vec<String>) {
-    let list = children.remove(of).unwrap_or_default();
+/// Draws the subtree below `parent`. Each list of children is removed when visited, so cycles terminate. The depth is limited to
+/// 255, the maximum hop count.
+fn draw_subtree(parent: &str, indent: &str, first: u64, children: &mut Children<'_>, out: &mut Vec<String>) {
+    let list = children.remove(parent).unwrap_or_default();
     for (i, node) in list.iter().enumerate() {
         let (branch, deeper) = if i + 1 == list.len() { ("└─ ", "   ") } else { ("├─ ", "│  ") };
         out.push(format!("{indent}{branch}{}", label(node, first)));
         if indent.chars().count() < 3 * 255 {
-            below(word(&node["node"]), &format!("{indent}{deeper}"), first, children, out);
+            draw_subtree(as_text(&node["node"]), &format!("{indent}{deeper}"), first, children, out);
         }
     }
 }
 
 fn label(node: &Value, first: u64) -> String {
     let after = node["at_ms"].as_u64().unwrap_or_default().saturating_sub(first);
-    format!("{} +{after} ms", shown(word(&node["node"])))
+    format!("{} +{after} ms", sanitize(as_text(&node["node"])))
 }
 
 #[cfg(test)]
@@ -106,7 +108,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_tree_has_branches() {
+    fn tree_shows_branches_orphans_and_cycles() {
         let node = |name: &str, via: Option<&str>, at: u64| json!({ "node": name, "via": via, "hop": 1, "at_ms": at });
         let nodes = [
             node("a", None, 100),
@@ -124,20 +126,20 @@ mod tests {
             "├─ b +1 ms",
             "│  └─ d +3 ms",
             "└─ c +1 ms",
-            "e +4 ms  (by gone, who is not here)",
-            "y +5 ms  (by x, in a circle)",
-            "x +5 ms  (by y, in a circle)",
-            "does not have it: f",
-            "does not answer: gone",
+            "e +4 ms  (via gone, which is not listed)",
+            "y +5 ms  (via x, in a cycle)",
+            "x +5 ms  (via y, in a cycle)",
+            "not received: f",
+            "no response: gone",
         ];
         assert_eq!(lines(&value), expected);
     }
 
     #[test]
-    fn who_is_missing_is_named() {
+    fn missing_members_are_listed() {
         let of = |missing: &[&str]| json!({ "addressed": 31, "covered": 31 - missing.len(), "took_ms": 180, "missing": missing });
-        assert_eq!(waited_line(&of(&[])), "31/31 in 0.2 s");
-        assert_eq!(waited_line(&of(&["a", "b"])), "29/31 in 0.2 s; missing: a, b");
-        assert!(waited_line(&of(&["n"; 25])).ends_with("n and 5 more"));
+        assert_eq!(coverage_line(&of(&[])), "31/31 in 0.2 s");
+        assert_eq!(coverage_line(&of(&["a", "b"])), "29/31 in 0.2 s; missing: a, b");
+        assert!(coverage_line(&of(&["n"; 25])).ends_with("n and 5 more"));
     }
 }

@@ -1,15 +1,17 @@
-//! The ring for people.
+//! Text output of `bruit ring`.
 
-use super::{plain, shown, table, word};
+use super::{as_text, plain, sanitize, table};
 use crate::cli::RingCommand;
 use serde_json::Value;
 
 pub(super) fn text(command: &RingCommand, value: &Value) {
     let all = |list: &'static str| value[list].as_array().into_iter().flatten();
     match command {
-        RingCommand::Lookup { .. } => all("owners").for_each(|owner| println!("{}", shown(word(&owner["name"])))),
+        RingCommand::Lookup { .. } => all("owners").for_each(|owner| println!("{}", sanitize(as_text(&owner["name"])))),
         RingCommand::Owners { .. } => {
-            let row = |owner: &Value| [shown(word(&owner["name"])), word(&owner["addresses"][0]).into(), plain(&owner["zone"])];
+            let row = |owner: &Value| {
+                [sanitize(as_text(&owner["name"])), as_text(&owner["addresses"][0]).into(), plain(&owner["zone"])]
+            };
             table(["NAME", "ADDRESS", "ZONE"].map(str::to_owned), all("owners").map(row));
         }
         RingCommand::Ls => {
@@ -19,22 +21,22 @@ pub(super) fn text(command: &RingCommand, value: &Value) {
             };
             let row = |member: &Value| {
                 [
-                    shown(word(&member["name"])),
-                    if member["held"] == true { "held" } else { word(&member["standing"]) }.into(),
+                    sanitize(as_text(&member["name"])),
+                    if member["held"] == true { "held" } else { as_text(&member["standing"]) }.into(),
                     plain(&member["zone"]),
                     member["slots"].to_string(),
                     share(member),
                     plain(&member["version"]),
                 ]
             };
-            table(["NAME", "STANDING", "ZONE", "SLOTS", "SHARE", "VERSION"].map(str::to_owned), all("members").map(row));
+            table(["NAME", "STATUS", "ZONE", "SLOTS", "SHARE", "VERSION"].map(str::to_owned), all("members").map(row));
             for member in all("members") {
                 let Some(ms) = member["differs"]["since_ms"].as_u64() else { continue };
                 println!(
-                    "{} has differed for {} s: {}",
-                    shown(word(&member["name"])),
+                    "{} has had a different ring for {} s: {}",
+                    sanitize(as_text(&member["name"])),
                     ms / 1000,
-                    word(&member["differs"]["why"])
+                    as_text(&member["differs"]["why"])
                 );
             }
         }
@@ -43,8 +45,8 @@ pub(super) fn text(command: &RingCommand, value: &Value) {
             table(["FROM", "TO", "SLOTS"].map(str::to_owned), all("moves").map(row));
         }
         RingCommand::Ready | RingCommand::Drain { .. } => {
-            let standing = word(&value["standing"]);
-            println!("{} {} {standing}", shown(word(&value["name"])), if standing == "left" { "has" } else { "is" });
+            let standing = as_text(&value["standing"]);
+            println!("{} {} {standing}", sanitize(as_text(&value["name"])), if standing == "left" { "has" } else { "is" });
         }
     }
 }

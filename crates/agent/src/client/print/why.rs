@@ -1,6 +1,6 @@
-//! Why a member is believed to be what it is, for people.
+//! Text output of `bruit why`: the history of a member's latest suspicion.
 
-use super::{moment, shown, word};
+use super::{as_text, sanitize, timestamp};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -9,54 +9,59 @@ pub(super) fn text(why: &Value) {
 }
 
 fn lines(why: &Value) -> Vec<String> {
-    let name = shown(word(&why["node"]));
+    let name = sanitize(as_text(&why["node"]));
     let since = Duration::from_secs(why["since_ms"].as_u64().unwrap_or_default() / 1000);
     let mut lines = vec![match why["status"].as_str() {
-        Some(status) => format!("{name} is {status}, for {}", humantime::format_duration(since)),
-        None => format!("{name} is forgotten"),
+        Some(status) => format!("{name} is {status} (for {})", humantime::format_duration(since)),
+        None => format!("{name} is no longer in the member list"),
     }];
     let case = &why["case"];
     if case.is_null() {
-        lines.push("never suspected, as far as this agent remembers".into());
+        lines.push("this agent has no record of a suspicion".into());
         return lines;
     }
     let begin = case["at_ms"].as_u64().unwrap_or_default();
     let accusers = list(&case["accusers"]);
     if !accusers.is_empty() {
-        let how =
-            case["heard_from"].as_str().map_or_else(|| "found out here".into(), |from| format!("heard from {}", shown(from)));
-        lines.push(format!("suspected {} in incarnation {}: {how}", moment(&case["at_ms"]), case["incarnation"]));
+        let description = case["heard_from"]
+            .as_str()
+            .map_or_else(|| "detected locally".into(), |from| format!("reported by {}", sanitize(from)));
+        lines.push(format!("suspected {} in incarnation {}: {description}", timestamp(&case["at_ms"]), case["incarnation"]));
         for (i, accuser) in accusers.iter().enumerate() {
-            let what = if i == 0 { "suspects it" } else { "confirms" };
-            lines.push(format!("  {:<9} {} {what}", after(accuser, begin), shown(word(&accuser["node"]))));
+            let entry = if i == 0 { "raised the suspicion" } else { "confirmed it" };
+            lines.push(format!("  {:<9} {} {entry}", offset(accuser, begin), sanitize(as_text(&accuser["node"]))));
         }
         lines.extend(probe(list(&case["own_probe"]), begin));
-        lines.push(format!("own health then {} (0 is well, 7 the worst){}", case["own_health"], phi(why, case)));
+        lines.push(format!(
+            "local health score at the time: {} (0 is healthy, 7 the worst){}",
+            case["own_health"],
+            phi(why, case)
+        ));
     }
     lines.push(end(case, begin));
     lines
 }
 
-/// What this agent tried itself, by the time until it accused; what was done at once is a line.
+/// Formats the steps of the local probe, with times relative to the start of the suspicion. Simultaneous steps share a line.
 fn probe(steps: &[Value], begin: u64) -> Vec<String> {
     if steps.is_empty() {
-        return vec!["own probe: none, this agent had not probed it then".into()];
+        return vec!["local probe: none, this agent had not probed the member".into()];
     }
-    let mut lines = vec!["own probe, before the suspicion began here:".to_owned()];
+    let mut lines = vec!["local probe, before the suspicion:".to_owned()];
     for same in steps.chunk_by(|a, b| a["at_ms"] == b["at_ms"]) {
-        let mut said: Vec<String> = Vec::new();
+        let mut actions: Vec<String> = Vec::new();
         for alike in same.chunk_by(|a, b| a["what"] == b["what"]) {
-            let helpers: Vec<String> = alike.iter().map(|step| shown(word(&step["helper"]))).collect();
-            said.push(match word(&alike[0]["what"]) {
+            let helpers: Vec<String> = alike.iter().map(|step| sanitize(as_text(&step["helper"]))).collect();
+            actions.push(match as_text(&alike[0]["what"]) {
                 "ping" => "direct ping".into(),
-                "ask-helper" => format!("asked to ping it: {}", helpers.join(", ")),
-                "stream" => "ping by stream".into(),
-                "stream-failed" => "stream failed".into(),
-                "nack" => format!("no answer to {} either", helpers.join(", ")),
-                _ => "silence: given up".into(),
+                "ask-helper" => format!("indirect ping via {}", helpers.join(", ")),
+                "stream" => "TCP ping".into(),
+                "stream-failed" => "TCP ping failed".into(),
+                "nack" => format!("nack from {}", helpers.join(", ")),
+                _ => "no ack: probe failed".into(),
             });
         }
-        lines.push(format!("  {:<9} {}", after(&same[0], begin), said.join("; ")));
+        lines.push(format!("  {:<9} {}", offset(&same[0], begin), actions.join("; ")));
     }
     lines
 }
@@ -70,25 +75,25 @@ fn phi(why: &Value, case: &Value) -> String {
 fn end(case: &Value, begin: u64) -> String {
     let end = &case["end"];
     if end.is_null() {
-        return "it lasts: it may still refute".into();
+        return "still suspected: the member can still refute".into();
     }
-    let from = end["heard_from"].as_str().map(shown);
+    let from = end["heard_from"].as_str().map(sanitize);
     let suspected = !list(&case["accusers"]).is_empty();
-    let when = if suspected { after(end, begin) } else { moment(&end["at_ms"]) };
-    let how = match (word(&end["how"]), from) {
-        ("refuted", Some(from)) => format!("refuted, heard from {from}"),
-        ("refuted", None) => "refuted: this agent is the one who was accused".into(),
-        ("dead", Some(from)) => format!("dead, heard from {from}"),
-        ("dead", None) => "dead: the suspicion ran out here".into(),
-        (_, Some(from)) => format!("left, heard from {from}"),
-        (_, None) => "left: this agent was told to say so".into(),
+    let when = if suspected { offset(end, begin) } else { timestamp(&end["at_ms"]) };
+    let description = match (as_text(&end["how"]), from) {
+        ("refuted", Some(from)) => format!("refuted, reported by {from}"),
+        ("refuted", None) => "refuted by this agent, which was the suspect".into(),
+        ("dead", Some(from)) => format!("dead, reported by {from}"),
+        ("dead", None) => "dead: the suspicion timed out on this agent".into(),
+        (_, Some(from)) => format!("left, reported by {from}"),
+        (_, None) => "left: requested on this agent".into(),
     };
-    format!("{}{when} {how}", if suspected { "ended " } else { "" })
+    format!("{}{when} {description}", if suspected { "ended " } else { "" })
 }
 
-/// How long after the suspicion began, or before.
-fn after(what: &Value, begin: u64) -> String {
-    let at = what["at_ms"].as_u64().unwrap_or_default();
+/// Formats the signed offset of an entry's time from `begin`, the start of the suspicion.
+fn offset(entry: &Value, begin: u64) -> String {
+    let at = entry["at_ms"].as_u64().unwrap_or_default();
     let sign = if at < begin { "-" } else { "+" };
     format!("{sign}{} ms", at.abs_diff(begin))
 }
@@ -102,12 +107,12 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn step(at_ms: u64, what: &str, helper: Option<&str>) -> Value {
-        json!({ "at_ms": at_ms, "what": what, "helper": helper })
+    fn step(at_ms: u64, entry: &str, helper: Option<&str>) -> Value {
+        json!({ "at_ms": at_ms, "what": entry, "helper": helper })
     }
 
     #[test]
-    fn a_case_is_told_from_the_suspicion_to_its_end() {
+    fn suspicion_is_shown_from_probe_to_outcome() {
         let probe = [
             step(99_000, "ping", None),
             step(99_200, "ping", None),
@@ -124,31 +129,31 @@ mod tests {
             "own_probe": probe,
             "end": { "at_ms": 101_630, "how": "dead", "heard_from": null },
         });
-        let told = lines(&json!({ "node": "c", "status": "dead", "since_ms": 3500, "phi": 9.25, "case": case }));
+        let output = lines(&json!({ "node": "c", "status": "dead", "since_ms": 3500, "phi": 9.25, "case": case }));
         let expected = [
-            "c is dead, for 3s",
-            "suspected 1970-01-01T00:01:40Z in incarnation 2: found out here",
-            "  +0 ms     a suspects it",
-            "  +400 ms   b confirms",
-            "own probe, before the suspicion began here:",
+            "c is dead (for 3s)",
+            "suspected 1970-01-01T00:01:40Z in incarnation 2: detected locally",
+            "  +0 ms     a raised the suspicion",
+            "  +400 ms   b confirmed it",
+            "local probe, before the suspicion:",
             "  -1000 ms  direct ping",
-            "  -800 ms   direct ping; asked to ping it: b, d; ping by stream",
-            "  -799 ms   stream failed",
-            "  -640 ms   no answer to b either",
-            "  +0 ms     silence: given up",
-            "own health then 0 (0 is well, 7 the worst); phi then 1.50, now 9.25",
-            "ended +1630 ms dead: the suspicion ran out here",
+            "  -800 ms   direct ping; indirect ping via b, d; TCP ping",
+            "  -799 ms   TCP ping failed",
+            "  -640 ms   nack from b",
+            "  +0 ms     no ack: probe failed",
+            "local health score at the time: 0 (0 is healthy, 7 the worst); phi then 1.50, now 9.25",
+            "ended +1630 ms dead: the suspicion timed out on this agent",
         ];
-        assert_eq!(told, expected);
+        assert_eq!(output, expected);
     }
 
     #[test]
-    fn what_was_only_heard_says_from_whom_and_since_when() {
+    fn status_without_a_suspicion_shows_its_source_and_age() {
         let end = json!({ "at_ms": 5_000, "how": "left", "heard_from": "b\u{1b}" });
         let case = json!({ "at_ms": 5_000, "accusers": [], "own_probe": [], "end": end });
-        let told = lines(&json!({ "node": "c", "status": "left", "since_ms": 0, "case": case }));
-        assert_eq!(told, ["c is left, for 0s", "1970-01-01T00:00:05Z left, heard from b\\u{1b}"]);
-        let told = lines(&json!({ "node": "c", "status": "alive", "since_ms": 61_000, "case": null }));
-        assert_eq!(told, ["c is alive, for 1m 1s", "never suspected, as far as this agent remembers"]);
+        let output = lines(&json!({ "node": "c", "status": "left", "since_ms": 0, "case": case }));
+        assert_eq!(output, ["c is left (for 0s)", "1970-01-01T00:00:05Z left, reported by b\\u{1b}"]);
+        let output = lines(&json!({ "node": "c", "status": "alive", "since_ms": 61_000, "case": null }));
+        assert_eq!(output, ["c is alive (for 1m 1s)", "this agent has no record of a suspicion"]);
     }
 }

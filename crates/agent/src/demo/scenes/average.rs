@@ -2,29 +2,29 @@ use super::super::cluster::LOAD;
 use super::{Outcome, Result, Stage, scene};
 use bruit::Node;
 
-scene!("average", 5 s, "each node says a load of its own, and soon all know the average of all", play);
+scene!("average", 5 s, "each node publishes its load, and every node learns the cluster average", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let loads = stage.cluster.change_loads().await?;
-    let (least, most) = loads.iter().fold((f64::MAX, f64::MIN), |(least, most), load| (least.min(*load), most.max(*load)));
-    let truth = loads.iter().sum::<f64>() / loads.len() as f64;
+    let (min, max) = loads.iter().fold((f64::MAX, f64::MIN), |(min, max), load| (min.min(*load), max.max(*load)));
+    let expected = loads.iter().sum::<f64>() / loads.len() as f64;
     let nodes: Vec<Node> = stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
     loop {
         let mut known = 0;
         for node in &nodes {
-            known += usize::from(average(node).await? == Some(truth));
+            known += usize::from(average(node).await? == Some(expected));
         }
-        let seen = format!("{known} of {} know that the average of {least} to {most} % is {truth:.2} %", nodes.len());
+        let seen = format!("{known} of {} nodes have the average {expected:.2} % of loads from {min} to {max} %", nodes.len());
         stage.show(vec![seen.clone()]);
-        if known == nodes.len() || !stage.is_patient() {
+        if known == nodes.len() || !stage.has_time_left() {
             stage.done();
             return Ok(Outcome::new(known == nodes.len(), seen));
         }
-        tokio::time::sleep(super::super::stage::LOOK).await;
+        tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }
 }
 
-/// The average load, as far as this node knows.
+/// Returns the node's current result for the average load.
 async fn average(node: &Node) -> Result<Option<f64>> {
     let kept = node.aggregate().kept().await?;
     let load = kept.iter().find(|known| known.question.number().is_some_and(|name| **name == *LOAD));

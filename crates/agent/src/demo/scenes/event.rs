@@ -1,8 +1,8 @@
 use super::{Outcome, Result, Stage, scene};
 
-scene!("event", 2 s, "a rumor: susceptible, then infective, then removed; handed on until all have it, and not for ever", play);
+scene!("event", 2 s, "an event spreads as a rumor: each node goes from susceptible to infective to removed", play);
 
-/// Columns of the curve.
+/// The width of the curve, in characters.
 const COLUMNS: usize = 60;
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
@@ -10,25 +10,25 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let mut curve = Vec::new();
     Ok(stage
         .until(move |stage, _| {
-            let (spread, of) = (stage.cluster.observer.spread(&id), stage.cluster.running().count());
-            let have = spread.infective + spread.removed;
-            curve.push(have);
-            let drawn: String = curve.iter().take(COLUMNS).map(|have| level(*have, of)).collect();
+            let (spread, total) = (stage.cluster.observer.spread(&id), stage.cluster.running().count());
+            let received = spread.infective + spread.removed;
+            curve.push(received);
+            let drawn: String = curve.iter().take(COLUMNS).map(|received| level(*received, total)).collect();
             let hops: Vec<String> = spread.hops.iter().enumerate().map(|(hop, n)| format!("{n} at hop {hop}")).collect();
             stage.show(vec![
-                format!("S {}  I {}  R {}", of.saturating_sub(have), spread.infective, spread.removed),
-                format!("have it: {drawn}"),
+                format!("S {}  I {}  R {}", total.saturating_sub(received), spread.infective, spread.removed),
+                format!("received: {drawn}"),
                 hops.join(", "),
             ]);
             let within = spread.within_ms().map_or(String::new(), |ms| format!(" within {ms} ms"));
-            let told = format!("{have} of {of} have it{within}: {}; {} removed", hops.join(", "), spread.removed);
-            (spread.removed == of, told)
+            let summary = format!("{received} of {total} received it{within}: {}; {} removed", hops.join(", "), spread.removed);
+            (spread.removed == total, summary)
         })
         .await)
 }
 
-/// A column as high as the share of those that have it.
-fn level(have: usize, of: usize) -> char {
+/// Returns a block character whose height is proportional to `received / total`.
+fn level(received: usize, total: usize) -> char {
     const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-    LEVELS[(have * 7 / of.max(1)).min(7)]
+    LEVELS[(received * 7 / total.max(1)).min(7)]
 }

@@ -1,7 +1,7 @@
 use super::{Outcome, Result, Stage, scene};
 use crate::demo::neighbours::Neighbours;
 
-scene!("halve", 15 s, "half of all are killed at once; the others find new neighbours, and are still connected", play);
+scene!("halve", 15 s, "half of the nodes are killed at once; the survivors find new neighbours and stay connected", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     for i in (1..stage.cluster.slots.len()).step_by(2) {

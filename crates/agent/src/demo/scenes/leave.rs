@@ -1,16 +1,16 @@
 use super::{Outcome, Result, Stage, leaver, scene};
 
-scene!("leave", 2 s, "who says goodbye has left, and is suspected by nobody", play);
+scene!("leave", 2 s, "a node that leaves gracefully is marked as left and never suspected", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let leaver = leaver(stage);
-    stage.calm().await;
+    stage.wait_until_quiet().await;
     stage.cluster.leave(leaver).await?;
     Ok(stage
         .until(move |stage, views| {
             let (done, seen) = stage.all_see(views, leaver, |seen| seen.left);
             let accused = stage.accused.iter().any(|x| x.0 == stage.name(leaver));
-            (done && !accused, if accused { format!("{seen}, and was accused") } else { seen })
+            (done && !accused, if accused { format!("{seen}, and was suspected") } else { seen })
         })
         .await)
 }

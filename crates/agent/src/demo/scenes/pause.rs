@@ -1,9 +1,9 @@
-use super::{Outcome, Result, Stage, scene, sleeper};
+use super::{Outcome, Result, Stage, paused_node, scene};
 
-scene!("pause", 12 s, "who stands still is dead to all: nobody can tell it from a dead one", play);
+scene!("pause", 12 s, "a paused node is indistinguishable from a crashed one, and is declared dead", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
-    let sleeper = sleeper(stage);
-    stage.cluster.pause(sleeper).await?;
-    Ok(stage.until(move |stage, views| stage.all_see(views, sleeper, |seen| seen.dead)).await)
+    let paused_node = paused_node(stage);
+    stage.cluster.pause(paused_node).await?;
+    Ok(stage.until(move |stage, views| stage.all_see(views, paused_node, |seen| seen.dead)).await)
 }

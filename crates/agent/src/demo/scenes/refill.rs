@@ -1,7 +1,7 @@
 use super::{Outcome, Result, Stage, scene};
 use crate::demo::neighbours::Neighbours;
 
-scene!("refill", 10 s, "new processes in their places join through any three others", play);
+scene!("refill", 10 s, "the killed nodes restart and rejoin through three other nodes", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let stopped: Vec<usize> = (0..stage.cluster.slots.len()).filter(|i| stage.cluster.node(*i).is_err()).collect();

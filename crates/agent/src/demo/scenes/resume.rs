@@ -1,24 +1,24 @@
-use super::{Outcome, Result, Stage, scene, sleeper};
+use super::{Outcome, Result, Stage, paused_node, scene};
 use bruit::PeerId;
 use std::time::Duration;
 use tokio::time::sleep;
 
-scene!("resume", 5 s, "it refutes, and accuses nobody for its own standing still", play);
+scene!("resume", 5 s, "the node resumes and refutes its death, without suspecting others because of its own pause", play);
 
-/// Three periods of failure detection.
-const PERIODS: Duration = Duration::from_secs(3);
+/// Three protocol periods of the failure detector.
+const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 
-/// Neither at once nor in its next periods.
+/// Checks that the resumed node suspects no peer, either immediately or in the following periods.
 async fn play(stage: &mut Stage) -> Result<Outcome> {
-    let sleeper = sleeper(stage);
-    stage.cluster.resume(sleeper).await?;
-    let outcome = stage.until(|stage, views| stage.all_know_all(views)).await;
-    sleep(PERIODS).await;
-    stage.listen();
-    let name = stage.name(sleeper);
+    let paused_node = paused_node(stage);
+    stage.cluster.resume(paused_node).await?;
+    let outcome = stage.until(|stage, views| stage.all_alive(views)).await;
+    sleep(OBSERVATION_TIME).await;
+    stage.collect_suspicions();
+    let name = stage.name(paused_node);
     let by_it = |by: Option<PeerId>| by.is_none_or(|by| by == PeerId::named(name));
     let accused: Vec<&str> = stage.accused.iter().filter(|x| x.0 != *name && by_it(x.1)).map(|x| x.0.as_str()).collect();
-    let nobody = accused.is_empty();
-    let accused = if nobody { "it accuses nobody".into() } else { format!("it accuses {}", accused.join(", ")) };
-    Ok(Outcome::new(outcome.done && nobody, format!("{}, {accused}", outcome.seen)))
+    let suspects_none = accused.is_empty();
+    let accused = if suspects_none { "it suspects no peer".into() } else { format!("it suspects {}", accused.join(", ")) };
+    Ok(Outcome::new(outcome.done && suspects_none, format!("{}, {accused}", outcome.seen)))
 }

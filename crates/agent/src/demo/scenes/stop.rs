@@ -1,6 +1,6 @@
 use super::{Outcome, Result, Stage, scene};
 
-scene!("stop", 2 s, "all stop, and leave nothing behind", play);
+scene!("stop", 2 s, "all nodes stop", play);
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     for i in 0..stage.cluster.slots.len() {

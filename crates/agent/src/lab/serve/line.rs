@@ -1,43 +1,44 @@
-//! The lines of a run: a head, one for each cycle from 0, an end. Numbers in long lists lie flat, four for each entry.
+//! The JSON lines of a streamed run: a header, one line per cycle starting at 0, and the outcome. Long lists are flat arrays with
+//! four numbers per entry.
 
 use super::run_query::Scenario;
 use bruit_lab::experiment::Outcome;
 use bruit_lab::experiment::timed::Course;
 use serde::Serialize;
 
-/// Where a number is missing: nobody's message, or a packet that never arrives.
+/// The placeholder for a missing number: a change without a sender, or a packet that never arrives.
 const NONE: i64 = -1;
 
-/// What is run.
+/// The first line, which describes the run.
 #[derive(Serialize)]
 struct Head {
     nodes: u32,
-    /// The same on the command line.
+    /// The equivalent command line.
     command: String,
 }
 
-/// What happened in a cycle. Times are in microseconds.
+/// The events of one cycle. Times are in microseconds.
 #[derive(Serialize)]
 struct Cycle {
     cycle: u64,
-    /// When, which node, what it is now as in the hash, whose message did it or -1; by time. The hash is not told: who reads
-    /// these finds it.
+    /// State changes in time order: the time, the node, its new state as encoded in the trace hash, and the sender that caused it
+    /// or -1. The hash is not sent, because the page computes it from these.
     changes: Vec<i64>,
-    /// Each of so many packets is told.
+    /// The sampling rate: one in this many packets is included.
     one_in: u64,
-    /// When sent, when it arrives or -1, from which node, to which; by time.
+    /// Packets in time order: the send time, the arrival time or -1, the sender and the receiver.
     packets: Vec<i64>,
 }
 
-/// How it ended.
+/// The last line, which has the outcome.
 #[derive(Serialize)]
 struct End<'a> {
     outcome: &'a Outcome,
 }
 
-pub(super) fn head(wanted: &Scenario) -> String {
-    let command = wanted.experiment.command(&wanted.setup);
-    line(&Head { nodes: wanted.experiment.places(), command })
+pub(super) fn head(scenario: &Scenario) -> String {
+    let command = scenario.experiment.command(&scenario.setup);
+    line(&Head { nodes: scenario.experiment.places(), command })
 }
 
 pub(super) fn cycle(course: &Course) -> String {
@@ -54,5 +55,5 @@ pub(super) fn end(outcome: &Outcome) -> String {
 }
 
 fn line(value: &impl Serialize) -> String {
-    serde_json::to_string(value).expect("plain data is JSON") + "\n"
+    serde_json::to_string(value).expect("plain data serializes to JSON") + "\n"
 }

@@ -1,9 +1,9 @@
-//! The page of the lab. It shares modules with the page of watched nodes.
+//! The static files of the simulator's page. It shares modules with the observer's page.
 
 use axum::response::IntoResponse;
 use bruit_http::{Files, Path, Problem, files};
 
-/// All of them; a test compares.
+/// Every file in `lab_page`. A test checks that the list is complete.
 const FILES: Files = files![
     "../../lab_page/":
     "controls.js" "course.js" "curve.js" "fnv.js" "index.html" "lab.css" "load.js" "main.js" "moment.js" "pane.js" "places.js"

@@ -1,7 +1,7 @@
-//! `/v1/lab/run`: a run, streamed as JSON lines while it goes on. A slow reader slows it down, one who leaves ends it.
+//! `/v1/lab/run`: streams a simulation as JSON lines. A slow client slows the run down, and a disconnect ends it.
 
 use super::run_query::{RunQuery, Scenario};
-use super::{Places, line};
+use super::{Permits, line};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -13,47 +13,47 @@ use std::convert::Infallible;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-/// Cycles that wait for the reader: of 100,000 nodes some megabytes each.
-const WAITING: usize = 2;
+/// The maximum number of cycles buffered for the client. With 100,000 nodes, each takes a few megabytes.
+const MAX_BUFFERED_CYCLES: usize = 2;
 
-pub(super) async fn run(State(places): State<Places>, Query(asked): Query<RunQuery>) -> Result<impl IntoResponse, Problem> {
-    let wanted = asked.read()?;
-    let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the run broke off");
-    let place = places.acquire_owned().await.map_err(|_| broken())?;
-    let (lines, mut told) = mpsc::channel(WAITING);
+pub(super) async fn run(State(permits): State<Permits>, Query(query): Query<RunQuery>) -> Result<impl IntoResponse, Problem> {
+    let scenario = query.read()?;
+    let broken = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the run ended unexpectedly");
+    let permit = permits.acquire_owned().await.map_err(|_| broken())?;
+    let (lines, mut receiver) = mpsc::channel(MAX_BUFFERED_CYCLES);
     spawn_blocking(move || {
-        let _place = place;
-        go(&wanted, &lines);
+        let _permit = permit;
+        simulate(&scenario, &lines);
     });
-    let head = told.recv().await.ok_or_else(broken)?.map_err(Problem::bad)?;
-    let rest = stream::unfold((Some(head), told), |(head, mut told)| async {
-        // Nothing goes wrong once it has begun.
+    let head = receiver.recv().await.ok_or_else(broken)?.map_err(Problem::bad)?;
+    let rest = stream::unfold((Some(head), receiver), |(head, mut receiver)| async {
+        // Only the first message can be an error.
         let line = match head {
             Some(head) => head,
-            None => told.recv().await?.ok()?,
+            None => receiver.recv().await?.ok()?,
         };
-        Some((Ok::<_, Infallible>(Bytes::from(line)), (None, told)))
+        Some((Ok::<_, Infallible>(Bytes::from(line)), (None, receiver)))
     });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")], Body::from_stream(rest)))
 }
 
-/// Runs it and tells its lines, or what is wrong with it, as long as somebody listens.
-fn go(wanted: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
-    let Scenario { setup, experiment, .. } = wanted;
+/// Runs the scenario and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
+fn simulate(scenario: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
+    let Scenario { setup, experiment, .. } = scenario;
     let subject = match Known::new(setup, experiment) {
         Ok(subject) => subject,
-        Err(wrong) => {
-            let _ = lines.blocking_send(Err(wrong));
+        Err(error) => {
+            let _ = lines.blocking_send(Err(error));
             return;
         }
     };
-    let mut listens = true;
-    let mut say = |line| {
-        listens = listens && lines.blocking_send(line).is_ok();
-        listens
+    let mut is_connected = true;
+    let mut send = |line| {
+        is_connected = is_connected && lines.blocking_send(line).is_ok();
+        is_connected
     };
     let outcome = subject.watch_timed(experiment, |course| {
-        (course.round.cycle > 0 || say(Ok(line::head(wanted)))) && say(Ok(line::cycle(course)))
+        (course.round.cycle > 0 || send(Ok(line::head(scenario)))) && send(Ok(line::cycle(course)))
     });
-    say(Ok(line::end(&outcome)));
+    send(Ok(line::end(&outcome)));
 }

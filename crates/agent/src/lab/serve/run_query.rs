@@ -1,4 +1,4 @@
-//! A run as an address asks for it: the settings of `bruit lab run`, by the same names.
+//! The query parameters of a run, which have the same names as the options of `bruit lab run`.
 
 use crate::cli::{Ppm, percent};
 use bruit_http::Problem;
@@ -8,14 +8,14 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// Nodes that a page can hold.
+/// The cluster sizes that the page can handle.
 const NODES: RangeInclusive<u32> = 2..=100_000;
-/// Cycles that a page can hold.
+/// The numbers of cycles that the page can handle.
 const HORIZON: RangeInclusive<u64> = 1..=1_000;
-/// Packets that are sent at once at most, of perhaps a hundred bytes.
-const PACKETS: u64 = 2_000_000;
+/// The maximum number of packets in flight. Each takes about 100 bytes.
+const MAX_PACKETS: u64 = 2_000_000;
 
-/// What is asked for, as it is written. What is not is as `bruit lab run` has it.
+/// The unparsed query parameters. The defaults are those of `bruit lab run`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct RunQuery {
@@ -30,7 +30,7 @@ pub(super) struct RunQuery {
     horizon: Option<String>,
 }
 
-/// What is to be run.
+/// A validated run.
 #[derive(Debug)]
 pub(super) struct Scenario {
     pub(super) setup: Setup,
@@ -38,14 +38,14 @@ pub(super) struct Scenario {
 }
 
 impl RunQuery {
-    /// Reads it.
+    /// Parses and validates the parameters.
     ///
     /// # Errors
-    /// Names the setting that cannot be read or is out of its bounds. Whether the set-up is one that can be run, the lab
-    /// says.
+    /// Returns a problem that names the malformed or out-of-range parameter. The protocol's own settings are validated later,
+    /// when the run starts.
     pub(super) fn read(&self) -> Result<Scenario, Problem> {
         let setup: Setup = read("setup", &self.setup)?.unwrap_or_else(|| Setup::new("rumor"));
-        let loss = self.loss.as_deref().map_or(Ok(Ppm(0)), percent).map_err(|why| named("loss", why))?;
+        let loss = self.loss.as_deref().map_or(Ok(Ppm(0)), percent).map_err(|why| invalid("loss", why))?;
         let latency: Latency = read("latency", &self.latency)?.unwrap_or_default();
         let Churn(churn_ppm) = read("churn", &self.churn)?.unwrap_or(Churn(0));
         let experiment = Experiment {
@@ -59,47 +59,50 @@ impl RunQuery {
             horizon: within("horizon", read("horizon", &self.horizon)?.unwrap_or(*HORIZON.end()), HORIZON)?,
         };
         for (key, value) in setup.settings().filter(|(key, _)| ["contacts", "copies"].contains(key)) {
-            if value.parse::<u64>().is_ok_and(|of_each| of_each.saturating_mul(experiment.nodes.into()) > PACKETS) {
-                return Err(named(key, format!("at most {} with so many nodes", PACKETS / u64::from(experiment.nodes))));
+            if value.parse::<u64>().is_ok_and(|per_node| per_node.saturating_mul(experiment.nodes.into()) > MAX_PACKETS) {
+                return Err(invalid(
+                    key,
+                    format!("must be at most {} with this many nodes", MAX_PACKETS / u64::from(experiment.nodes)),
+                ));
             }
         }
         Ok(Scenario { setup, experiment })
     }
 }
 
-fn named(setting: &str, why: impl Display) -> Problem {
+fn invalid(setting: &str, why: impl Display) -> Problem {
     Problem::bad(format!("{setting}: {why}"))
 }
 
 fn read<T: FromStr<Err: Display>>(setting: &str, text: &Option<String>) -> Result<Option<T>, Problem> {
-    text.as_deref().map(str::parse).transpose().map_err(|why| named(setting, why))
+    text.as_deref().map(str::parse).transpose().map_err(|why| invalid(setting, why))
 }
 
 fn within<T: PartialOrd + Display>(setting: &str, value: T, bounds: RangeInclusive<T>) -> Result<T, Problem> {
-    let wrong = || named(setting, format!("from {} to {}", bounds.start(), bounds.end()));
-    if bounds.contains(&value) { Ok(value) } else { Err(wrong()) }
+    let error = || invalid(setting, format!("must be from {} to {}", bounds.start(), bounds.end()));
+    if bounds.contains(&value) { Ok(value) } else { Err(error()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn asked(query: &str) -> Result<Scenario, String> {
-        let asked: RunQuery = serde_urlencoded(query)?;
-        asked.read().map_err(|problem| problem.detail().to_owned())
+    fn parse_query(query: &str) -> Result<Scenario, String> {
+        let parsed: RunQuery = serde_urlencoded(query)?;
+        parsed.read().map_err(|problem| problem.detail().to_owned())
     }
 
-    /// As the server reads it.
+    /// Deserializes a query string as the server does.
     fn serde_urlencoded(query: &str) -> Result<RunQuery, String> {
-        let uri = format!("/?{query}").parse().expect("an address");
+        let uri = format!("/?{query}").parse().expect("a valid URI");
         axum::extract::Query::try_from_uri(&uri).map(|query| query.0).map_err(|e| e.body_text())
     }
 
     #[test]
-    fn an_address_is_a_run() {
+    fn query_maps_to_the_equivalent_command() {
         let text =
             "setup=rumor:exchange=push-pull,k=2&nodes=500&seed=9&loss=5%25&latency=20ms..80ms&crash=20%25@5&churn=1%25&cut=3..8";
-        let Scenario { setup, experiment, .. } = asked(text).expect("in its bounds");
+        let Scenario { setup, experiment, .. } = parse_query(text).expect("a valid query");
         assert_eq!(
             experiment.command(&setup),
             "bruit lab run push-pull:k=2 --nodes 500 --loss 5% --crash 20%@5 --churn 1% --cut 3..8 \
@@ -108,9 +111,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_invalid_parameter() {
         for (query, why) in [
-            ("nodes=100001", "nodes: from 2 to 100000"),
+            ("nodes=100001", "nodes: must be from 2 to 100000"),
             ("nodes=x", "nodes: invalid digit found in string"),
             ("loss=200", "loss: give a percentage between 0 and 100"),
             ("latency=1", "latency: give 50ms"),
@@ -118,12 +121,12 @@ mod tests {
             ("cut=8..3", "cut: give the first cycle"),
             ("crash=x", "crash: give a share and a cycle"),
             ("setup=rumor:k", "setup: k: give key=value"),
-            ("setup=rumor:contacts=64&nodes=100000", "contacts: at most 20 with so many nodes"),
-            ("horizon=0", "horizon: from 1 to 1000"),
+            ("setup=rumor:contacts=64&nodes=100000", "contacts: must be at most 20 with this many nodes"),
+            ("horizon=0", "horizon: must be from 1 to 1000"),
             ("node=3", "Failed to deserialize query string: node: unknown field `node`"),
         ] {
-            let told = asked(query).expect_err("it is wrong");
-            assert!(told.starts_with(why), "{query}: {told}");
+            let message = parse_query(query).expect_err("an invalid query");
+            assert!(message.starts_with(why), "{query}: {message}");
         }
     }
 }

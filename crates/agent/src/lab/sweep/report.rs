@@ -1,7 +1,7 @@
 use super::bad_file;
 use super::table::Kind;
 use crate::cli::{Format, ReportOptions};
-use crate::lab::paper::typed;
+use crate::lab::paper::command_line;
 use crate::output;
 use anyhow::{Context, Result, anyhow};
 use bruit_lab::experiment::Setup;
@@ -10,7 +10,7 @@ use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Summary, report as summaries};
 use std::process::ExitCode;
 
-/// `lab report`.
+/// Runs `lab report`.
 pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode> {
     let cells = match read(options) {
         Ok(cells) => cells,
@@ -21,7 +21,7 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
         Format::Text => table(&cells).iter().for_each(|line| println!("{line}")),
     }
     if options.plot || options.svg.is_some() {
-        let picture = picture(&cells, options.x.as_deref(), &typed()).map_err(|wrong| anyhow!(wrong))?;
+        let picture = picture(&cells, options.x.as_deref(), &command_line()).map_err(|error| anyhow!(error))?;
         if options.plot && format == Format::Text {
             println!();
             picture.text().iter().for_each(|line| println!("{line}"));
@@ -36,13 +36,13 @@ pub(crate) fn report(options: &ReportOptions, format: Format) -> Result<ExitCode
 fn read(options: &ReportOptions) -> Result<Vec<Summary>> {
     let mut rows = Vec::new();
     for file in &options.files {
-        let kind = Kind::of(file).with_context(|| format!("{}: give files .csv or .jsonl", file.display()))?;
+        let kind = Kind::of(file).with_context(|| format!("{}: the file name must end in .csv or .jsonl", file.display()))?;
         rows.extend(kind.read(file)?.0);
     }
-    summaries(rows).map_err(|wrong| anyhow!(wrong))
+    summaries(rows).map_err(|error| anyhow!(error))
 }
 
-/// Columns: what makes the cell, then means and their errors.
+/// Formats one row per combination: its settings, then the means and standard errors.
 fn table(cells: &[Summary]) -> Vec<String> {
     let mut lines =
         vec![["set-up", "nodes", "loss", "churn", "crash", "cut", "latency", "horizon", "runs"].map(String::from).to_vec()];
@@ -58,14 +58,14 @@ fn table(cells: &[Summary]) -> Vec<String> {
         line.push(if one_horizon { none() } else { horizon.to_string() });
         line.push(runs_of(*runs, cell.unfinished));
         line.extend(cell.figures().map(|(name, of)| match of.mean {
-            // Few worlds have these.
+            // These figures apply to few experiments.
             Some(0.0) if ["wasted", "found"].contains(&name) => none(),
             None if name == "error" => none(),
-            _ => said(of, *runs),
+            _ => format_mean(of, *runs),
         }));
         lines.push(line);
     }
-    // A column that says none throughout says nothing.
+    // Omit columns that are "none" in every row.
     let columns = 0..lines[0].len();
     let shown: Vec<usize> = columns.filter(|at| lines[1..].iter().any(|line| line[*at] != "none")).collect();
     let width = |at: &usize| lines.iter().map(|line| line[*at].chars().count()).max().unwrap_or(0);
@@ -78,13 +78,13 @@ fn table(cells: &[Summary]) -> Vec<String> {
 }
 
 fn runs_of(runs: u64, unfinished: u64) -> String {
-    if unfinished == 0 { runs.to_string() } else { format!("{runs}, {unfinished} not over") }
+    if unfinished == 0 { runs.to_string() } else { format!("{runs}, {unfinished} unfinished") }
 }
 
-/// A mean, its standard error, and how many runs have it if not all do.
-fn said(of: Figure, runs: u64) -> String {
+/// Formats a mean and its standard error. If only some runs have the figure, adds their number.
+fn format_mean(of: Figure, runs: u64) -> String {
     let Some(mean) = of.mean else { return "never".to_owned() };
-    // Of an error two digits count.
+    // Round the error to two significant digits.
     let short = |error: f64| format!("{error:.1e}").parse().map_or_else(|_| String::new(), figure);
     let error = of.error.map_or(String::new(), |error| format!(" ±{}", short(error)));
     let some = if of.runs == runs { String::new() } else { format!(" ({} of {runs})", of.runs) };

@@ -1,20 +1,20 @@
-//! Rows in files.
+//! Reads and writes the rows of a sweep.
 
 use anyhow::{Context, Result, anyhow};
 use bruit_lab::sweep::Row;
 use std::path::Path;
 
-/// How rows are written.
+/// The file format of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A line of names, then a line for each row (RFC 4180).
+    /// A header line, then one line per row (RFC 4180).
     Csv,
-    /// An object a line.
+    /// One JSON object per line.
     JsonLines,
 }
 
 impl Kind {
-    /// By a file's name.
+    /// Returns the format that a file's extension indicates.
     pub(crate) fn of(path: &Path) -> Option<Kind> {
         match path.extension()?.to_str()? {
             "csv" => Some(Kind::Csv),
@@ -23,7 +23,7 @@ impl Kind {
         }
     }
 
-    /// What stands before the rows.
+    /// Returns the header that precedes the rows.
     pub(super) fn head(self) -> Result<Vec<u8>> {
         let mut text = match self {
             Kind::JsonLines => Vec::new(),
@@ -34,7 +34,7 @@ impl Kind {
         Ok(text)
     }
 
-    /// A row, with the end of its line.
+    /// Serializes a row, including its line terminator.
     pub(super) fn line(self, row: &Row) -> Result<Vec<u8>> {
         match self {
             Kind::Csv => csv_of(row, false),
@@ -46,7 +46,7 @@ impl Kind {
         }
     }
 
-    /// The rows of a file, and how many bytes its whole lines take: a last line without its end is not read.
+    /// Returns a file's rows and the length of its complete lines in bytes. An unterminated last line is ignored.
     pub(super) fn read(self, path: &Path) -> Result<(Vec<Row>, u64)> {
         let name = path.display();
         let mut text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
@@ -63,7 +63,7 @@ impl Kind {
         };
         match rows {
             Ok(rows) => Ok((rows, text.len() as u64)),
-            Err((line, why)) => Err(anyhow!("{name} is no sweep: line {line}: {why}")),
+            Err((line, why)) => Err(anyhow!("{name} is not a sweep file: line {line}: {why}")),
         }
     }
 }

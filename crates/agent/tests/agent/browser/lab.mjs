@@ -64,7 +64,7 @@ async function ready(settings, panes = 1) {
 async function over(page, panes = 1) {
   // Until the next frame, a pane still shows the outcome of the run that was just replaced.
   await nextFrame(page);
-  const ended = page.locator(".outcome", { hasText: /over after|cut short/ });
+  const ended = page.locator(".outcome", { hasText: /finished after|stopped after/ });
   await until(
     async () => (await ended.count()) === panes,
     () => page.locator("#banner").textContent(),
@@ -176,7 +176,7 @@ test("a setting that cannot be is named, and nothing is shown for it", async () 
   assert.equal(await page.locator(".outcome").textContent(), "");
   const answer = await fetch(`${running.page}/v1/lab/run?nodes=1`);
   assert.equal(answer.status, 400);
-  assert.equal((await answer.json()).detail, "nodes: from 2 to 100000");
+  assert.equal((await answer.json()).detail, "nodes: must be from 2 to 100000");
 });
 
 test("a run that nobody reads any more makes room for another", async () => {

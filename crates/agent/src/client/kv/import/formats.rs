@@ -112,7 +112,7 @@ impl Converter {
         Ok(Change::put(text, &value, entry.lease.and(self.lease_ttl)))
     }
 
-    /// What the user should know about the entries so far. `etcd_count` is the number of keys that etcd reported as matching.
+    /// Returns warnings about the entries so far. `etcd_count` is the number of keys that etcd reported as matching.
     pub(super) fn warnings(&self, etcd_count: u64) -> Vec<String> {
         let Converter { consul_flags, etcd_entries, etcd_leases, .. } = self;
         let mut warnings = Vec::new();
@@ -145,6 +145,6 @@ fn parse<T: DeserializeOwned>(entry: &str, context: &str) -> Result<T, String> {
     })
 }
 
-fn decode(what: &str, text: &str) -> Result<Vec<u8>, String> {
-    BASE64_STANDARD.decode(text).map_err(|error| format!("the {what} is not valid base64 ({error}): {FORMATS}"))
+fn decode(field: &str, text: &str) -> Result<Vec<u8>, String> {
+    BASE64_STANDARD.decode(text).map_err(|error| format!("the {field} is not valid base64 ({error}): {FORMATS}"))
 }

@@ -11,11 +11,11 @@ const MAX_ENTRY: usize = 7 << 20;
 /// The members of the object that etcd wraps around its entries.
 const ETCD_MEMBERS: [&[u8]; 4] = [b"\"header\"", b"\"kvs\"", b"\"count\"", b"\"more\""];
 
-/// What `kv import` accepts, for the end of an error message.
+/// The accepted formats, as a remedy for the end of an error message.
 pub(super) const FORMATS: &str =
     "import the unmodified output of `bruit kv export`, `consul kv export` or `etcdctl get --prefix PREFIX -w json`";
 
-/// What an entry is nested in.
+/// The JSON structure that encloses an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Container {
     None,
@@ -23,11 +23,11 @@ pub(super) enum Container {
     Etcd,
 }
 
-/// Where an entry begins.
+/// The start of an entry in the input.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Position {
     line: u64,
-    /// Its number within its array, which may be all on one line.
+    /// The entry's number within its array, since the whole array may be on one line.
     entry: Option<u64>,
 }
 
@@ -41,7 +41,7 @@ impl fmt::Display for Position {
 pub(super) struct Scanner<R> {
     input: R,
     line: u64,
-    /// The array that is being read, and how many of its entries were.
+    /// The array that is being read, and the number of entries read from it.
     array: Option<(Container, u64)>,
     position: Position,
     /// The JSON text that was read last.
@@ -60,7 +60,7 @@ impl<R: BufRead> Scanner<R> {
         self.position
     }
 
-    /// The JSON text of the next entry, or `None` at the end of the input.
+    /// Returns the JSON text of the next entry, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> Result<Option<(Container, &[u8])>, String> {
         loop {
             self.text.clear();

@@ -1,4 +1,4 @@
-//! Clients that keep their connection.
+//! HTTP clients with persistent connections.
 
 use anyhow::{Context, Result, bail};
 use http_body_util::{BodyExt, Full};
@@ -10,14 +10,14 @@ use serde_json::Value;
 use std::path::Path;
 use tokio::net::UnixStream;
 
-/// One that asks, again and again.
-pub(super) struct Asking(SendRequest<Full<Bytes>>);
+/// A client that sends successive requests on one connection.
+pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
 
-impl Asking {
-    pub(super) async fn connect(socket: &Path) -> Result<Asking> {
+impl ApiClient {
+    pub(super) async fn connect(socket: &Path) -> Result<ApiClient> {
         let (sender, connection) = http1::handshake(TokioIo::new(UnixStream::connect(socket).await?)).await?;
         tokio::spawn(connection);
-        Ok(Asking(sender))
+        Ok(ApiClient(sender))
     }
 
     pub(super) async fn get(&mut self, path: &str) -> Result<Bytes> {
@@ -40,31 +40,31 @@ impl Asking {
     async fn open(&mut self, method: &str, path: &str, body: Bytes) -> Result<(u16, Incoming)> {
         let request = Request::builder().method(method).uri(path).header(header::HOST, "localhost").body(Full::new(body))?;
         self.0.ready().await?;
-        let answer = self.0.send_request(request).await?;
-        Ok((answer.status().as_u16(), answer.into_body()))
+        let response = self.0.send_request(request).await?;
+        Ok((response.status().as_u16(), response.into_body()))
     }
 }
 
-/// One that listens to the stream of events.
-pub(super) struct Listening {
+/// A subscriber to the agent's event stream.
+pub(super) struct Subscriber {
     body: Incoming,
-    // Its connection ends with it.
-    _asking: Asking,
+    // Dropping the client would close the connection.
+    _api: ApiClient,
 }
 
-impl Listening {
-    pub(super) async fn connect(socket: &Path) -> Result<Listening> {
-        let mut asking = Asking::connect(socket).await?;
-        let (_, body) = asking.open("GET", "/v1/stream", Bytes::new()).await?;
-        Ok(Listening { body, _asking: asking })
+impl Subscriber {
+    pub(super) async fn connect(socket: &Path) -> Result<Subscriber> {
+        let mut api = ApiClient::connect(socket).await?;
+        let (_, body) = api.open("GET", "/v1/stream", Bytes::new()).await?;
+        Ok(Subscriber { body, _api: api })
     }
 
-    /// Until this is said; events are small and come one by one.
-    pub(super) async fn until(&mut self, what: &str) -> Result<()> {
+    /// Reads the stream until a frame contains `text`. Events are small and sent one at a time, so none spans two frames.
+    pub(super) async fn wait_for(&mut self, text: &str) -> Result<()> {
         loop {
             let frame = self.body.frame().await.context("the stream has ended")??;
             let data = frame.into_data().unwrap_or_default();
-            if data.windows(what.len()).any(|w| w == what.as_bytes()) {
+            if data.windows(text.len()).any(|w| w == text.as_bytes()) {
                 return Ok(());
             }
         }
