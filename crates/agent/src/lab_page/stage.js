@@ -30,6 +30,8 @@ export class Stage {
   #size = [0, 0, 0];
   /** @type {Moment | null} What the discs show. */
   #shown = null;
+  /** The inputs of the last frame. An unchanged frame is not painted again. */
+  #painted = "";
 
   /** Everything is drawn anew. */
   forget() {
@@ -55,6 +57,9 @@ export class Stage {
       this.#places = places(course.nodes, width, height);
       this.#shown = null;
     }
+    const inputs = [moment.at, course.cycles.length, cut, window.devicePixelRatio].join();
+    if (this.#shown === moment && moment.touched.length === 0 && inputs === this.#painted) return;
+    this.#painted = inputs;
     const at = /** @type {Places} */ (this.#places);
     if (this.#shown !== moment || !this.#context || moment.touched.length * 4 > course.nodes) {
       this.#context = sharpen(this.#discs, width, height);

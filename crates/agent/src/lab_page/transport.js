@@ -23,6 +23,8 @@ export class Transport {
   #head;
   #changed;
   #end = 0;
+  /** The inputs of the track's last painting. */
+  #painted = "";
   #play = h("button", { type: "button", class: "quiet play" }, "▶");
   #back = h("button", { type: "button", class: "quiet play", "aria-label": "Step back", title: "Step back (←)" }, "◀❙");
   #step = h("button", { type: "button", class: "quiet play", "aria-label": "Step", title: "Step (→)" }, "❙▶");
@@ -104,6 +106,9 @@ export class Transport {
   /** Where faults are. @param {{crash: number | null, cut: number[] | null}} faults */
   #sketch({ crash, cut }) {
     const width = this.#track.clientWidth;
+    const inputs = [width, this.#end, crash, cut, ink("line"), window.devicePixelRatio].join();
+    if (inputs === this.#painted) return;
+    this.#painted = inputs;
     const context = sharpen(this.#canvas, width, HEIGHT);
     const x = (/** @type {number} */ at) => (this.#end > 0 ? (width * at) / this.#end : 0);
     context.fillStyle = ink("line");

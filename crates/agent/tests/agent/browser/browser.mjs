@@ -35,7 +35,7 @@ export const PHONE = { width: 360, height: 740 };
 
 export async function open() {
   const browser = await installed("playwright-core").chromium.launch({
-    executablePath: "/usr/bin/chromium",
+    executablePath: "/usr/bin/chromium-headless-shell",
     headless: true,
     args: ARGS,
   });

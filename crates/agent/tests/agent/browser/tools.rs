@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 /// Debian's packages, and the program of each.
-const PACKAGES: [(&str, &str); 3] = [("chromium", "chromium"), ("nodejs", "node"), ("npm", "npm")];
+const PACKAGES: [(&str, &str); 3] = [("chromium-headless-shell", "chromium-headless-shell"), ("nodejs", "node"), ("npm", "npm")];
 
 /// Where everything is installed; `None`, said loudly, where that cannot be done.
 pub(crate) fn installed() -> Option<PathBuf> {
