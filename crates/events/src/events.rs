@@ -197,7 +197,7 @@ impl<S: Spread> Events<S> {
             Seen::Old => {
                 self.counters.old += 1;
                 if timely {
-                    self.on_late_event(cx, event.stamp);
+                    self.on_late_event(cx, event.stamp, arrival.age);
                 }
             }
             Seen::Again => {

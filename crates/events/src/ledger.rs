@@ -4,7 +4,8 @@
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
-use bruit_proto::PeerId;
+use crate::store::millis;
+use bruit_proto::{Duration, PeerId, Time};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,6 +18,13 @@ const MAX_RUNS: usize = Config::MAX_WINDOW;
 pub(crate) struct Run {
     pub(crate) first: Stamp,
     pub(crate) last: Stamp,
+    /// When `first` was sent. `None` if that is unknown, or before this process started.
+    pub(crate) began: Option<Time>,
+}
+
+/// Returns the time at which something of this age happened, unless that was before this process started.
+pub(crate) fn time_of(age: Duration, now: Time) -> Option<Time> {
+    (age <= now.since(Time::ZERO)).then(|| now - age)
 }
 
 /// The events of one process that lie strictly between two known ones.
@@ -46,12 +54,12 @@ impl Run {
     }
 
     /// Extends the run to a stamp of the same process, and returns the events that this skips.
-    fn extend(&mut self, stamp: Stamp) -> Option<Gap> {
+    fn extend(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {
         if let Some(gap) = Gap::between(&self.last, &stamp) {
             self.last = stamp;
             return Some(gap);
         }
-        Gap::between(&stamp, &self.first).inspect(|_| self.first = stamp)
+        Gap::between(&stamp, &self.first).inspect(|_| (self.first, self.began) = (stamp, sent))
     }
 }
 
@@ -69,13 +77,13 @@ impl Ledger {
 
     /// Adds an event, and returns the other events that were added because they lie between it and its run. Returns `None` if the
     /// ledger already contains the event.
-    pub(crate) fn insert(&mut self, stamp: Stamp) -> Option<Gap> {
+    pub(crate) fn insert(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {
         let runs = self.runs.entry(stamp.id.origin).or_default();
         if runs.iter().rev().any(|run| run.contains(&stamp)) {
             return None;
         }
-        runs.iter_mut().rev().find_map(|run| run.extend(stamp)).or_else(|| {
-            runs.push(Run { first: stamp, last: stamp });
+        runs.iter_mut().rev().find_map(|run| run.extend(stamp, sent)).or_else(|| {
+            runs.push(Run { first: stamp, last: stamp, began: sent });
             self.len += 1;
             Some(Gap::default())
         })
@@ -107,41 +115,44 @@ impl Ledger {
     ///
     /// ```text
     /// trailer   TRAILER 2 words | run ...
-    /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1
+    /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1 | age of first 1, in ms
     /// ```
-    pub(crate) fn append_to(&self, wanted: &mut Vec<u32>) {
+    pub(crate) fn append_to(&self, wanted: &mut Vec<u32>, now: Time) {
         let room = Config::MAX_WINDOW.saturating_sub(wanted.len() + TRAILER.len()) / RUN_WORDS;
         if room == 0 || self.len == 0 {
             return;
         }
         wanted.extend(TRAILER);
         let words = |n: u64| [(n >> 32) as u32, n as u32];
-        for Run { first, last } in self.newest_first().into_iter().take(room) {
+        for Run { first, last, began } in self.newest_first().into_iter().take(room) {
             wanted.extend(words(first.id.origin.0));
             for stamp in [first, last] {
                 wanted.extend(words(stamp.ltime));
                 wanted.push(stamp.id.serial);
             }
+            wanted.push(began.map_or(UNKNOWN_AGE, |began| millis(now.since(began))));
         }
     }
 }
 
 /// Starts the trailer. Wanted fingerprints are in ascending order, so they never contain this pair.
 const TRAILER: [u32; 2] = [u32::MAX, 0];
-const RUN_WORDS: usize = 8;
+const RUN_WORDS: usize = 9;
+const UNKNOWN_AGE: u32 = u32::MAX;
 
 /// Splits a received list into the wanted fingerprints and the runs of its [trailer](Ledger::append_to). Invalid runs are skipped.
-pub(crate) fn split_trailer(list: &[u32]) -> (&[u32], impl Iterator<Item = Run>) {
+pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<Item = Run>) {
     let (wanted, trailer) = match list.windows(TRAILER.len()).position(|pair| pair == TRAILER) {
         Some(start) => (&list[..start], &list[start + TRAILER.len()..]),
         None => (list, &[][..]),
     };
-    let runs = trailer.chunks_exact(RUN_WORDS).filter_map(|words| {
+    let runs = trailer.chunks_exact(RUN_WORDS).filter_map(move |words| {
         let number = |at: usize| u64::from(words[at]) << 32 | u64::from(words[at + 1]);
         let origin = PeerId(number(0));
         let [first, last] = [2, 5].map(|at| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } });
+        let began = time_of(Duration::from_millis(words[8].into()), now).filter(|_| words[8] != UNKNOWN_AGE);
         let is_node = origin != PeerId::NONE && !origin.is_contact();
-        (is_node && (first == last || Gap::between(&first, &last).is_some())).then_some(Run { first, last })
+        (is_node && (first == last || Gap::between(&first, &last).is_some())).then_some(Run { first, last, began })
     });
     (wanted, runs)
 }
@@ -157,11 +168,11 @@ mod tests {
     #[test]
     fn a_run_grows_at_both_ends_and_across_the_wrap_of_serials() {
         let mut ledger = Ledger::default();
-        assert_eq!(ledger.insert(stamp(20, 1, u32::MAX)), Some(Gap::default()));
-        assert_eq!(ledger.insert(stamp(30, 1, 3)), Some(Gap { events: 3, times: 21..30 }));
-        assert_eq!(ledger.insert(stamp(10, 1, u32::MAX - 5)), Some(Gap { events: 4, times: 11..20 }));
-        assert_eq!(ledger.insert(stamp(25, 1, 1)), None);
-        assert_eq!(ledger.insert(stamp(31, 1, 9)), Some(Gap::default()), "six serials in one tick: another process");
+        assert_eq!(ledger.insert(stamp(20, 1, u32::MAX), None), Some(Gap::default()));
+        assert_eq!(ledger.insert(stamp(30, 1, 3), None), Some(Gap { events: 3, times: 21..30 }));
+        assert_eq!(ledger.insert(stamp(10, 1, u32::MAX - 5), None), Some(Gap { events: 4, times: 11..20 }));
+        assert_eq!(ledger.insert(stamp(25, 1, 1), None), None);
+        assert_eq!(ledger.insert(stamp(31, 1, 9), None), Some(Gap::default()), "six serials in one tick: another process");
         assert_eq!(ledger.len, 2);
     }
 
@@ -169,31 +180,31 @@ mod tests {
     fn the_trailer_round_trips_within_the_limit_of_the_list() {
         let mut ledger = Ledger::default();
         for origin in 1..=1_000 {
-            ledger.insert(stamp(origin, origin, 7));
-            ledger.insert(stamp(origin + (1 << 33), origin, 9));
+            ledger.insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
+            ledger.insert(stamp(origin + (1 << 33), origin, 9), None);
         }
-        for (wanted, runs) in [(vec![], 511), (vec![0, 5, u32::MAX], 511), ((0..4_086).collect(), 1), ((0..4_096).collect(), 0)] {
+        for (wanted, runs) in [(vec![], 454), (vec![0, 5, u32::MAX], 454), ((0..4_085).collect(), 1), ((0..4_096).collect(), 0)] {
             let mut list = wanted.clone();
-            ledger.append_to(&mut list);
+            ledger.append_to(&mut list, Time(9_000));
             assert!(list.len() <= Config::MAX_WINDOW);
-            let (received, received_runs) = split_trailer(&list);
+            let (received, received_runs) = split_trailer(&list, Time(9_000));
             assert_eq!((received, &received_runs.collect::<Vec<_>>()[..]), (&wanted[..], &ledger.newest_first()[..runs]));
         }
     }
 
     #[test]
     fn invalid_runs_are_skipped() {
-        let no_node = [0, 0, 0, 1, 1, 0, 2, 2];
-        let backwards = [0, 1, 0, 2, 2, 0, 1, 1];
+        let no_node = [0, 0, 0, 1, 1, 0, 2, 2, 0];
+        let backwards = [0, 1, 0, 2, 2, 0, 1, 1, 0];
         let list = [&TRAILER[..], &no_node, &backwards, &[1, 2, 3]].concat();
-        assert_eq!(split_trailer(&list).1.count(), 0);
+        assert_eq!(split_trailer(&list, Time::ZERO).1.count(), 0);
     }
 
     #[test]
     fn the_ledger_is_bounded() {
         let mut ledger = Ledger::default();
         for origin in 1..=3 * MAX_RUNS as u64 {
-            ledger.insert(stamp(origin, origin, 0));
+            ledger.insert(stamp(origin, origin, 0), None);
             let cutoff = ledger.shrink();
             assert!(ledger.len <= MAX_RUNS && cutoff < Some(origin) && ledger.contains(&stamp(origin, origin, 0)));
         }

@@ -5,7 +5,7 @@
 
 use crate::events::Events;
 use crate::id::Stamp;
-use crate::ledger::Run;
+use crate::ledger::{Run, time_of};
 use crate::message::Hello;
 use crate::spread::Spread;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
@@ -34,7 +34,8 @@ impl<S: Spread> Events<S> {
     pub(crate) fn on_runs(&mut self, cx: &mut Context<'_, Self>, runs: impl Iterator<Item = Run>) {
         let clock = self.clock.now();
         for run in runs.filter(|run| run.last.ltime <= clock && !mutant("skipped Lamport times not counted")) {
-            if self.store.report(run) {
+            let began = run.began.filter(|began| *began >= self.since);
+            if self.store.report(Run { began, ..run }) {
                 (self.loss_detection.suspected, self.loss_detection.reported_at) = (true, Some(cx.now));
             }
         }
@@ -42,8 +43,8 @@ impl<S: Spread> Events<S> {
     }
 
     /// Handles a copy of an event that arrived below the floor of the window. It is lost unless it was received before.
-    pub(crate) fn on_late_event(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp) {
-        self.on_runs(cx, [Run { first: stamp, last: stamp }].into_iter());
+    pub(crate) fn on_late_event(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, age: Duration) {
+        self.on_runs(cx, [Run { first: stamp, last: stamp, began: time_of(age, cx.now) }].into_iter());
     }
 
     /// Lets a new member adopt the clock of a cluster that has restarted as a whole, instead of counting all its past events as

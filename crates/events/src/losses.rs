@@ -13,7 +13,7 @@
 use crate::config::Config;
 use crate::id::Stamp;
 use crate::ledger::{Gap, Ledger, Run};
-use bruit_proto::mutant;
+use bruit_proto::{Time, mutant};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -25,10 +25,10 @@ const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 /// How this node knows of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// This or an earlier process received it.
-    Received,
-    /// A peer reported that it exists.
-    Reported,
+    /// This or an earlier process received it. Holds the time at which it was sent, if known.
+    Received(Option<Time>),
+    /// A peer reported that it exists. Holds the time at which its run began, if this process was a member by then.
+    Reported(Option<Time>),
 }
 
 #[derive(Debug, Default)]
@@ -82,8 +82,8 @@ impl Losses {
     /// Returns the ledger to report to peers. It includes what an earlier process received, which the window no longer holds.
     pub(crate) fn ledger(&self) -> Ledger {
         let mut ledger = self.ledger.clone();
-        for (stamp, _) in self.pending.iter().filter(|(_, evidence)| **evidence == Evidence::Received) {
-            ledger.insert(*stamp);
+        for (stamp, _) in self.pending.iter().filter(|(_, evidence)| matches!(evidence, Evidence::Received(_))) {
+            ledger.insert(*stamp, None);
         }
         ledger
     }
@@ -93,29 +93,34 @@ impl Losses {
     }
 
     /// Notes a peer's run, except for the ends that are in the window. Returns whether it shows a loss that was not known.
+    ///
+    /// A run that [began](Run::began) while this process was a member counts even below the baseline: its sender's clock was
+    /// behind, as before a join.
     pub(crate) fn report(&mut self, run: Run, is_in_window: impl Fn(&Stamp) -> bool) -> bool {
-        if !self.joined || run.last.ltime <= self.baseline {
-            self.account(run.last, Evidence::Reported);
+        let evidence = Evidence::Reported(run.began.filter(|_| self.joined));
+        let baseline = self.baseline_for(evidence);
+        if !self.joined || run.last.ltime <= baseline {
+            self.account(run.last, evidence);
             return false;
         }
         // The start of a run that spans the baseline does not show how many of its events came after the baseline.
-        let ends = [run.first, run.last].into_iter().filter(|stamp| stamp.ltime > self.baseline && !is_in_window(stamp));
+        let ends = [run.first, run.last].into_iter().filter(|stamp| stamp.ltime > baseline && !is_in_window(stamp));
         let known = self.pending.len();
         for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(MAX_PENDING.saturating_sub(known)) {
-            self.pending.entry(stamp).or_insert(Evidence::Reported);
+            self.pending.entry(stamp).or_insert(evidence);
         }
         self.pending.len() > known
     }
 
     /// Counts the events that are missing before a received one, unless it was sent before this node joined. Examining an event
     /// again has no effect.
-    pub(crate) fn examine(&mut self, stamp: Stamp, sent_to_member: bool) {
+    pub(crate) fn examine(&mut self, stamp: Stamp, sent: Option<Time>, sent_to_member: bool) {
         if !sent_to_member {
             self.ignore_up_to(stamp.ltime);
         }
         self.pending.remove(&stamp);
         self.examine_pending(|pending| *pending < stamp);
-        self.account(stamp, Evidence::Received);
+        self.account(stamp, Evidence::Received(sent));
     }
 
     /// Examines the pending events in order, for as long as they are due.
@@ -126,19 +131,25 @@ impl Losses {
         }
     }
 
+    fn baseline_for(&self, evidence: Evidence) -> u64 {
+        if matches!(evidence, Evidence::Reported(Some(_))) { 0 } else { self.baseline }
+    }
+
     /// Adds an event to the ledger and counts the losses that this reveals.
     fn account(&mut self, stamp: Stamp, evidence: Evidence) {
-        let Some(gap) = self.ledger.insert(stamp) else { return };
-        let is_lost = evidence == Evidence::Reported;
+        let (Evidence::Received(sent) | Evidence::Reported(sent)) = evidence;
+        let Some(gap) = self.ledger.insert(stamp, sent) else { return };
+        let is_lost = matches!(evidence, Evidence::Reported(_));
         if is_lost {
             self.reported.push(stamp);
         }
         if self.joined {
             self.count_skipped_times(stamp.ltime + u64::from(is_lost));
+            let baseline = self.baseline_for(evidence);
             if is_lost {
-                self.count_gap(Gap { events: 1, times: stamp.ltime..stamp.ltime + 1 });
+                self.count_gap(Gap { events: 1, times: stamp.ltime..stamp.ltime + 1 }, baseline);
             }
-            self.count_gap(gap);
+            self.count_gap(gap, baseline);
         }
         self.examined = self.examined.max(stamp.ltime);
         if let Some(forgotten) = self.ledger.shrink() {
@@ -161,8 +172,8 @@ impl Losses {
     }
 
     /// Counts the lost events of one process, except for those that skipped Lamport times already stand for.
-    fn count_gap(&mut self, gap: Gap) {
-        let times = gap.times.start.max(self.baseline + 1)..gap.times.end;
+    fn count_gap(&mut self, gap: Gap, baseline: u64) {
+        let times = gap.times.start.max(baseline + 1)..gap.times.end;
         let mut events = gap.events.min(times.end.saturating_sub(times.start));
         if events == 0 {
             return;
@@ -194,7 +205,7 @@ mod tests {
         let mut losses = Losses::default();
         losses.join(0);
         for &event in received.iter().chain(received) {
-            losses.examine(stamp(event), true);
+            losses.examine(stamp(event), None, true);
         }
         losses.count()
     }
@@ -225,7 +236,7 @@ mod tests {
                     let event = stamp((ltime, origin, serial));
                     match run {
                         Some(run) => run.last = event,
-                        None => runs.push(Run { first: event, last: event }),
+                        None => runs.push(Run { first: event, last: event, began: None }),
                     }
                     if rng.bits() % 4 < seed % 5 { lost += 1 } else { received.push(event) }
                 }
@@ -236,7 +247,7 @@ mod tests {
                 for run in &runs {
                     losses.report(*run, |stamp| received.contains(stamp));
                 }
-                received.iter().for_each(|event| losses.examine(*event, true));
+                received.iter().for_each(|event| losses.examine(*event, None, true));
                 losses.examine_pending(|_| true);
                 assert_eq!(losses.count(), lost, "seed {seed}");
             }
@@ -247,8 +258,8 @@ mod tests {
     fn events_before_the_join_are_not_counted() {
         let mut losses = Losses::default();
         losses.join(100);
-        assert!(!losses.report(Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)) }, |_| false));
-        assert!(losses.report(Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)) }, |_| false));
+        assert!(!losses.report(Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)), began: None }, |_| false));
+        assert!(losses.report(Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)), began: None }, |_| false));
         losses.examine_pending(|_| true);
         assert_eq!(losses.count(), 3);
     }

@@ -2,7 +2,7 @@
 
 use crate::ledger::split_trailer;
 use crate::message::{Have, Message};
-use bruit_proto::{Notation, PeerId};
+use bruit_proto::{Notation, PeerId, Time};
 
 impl Notation for Message {
     fn kind(&self) -> &'static str {
@@ -32,8 +32,8 @@ impl Notation for Message {
             Message::Check => "events, did the last reach you?".into(),
             Message::Checked => "events, see the digest".into(),
             Message::Hello(hello) => format!("events hello, {} recent", hello.recent.len()),
-            Message::Reply(reply) => format!("events reply, {} wanted", split_trailer(&reply.want).0.len()),
-            Message::Want(want) => format!("events, {} wanted", split_trailer(want).0.len()),
+            Message::Reply(reply) => format!("events reply, {} wanted", split_trailer(&reply.want, Time::ZERO).0.len()),
+            Message::Want(want) => format!("events, {} wanted", split_trailer(want, Time::ZERO).0.len()),
             Message::Busy => "events busy".into(),
             Message::Report(report) => format!("report {} of {}, {}", report.seq, report.id, had(&report.have)),
             Message::Answer { id, seq, answer } => format!("answer to {seq} of {id}: {answer:?}").to_lowercase(),

@@ -161,8 +161,8 @@ impl<S: Spread> Events<S> {
             kept.restored_marker = Some(marker);
             let horizon = kept.horizon().map_or(0, |oldest| oldest.ltime);
             let examined = marker.ltime.saturating_sub(1).max(horizon).max(kept.losses_counted_to).min(self.clock.now());
-            let anchors = kept.anchors.values().map(|stamp| (*stamp, Evidence::Reported));
-            let known = anchors.chain(kept.stamps.iter().map(|stamp| (*stamp, Evidence::Received)));
+            let anchors = kept.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
+            let known = anchors.chain(kept.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
             self.store.losses.resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
             self.loss_detection.suspected = true;
         }

@@ -60,7 +60,7 @@ impl<S: Spread> Events<S> {
             Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
             Message::Want(prints) => match self.sessions.get(stream).take_if(|session| !session.is_ours() && session.hears()) {
                 Some(session) => {
-                    let (wanted, runs) = split_trailer(&prints);
+                    let (wanted, runs) = split_trailer(&prints, cx.now);
                     session.give(session.state.wanted(&self.store, wanted));
                     session.end();
                     self.on_runs(cx, runs);
@@ -105,7 +105,7 @@ impl<S: Spread> Events<S> {
         self.meet(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
             let (mut reply, lacks) = session.state.reply(&self.store, self.clock.now(), hello);
-            self.store.losses.ledger().append_to(&mut reply.want);
+            self.store.losses.ledger().append_to(&mut reply.want, cx.now);
             session.say(Message::Reply(reply));
             session.give(lacks);
             cx.wake(stream);
@@ -117,11 +117,11 @@ impl<S: Spread> Events<S> {
             return cx.reject(from, "a reply to nothing");
         }
         let met = self.meet(reply.clock, reply.floor);
-        let (wanted, runs) = split_trailer(&reply.want);
+        let (wanted, runs) = split_trailer(&reply.want, cx.now);
         if let Some(session) = self.sessions.get(stream) {
             session.moved |= met;
             let (mut want, lacks) = session.state.want(&self.store, reply);
-            self.store.losses.ledger().append_to(&mut want);
+            self.store.losses.ledger().append_to(&mut want, cx.now);
             session.say(Message::Want(want));
             session.give(session.state.wanted(&self.store, wanted));
             session.give(lacks);

@@ -1,5 +1,5 @@
 use crate::id::Stamp;
-use crate::ledger::Run;
+use crate::ledger::{Run, time_of};
 use crate::losses::Losses;
 use crate::message::Message;
 use crate::user_event::{UserEvent, Wait};
@@ -51,6 +51,11 @@ pub(crate) enum Transport {
 }
 
 impl StoredEvent {
+    /// Returns when the event was sent, unless that was before this process started.
+    fn sent(&self) -> Option<Time> {
+        time_of(self.arrival.age, self.heard)
+    }
+
     pub(crate) fn age(&self, now: Time) -> Duration {
         self.arrival.age + now.since(self.heard)
     }
@@ -108,14 +113,14 @@ impl Store {
         while let Some((stamp, held)) = self.window.shrink() {
             self.sum = self.sum.wrapping_sub(stamp.hash());
             self.evicted += 1;
-            self.losses.examine(stamp, held.timely);
+            self.losses.examine(stamp, held.sent(), held.timely);
         }
     }
 
     /// Counts all events that are known to be missing as lost, without waiting for evictions.
     pub(crate) fn count_gaps_as_lost(&mut self) {
         for (stamp, held) in self.window.iter() {
-            self.losses.examine(*stamp, held.timely);
+            self.losses.examine(*stamp, held.sent(), held.timely);
         }
         self.losses.examine_pending(|_| true);
     }

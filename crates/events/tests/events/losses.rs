@@ -118,3 +118,21 @@ fn exchanges_of_ledgers_come_to_an_end() {
     cluster.run(300);
     assert_eq!(cluster.sum(|counters| counters.asked), sessions);
 }
+
+#[test]
+fn events_of_a_sender_whose_clock_is_below_everyones_join_are_counted() {
+    let mut cluster = cluster(6, 5);
+    cluster.net.kill(6);
+    send(&mut cluster, &[1], 200);
+    for i in 1..=5 {
+        cluster.restart(i, 70 + u64::from(i));
+        cluster.run(10);
+    }
+    cluster.isolate(6);
+    cluster.restart(6, 80);
+    send(&mut cluster, &[6], 3);
+    cluster.run(2);
+    cluster.net.heal();
+    cluster.run(60);
+    assert_eq!([1, 2, 3, 4, 5, 6].map(|i| cluster.events(i).missed()), [3, 3, 3, 3, 3, 0]);
+}
