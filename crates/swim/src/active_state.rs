@@ -12,33 +12,33 @@ use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use bruit_kit::Lamport;
 
-/// What a node has to which anything happens. One that is quiet has none of it.
+/// State that is allocated on first write, so that idle nodes in a large simulation stay small.
 pub(crate) struct ActiveState {
-    pub(crate) news: BroadcastQueue,
+    pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
     pub(crate) sync: SyncSessions,
     pub(crate) join: Join,
     pub(crate) admission: Admission,
     pub(crate) ping_relays: PingRelays,
     pub(crate) leave: Option<Leave>,
-    pub(crate) keep: Option<Persistence>,
+    pub(crate) persistence: Option<Persistence>,
     pub(crate) isolation: Isolation,
     pub(crate) pacing: Pacing,
     pub(crate) reachability: Reachability,
     pub(crate) counters: Counters,
-    /// Of intents: leave, force-leave, prune.
+    /// The Lamport clock that orders intents: leave, force-leave and prune.
     pub(crate) clock: Lamport,
 }
 
 bruit_kit::idle!(ActiveState {
-    news: BroadcastQueue::FRESH,
+    broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
     sync: SyncSessions::FRESH,
     join: Join::FRESH,
     admission: Admission::FRESH,
     ping_relays: PingRelays::FRESH,
     leave: None,
-    keep: None,
+    persistence: None,
     isolation: Isolation::FRESH,
     pacing: Pacing::FRESH,
     reachability: Reachability::FRESH,

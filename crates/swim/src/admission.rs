@@ -1,38 +1,42 @@
-//! Who is let in, and who serves whom. A joiner asks for everything; a node serves a bounded number at once and sends
-//! the rest on to those. When many join together it waits a moment first, so that those it serves get nearly all of
-//! them, and they serve the others: a storm of N costs each about one table.
+//! Admission of joining nodes: the contact's side of a join.
+//!
+//! Each joiner needs a full sync. A node serves a bounded number of them at once and redirects the remaining joiners to the
+//! ones it is serving. During a burst of joins it waits briefly first, so that the member list it sends includes nearly all
+//! joiners. The served joiners then serve the others, and a burst of N joins costs each node about one copy of the list.
 
 use crate::{Member, Message, Status, Swim, Timer, Update, earlier};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Record, StreamId, Time};
 use std::sync::Arc;
 
-/// Joiners that wait at once; further ones are sent on right away.
-const MAX_WAITING: usize = 1024;
-/// Joins this close together are a storm.
-const STORM: Duration = Duration::from_millis(500);
-/// So many of them are news at once: who starts a handful of nodes together need not wait for one to hear of another.
-const HANDFUL: u32 = 4;
-/// A storm is served once nobody came for this long, or the first has waited for the second.
-const QUIET: Duration = Duration::from_millis(30);
-const PATIENCE: Duration = Duration::from_millis(120);
-/// Names in dispute at once.
+/// The maximum number of queued joiners. Further joiners are redirected immediately.
+const MAX_QUEUED_JOINS: usize = 1024;
+/// Joins that arrive within this time of each other form a burst.
+const BURST_WINDOW: Duration = Duration::from_millis(500);
+/// The first joins of a burst, up to this number, are broadcast immediately, so that a few nodes started together see each
+/// other without delay.
+const MAX_IMMEDIATE_BROADCASTS: u32 = 4;
+/// Queued joiners are served once no join has arrived for this long.
+const BURST_IDLE_TIME: Duration = Duration::from_millis(30);
+/// The longest time that the first queued joiner waits for a burst to end.
+const MAX_QUEUE_DELAY: Duration = Duration::from_millis(120);
+/// The maximum number of name conflicts being resolved at once.
 const MAX_CLAIMS: usize = 64;
-/// The holder of a claimed name is asked this often, this far apart.
-const ASKED: u32 = 3;
-const ASK_EVERY: Duration = Duration::from_millis(150);
+/// The current holder of a claimed name is checked this many times, [`CHECK_INTERVAL`] apart.
+const MAX_CHECKS: u32 = 3;
+const CHECK_INTERVAL: Duration = Duration::from_millis(150);
 
-/// Joiners.
+/// The joins that the local node is handling as a contact.
 pub(crate) struct Admission {
-    waiting: Vec<Waiting>,
+    waiting: Vec<QueuedJoin>,
     serving: Vec<StreamId>,
-    /// Whom we served last: others are sent to them.
+    /// The most recently served joiners, which are the targets of redirects.
     served: Vec<PeerId>,
-    next: usize,
-    last: Option<Time>,
-    /// Joiners since it was calm.
-    together: u32,
-    /// Joiners of a storm that only this node was told of: news once the storm is served.
-    untold: Vec<PeerId>,
+    next_redirect: usize,
+    last_join: Option<Time>,
+    /// The number of joins in the current burst.
+    burst_size: u32,
+    /// Joiners that have not been broadcast yet. Those of a burst are broadcast after it has been served.
+    unannounced: Vec<PeerId>,
     claims: Vec<Claim>,
 }
 
@@ -40,37 +44,37 @@ bruit_kit::idle!(Admission {
     waiting: Vec::new(),
     serving: Vec::new(),
     served: Vec::new(),
-    next: 0,
-    last: None,
-    together: 0,
-    untold: Vec::new(),
+    next_redirect: 0,
+    last_join: None,
+    burst_size: 0,
+    unannounced: Vec::new(),
     claims: Vec::new(),
 });
 
-struct Waiting {
+struct QueuedJoin {
     stream: StreamId,
     peer: PeerId,
     since: Time,
 }
 
-/// A process wants a name that another one holds.
+/// A join under a name that another process holds.
 struct Claim {
     path: Path,
     peer: PeerId,
     session: u64,
     seq: u32,
-    asked: u32,
-    at: Time,
-    free: bool,
+    checks_sent: u32,
+    next_check: Time,
+    released: bool,
 }
 
 impl Admission {
-    pub(crate) fn knows(&self, stream: StreamId) -> bool {
+    pub(crate) fn has_stream(&self, stream: StreamId) -> bool {
         let claimed = |c: &Claim| c.path.stream() == Some(stream);
         self.waiting.iter().any(|w| w.stream == stream) || self.serving.contains(&stream) || self.claims.iter().any(claimed)
     }
 
-    pub(crate) fn forget(&mut self, stream: StreamId) {
+    pub(crate) fn remove_stream(&mut self, stream: StreamId) {
         self.waiting.retain(|w| w.stream != stream);
         self.serving.retain(|s| *s != stream);
         self.claims.retain(|c| c.path.stream() != Some(stream));
@@ -78,17 +82,17 @@ impl Admission {
 }
 
 impl Swim {
-    /// Somebody wants to join (DESIGN: order is one incarnation; which process it is says the session).
+    /// Handles a join request. The incarnation orders updates about a name; the record's session identifies the process.
     pub(crate) fn on_join(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64, record: Arc<Record>) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a join outside a conversation") };
         let peer = record.id();
         if peer == self.id() {
-            // Through a seed's name that leads here a node may meet itself.
-            let myself = record.session() == self.me().record.session();
-            let _ = cx.write(stream, if myself { Message::Busy { ask: None } } else { Message::Taken });
+            // A seed's hostname may resolve to the local node, so the joiner can be this very process.
+            let is_self = record.session() == self.me().record.session();
+            let _ = cx.write(stream, if is_self { Message::Busy { ask: None } } else { Message::Taken });
             return cx.close(stream);
         }
-        if !self.talk_on(stream) {
+        if !self.open_session(stream) {
             let _ = cx.write(stream, Message::Busy { ask: None });
             return cx.close(stream);
         }
@@ -99,74 +103,74 @@ impl Swim {
             let old = (held.incarnation, held.status) >= (incarnation, Status::Alive);
             if old && (held.record.digest() != record.digest() || held.status != Status::Alive) {
                 let above = Message::Above { incarnation: held.incarnation };
-                return self.say(cx, stream, above);
+                return self.enqueue(cx, stream, above);
             }
         }
-        let calm = self.is_calm(cx.now);
-        self.active.admission.last = Some(cx.now);
-        self.active.admission.together = if calm { 1 } else { self.active.admission.together.saturating_add(1) };
+        let serve_now = self.can_serve_now(cx.now);
+        self.active.admission.last_join = Some(cx.now);
+        self.active.admission.burst_size = if serve_now { 1 } else { self.active.admission.burst_size.saturating_add(1) };
         if !self.members.status(peer).is_some_and(Status::is_live) {
-            self.mute(stream);
-            self.active.admission.untold.push(peer);
+            self.suppress_relaying(stream);
+            self.active.admission.unannounced.push(peer);
         }
         self.on_update(cx, from, Update::Alive { incarnation, record });
-        if self.active.admission.together > HANDFUL {
-            cx.set(Timer::Admission, self.untold_for());
+        if self.active.admission.burst_size > MAX_IMMEDIATE_BROADCASTS {
+            cx.set(Timer::Admission, self.announce_delay());
         } else {
-            self.tell_of_joiners(cx);
+            self.announce_joiners(cx);
         }
-        if calm { self.serve(cx, stream, peer) } else { self.hold(cx, stream, peer) }
+        if serve_now { self.serve(cx, stream, peer) } else { self.enqueue_joiner(cx, stream, peer) }
     }
 
-    /// Nobody else joins, and this node itself is in.
-    fn is_calm(&self, now: Time) -> bool {
-        let quiet = self.active.admission.last.is_none_or(|last| now.since(last) > STORM);
-        quiet && self.active.admission.waiting.is_empty() && !self.active.join.is_young(now)
+    /// Returns whether a join can be served immediately: there is no burst, and the local node has not just begun to join.
+    fn can_serve_now(&self, now: Time) -> bool {
+        let quiet = self.active.admission.last_join.is_none_or(|last_join| now.since(last_join) > BURST_WINDOW);
+        quiet && self.active.admission.waiting.is_empty() && !self.active.join.started_recently(now)
     }
 
-    fn hold(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId) {
-        if self.active.admission.waiting.len() < MAX_WAITING {
-            self.active.admission.waiting.push(Waiting { stream, peer, since: cx.now });
-            self.wait_for_quiet(cx);
+    fn enqueue_joiner(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, peer: PeerId) {
+        if self.active.admission.waiting.len() < MAX_QUEUED_JOINS {
+            self.active.admission.waiting.push(QueuedJoin { stream, peer, since: cx.now });
+            self.schedule_admission(cx);
         } else {
-            self.send_on(cx, stream, peer);
+            self.redirect(cx, stream, peer);
         }
     }
 
-    fn wait_for_quiet(&mut self, cx: &mut Context<'_, Self>) {
+    fn schedule_admission(&mut self, cx: &mut Context<'_, Self>) {
         let Some(first) = self.active.admission.waiting.first() else { return };
-        let patience = PATIENCE.saturating_sub(cx.now.since(first.since));
-        cx.set(Timer::Admission, QUIET.min(patience));
+        let remaining = MAX_QUEUE_DELAY.saturating_sub(cx.now.since(first.since));
+        cx.set(Timer::Admission, BURST_IDLE_TIME.min(remaining));
     }
 
-    /// The storm has passed, or has lasted long enough.
+    /// Serves or redirects the queued joiners, once a burst has ended or [`MAX_QUEUE_DELAY`] has passed.
     pub(crate) fn admit_waiting(&mut self, cx: &mut Context<'_, Self>) {
-        if self.active.join.is_young(cx.now) {
-            return cx.set(Timer::Admission, QUIET);
+        if self.active.join.started_recently(cx.now) {
+            return cx.set(Timer::Admission, BURST_IDLE_TIME);
         }
         let waiting = std::mem::take(&mut self.active.admission.waiting);
         if waiting.is_empty() {
-            return self.tell_of_joiners(cx);
+            return self.announce_joiners(cx);
         }
-        cx.set(Timer::Admission, self.untold_for());
-        let room = (self.config.admit as usize).saturating_sub(self.active.admission.serving.len());
-        if room > 0 {
+        cx.set(Timer::Admission, self.announce_delay());
+        let capacity = (self.config.admit as usize).saturating_sub(self.active.admission.serving.len());
+        if capacity > 0 {
             self.active.admission.served.clear();
         }
         for (i, joiner) in waiting.into_iter().enumerate() {
-            if i < room { self.serve(cx, joiner.stream, joiner.peer) } else { self.send_on(cx, joiner.stream, joiner.peer) }
+            if i < capacity { self.serve(cx, joiner.stream, joiner.peer) } else { self.redirect(cx, joiner.stream, joiner.peer) }
         }
     }
 
-    /// How long the joiners of a storm are given to find each other.
-    fn untold_for(&self) -> Duration {
+    /// Returns how long the joiners of a burst get to discover each other before they are broadcast.
+    fn announce_delay(&self) -> Duration {
         self.config.gossip_every * 2
     }
 
-    /// The joiners of a storm know each other by now: what is told of them reaches those who were here before, and
-    /// ends at the others.
-    fn tell_of_joiners(&mut self, cx: &mut Context<'_, Self>) {
-        for peer in std::mem::take(&mut self.active.admission.untold) {
+    /// Broadcasts the pending joiners. After a burst they already have each other's records, so the updates spread only among
+    /// the existing members.
+    fn announce_joiners(&mut self, cx: &mut Context<'_, Self>) {
+        for peer in std::mem::take(&mut self.active.admission.unannounced) {
             if let Some(update) = self.members.get(peer).filter(|m| m.is_live()).map(Member::alive) {
                 self.broadcast(cx, update, Some(peer));
             }
@@ -177,17 +181,17 @@ impl Swim {
         self.active.counters.full_syncs += 1;
         self.active.admission.serving.push(stream);
         self.active.admission.served.push(peer);
-        let keep = self.active.admission.served.len().saturating_sub(self.config.admit as usize);
-        self.active.admission.served.drain(..keep);
-        self.say_everything(cx, stream, peer);
+        let excess = self.active.admission.served.len().saturating_sub(self.config.admit as usize);
+        self.active.admission.served.drain(..excess);
+        self.send_full_sync(cx, stream, peer);
     }
 
-    /// In turn to each of those that we serve, else to anybody.
-    fn send_on(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, joiner: PeerId) {
+    /// Redirects a joiner to one of the recently served joiners, round-robin, or else to a random live member.
+    fn redirect(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, joiner: PeerId) {
         self.active.counters.sent_on += 1;
-        self.active.admission.next += 1;
+        self.active.admission.next_redirect += 1;
         let served = &self.active.admission.served;
-        let to = (!served.is_empty()).then(|| served[self.active.admission.next % served.len()]);
+        let to = (!served.is_empty()).then(|| served[self.active.admission.next_redirect % served.len()]);
         let to = to.or_else(|| crate::pick_live(&self.members, cx.rng, 1, |p| p == joiner).first().copied());
         let ask = to.filter(|p| *p != joiner).and_then(|p| self.members.get(p)).map(|m| m.record.clone());
         let _ = cx.write(stream, Message::Busy { ask });
@@ -195,15 +199,16 @@ impl Swim {
     }
 }
 
-/// Names that two processes want.
+/// Resolution of name conflicts at join time.
 impl Swim {
-    /// Another process holds this name, at another address, and seems to be alive: it is asked. At the same address
-    /// it cannot be, so a restart replaces it at once.
+    /// Returns whether a live member with another session and other addresses holds the joiner's name, and must be checked.
+    ///
+    /// Two processes cannot share an address, so a restart at the same address replaces the old record without a check.
     fn is_disputed(&self, held: &Member, record: &Record) -> bool {
         let other = held.record.session() != record.session();
         let elsewhere = held.record.addresses() != record.addresses();
-        let freed = |c: &Claim| c.peer == held.id() && c.session == record.session() && c.free;
-        other && elsewhere && held.is_live() && !self.active.admission.claims.iter().any(freed)
+        let is_released = |c: &Claim| c.peer == held.id() && c.session == record.session() && c.released;
+        other && elsewhere && held.is_live() && !self.active.admission.claims.iter().any(is_released)
     }
 
     fn begin_claim(&mut self, cx: &mut Context<'_, Self>, path: Path, record: &Record) {
@@ -211,36 +216,44 @@ impl Swim {
             self.active.admission.claims.remove(0);
         }
         let seq = self.next_seq();
-        let claim = Claim { path, peer: record.id(), session: record.session(), seq, asked: 0, at: cx.now, free: false };
+        let claim = Claim {
+            path,
+            peer: record.id(),
+            session: record.session(),
+            seq,
+            checks_sent: 0,
+            next_check: cx.now,
+            released: false,
+        };
         self.active.admission.claims.push(claim);
-        self.go_on_claims(cx);
+        self.check_claims(cx);
     }
 
-    /// Asks the holders again; one that stays silent has lost its name.
-    pub(crate) fn go_on_claims(&mut self, cx: &mut Context<'_, Self>) {
+    /// Sends the checks that are due. If the holder of a name has answered none of them, the claimant may take the name.
+    pub(crate) fn check_claims(&mut self, cx: &mut Context<'_, Self>) {
         let (now, mut next) = (cx.now, None);
         let mut claims = std::mem::take(&mut self.active.admission.claims);
-        for claim in claims.iter_mut().filter(|c| !c.free) {
-            if claim.at <= now {
+        for claim in claims.iter_mut().filter(|c| !c.released) {
+            if claim.next_check <= now {
                 let held = self.members.get(claim.peer);
-                if claim.asked == ASKED || held.is_none() {
-                    claim.free = true;
+                if claim.checks_sent == MAX_CHECKS || held.is_none() {
+                    claim.released = true;
                     let above = Message::Above { incarnation: held.map_or(0, |m| m.incarnation) };
                     if let Some(stream) = claim.path.stream() {
-                        self.say(cx, stream, above);
+                        self.enqueue(cx, stream, above);
                     }
                     continue;
                 }
                 let session = held.map_or(0, |m| m.record.session());
                 cx.send(claim.peer, Message::Check { seq: claim.seq, session });
-                claim.asked += 1;
-                claim.at = now + self.paced(ASK_EVERY);
+                claim.checks_sent += 1;
+                claim.next_check = now + self.paced(CHECK_INTERVAL);
             }
-            next = earlier(next, Some(claim.at));
+            next = earlier(next, Some(claim.next_check));
         }
         self.active.admission.claims = claims;
-        if let Some(at) = next {
-            cx.set(Timer::Claim, at.since(now));
+        if let Some(next_check) = next {
+            cx.set(Timer::Claim, next_check.since(now));
         }
     }
 
@@ -250,10 +263,10 @@ impl Swim {
         }
     }
 
-    /// The holder answers: the incumbent wins, the claimant is told.
+    /// Handles the holder's reply to a check: the holder keeps its name and the claimant is rejected.
     pub(crate) fn on_here(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let claims = &mut self.active.admission.claims;
-        let Some(i) = claims.iter().position(|c| c.seq == seq && Some(c.peer) == from.peer && !c.free) else { return };
+        let Some(i) = claims.iter().position(|c| c.seq == seq && Some(c.peer) == from.peer && !c.released) else { return };
         let claim = claims.swap_remove(i);
         if let Some(stream) = claim.path.stream() {
             let _ = cx.write(stream, Message::Taken);

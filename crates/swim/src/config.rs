@@ -1,16 +1,16 @@
 use bruit_proto::Duration;
 
-/// Which rules a node follows.
+/// The variant of SWIM that a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Dialect {
-    /// Ours.
+    /// bruit's own rules.
     #[default]
     Native,
-    /// memberlist's, wherever they differ.
+    /// The rules of HashiCorp's memberlist, wherever they differ from bruit's.
     Memberlist,
 }
 
-/// For which network the defaults are.
+/// The kind of network that default settings are tuned for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Profile {
     /// One data centre.
@@ -22,71 +22,80 @@ pub enum Profile {
     Local,
 }
 
-/// By whose order members are probed, each once in a lap (SWIM section 4.3).
+/// The order in which members are probed. Each member is probed once per round-robin cycle (SWIM section 4.3).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Order {
-    /// By one that all nodes agree on, from wall clock and ring: each member is probed once in every period, so that a
-    /// crash is met within one period on average.
+    /// All nodes derive the same order from the wall clock and the ring of ids. Every member is probed once in every period,
+    /// so a crashed member is probed within one period on average.
     #[default]
     Shared,
-    /// By each node's own, as in the paper: of all members e^-1 are probed by nobody in a period, and a crash is met
-    /// after e/(e-1) periods. It asks nothing of clocks.
+    /// Each node uses an independent order, as in the paper. In any period a fraction e^-1 of the members is not probed, and
+    /// a crashed member is first probed after e/(e-1) periods on average. Does not depend on synchronised clocks.
     Own,
 }
 
-/// The settings of SWIM. Where no other source is named, value and formula are memberlist's (`DefaultLANConfig`,
-/// `DefaultWANConfig`, `DefaultLocalConfig`).
+/// SWIM settings.
+///
+/// Unless another source is named, defaults and formulas are memberlist's (`DefaultLANConfig`, `DefaultWANConfig`,
+/// `DefaultLocalConfig`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// The rules.
+    /// The protocol variant: bruit's or memberlist's.
     pub dialect: Dialect,
-    /// Protocol period T' (SWIM section 3.1): one member is probed in each. 1 s; 5 s over a WAN.
+    /// The protocol period T' (SWIM section 3.1). One member is probed per period. Default: 1 s; 5 s on a WAN.
     pub probe_every: Duration,
-    /// How long a direct ping may take before helpers are asked: above the 99th percentile of the round trip.
-    /// memberlist: 500 ms; ours 300 ms, as a nack costs 80 % of it again; 3 s over a WAN; 200 ms on one machine.
-    pub probe_timeout: Duration,
-    /// Helpers k of an indirect ping (SWIM section 3.1). 3; 1 on one machine.
-    pub helpers: u32,
-    /// By whose order members are probed. Shared; memberlist: each node's own.
-    pub order: Order,
-    /// Whether a ping to a suspect tells it of the suspicion (Lifeguard section IV-C, the buddy system). It does.
-    pub buddy: bool,
-    /// The grain of spreading: news waits no longer than this for company when news came just before. 200 ms; 500 ms
-    /// over a WAN; 100 ms on one machine.
-    pub gossip_every: Duration,
-    /// Whether news has packets of its own. It does; else it rides on pings and acks alone, as in the paper (SWIM section
-    /// 4.1) and with memberlist's `GossipInterval` of zero: it takes periods, and no packet more.
-    pub gossip: bool,
-    /// Random peers that get news at once, beside the two neighbours on the ring of ids. 2: see
-    /// [`targets`](bruit_kit::targets).
-    pub relay: u32,
-    /// A piece of news rides in at most `retransmit * ceil(log10(n + 1))` packets. 4; 2 on one machine.
-    pub retransmit: u32,
-    /// Suspicion with k confirmations lasts this many periods, times max(1, log10 n).
+    /// How long to wait for a direct ack before probing indirectly. Should exceed the p99 round-trip time.
     ///
-    /// In tenths. memberlist: 40. Ours: 8: spreading to 128 nodes takes 0.4 s, so an accused needs a second or two to be
-    /// heard, not eight; the last probe timeout of it is the last call.
+    /// Default: 300 ms; 3 s on a WAN; 200 ms on one machine. The LAN default is below memberlist's 500 ms because waiting for
+    /// a nack takes another 80 % of this timeout.
+    pub probe_timeout: Duration,
+    /// The number k of members that are asked to relay an indirect ping (SWIM section 3.1). Default: 3; 1 on one machine.
+    pub helpers: u32,
+    /// The probe order. Default: [`Order::Shared`]; memberlist uses [`Order::Own`].
+    pub order: Order,
+    /// Whether a ping to a suspect carries the suspicion (Lifeguard section IV-C, the buddy system). Default: `true`.
+    pub buddy: bool,
+    /// The gossip interval: the longest time that an update is delayed for batching after a previous gossip round.
+    /// Default: 200 ms; 500 ms on a WAN; 100 ms on one machine.
+    pub gossip_every: Duration,
+    /// Whether updates are sent in dedicated gossip packets. Default: `true`.
+    ///
+    /// If `false`, they are only piggybacked on pings and acks, as in the paper (SWIM section 4.1) and in memberlist with a
+    /// `GossipInterval` of zero. Dissemination then takes several periods but needs no extra packets.
+    pub gossip: bool,
+    /// The number of random peers that are sent an update immediately, in addition to the two neighbours on the ring of ids.
+    /// Default: 2; [`targets`](bruit_kit::targets) explains why.
+    pub relay: u32,
+    /// The retransmit multiplier: a node sends an update in at most `retransmit * ceil(log10(n + 1))` packets.
+    /// Default: 4; 2 on one machine.
+    pub retransmit: u32,
+    /// The minimum suspicion timeout, in tenths of a period, before it is multiplied by max(1, log10 n). It applies once a
+    /// suspicion has k confirmations.
+    ///
+    /// Default: 8; memberlist uses 40. An update reaches 128 nodes in 0.4 s, so a refutation needs a second or two, not eight.
+    /// During the final probe timeout the suspect is pinged directly (the last call).
     pub suspicion_tenths: u32,
-    /// Suspicion without any confirmation lasts this many times longer (Lifeguard section IV-B, beta). 6.
+    /// The factor by which an unconfirmed suspicion outlasts the minimum (Lifeguard section IV-B, beta). Default: 6.
     pub suspicion_max: u32,
-    /// Local health stays below this (Lifeguard section IV-A, S; memberlist counts 0 to 7). 8.
+    /// The exclusive upper bound of the local health score (Lifeguard section IV-A, S). Default: 8, for scores of 0 to 7 as in
+    /// memberlist.
     pub health_limit: u8,
-    /// How long the dead and the left are remembered: long enough for every copy of old news to die. 24 h, as Serf's
+    /// How long dead and left members are retained. Must outlast every copy of a stale update. Default: 24 h, like Serf's
     /// `TombstoneTimeout`.
     pub tombstone: Duration,
-    /// How often one of the dead is contacted, so that a partition heals by itself. 2 periods.
+    /// The interval at which a random dead member is pinged, so that partitions heal automatically. Default: 2 periods.
     pub reconnect_every: Duration,
-    /// How often seeds are asked for again by whoever owns their names. 60 s.
+    /// The interval at which a random seed is pinged, so that separate clusters with a common seed merge. Default: 60 s.
     pub seeds_every: Duration,
-    /// A leaving node is gone after this, heard or not. 3 s.
+    /// The timeout of a graceful leave, after which it completes even without acknowledgements. Default: 3 s.
     pub leave_within: Duration,
-    /// Full syncs that are served at once; whoever else asks is sent on. 8: with eight readers a 1,000-member table of
-    /// 28 kB leaves within a probe period at 2 Mbit/s.
+    /// The maximum number of full syncs served at once; further joiners are redirected. Default: 8, because eight copies of a
+    /// 1,000-member list of 28 kB take less than a probe period at 2 Mbit/s.
     pub admit: u32,
 }
 
 impl Config {
-    /// The defaults for a kind of network.
+    /// Returns the default settings for a kind of network.
     pub fn of(profile: Profile) -> Config {
         let lan = Config {
             dialect: Dialect::Native,
@@ -129,16 +138,16 @@ impl Config {
         }
     }
 
-    /// The same in memberlist's rules: suspicion multiplier 4 (6 over a WAN, 3 on one machine), an order of probes of its
-    /// own.
+    /// Returns the default settings under memberlist's rules: a suspicion multiplier of 4 (6 on a WAN, 3 on one machine) and
+    /// an independent probe order on each node.
     pub fn memberlist(profile: Profile) -> Config {
         let suspicion_tenths = match profile {
             Profile::Lan => 40,
             Profile::Wan => 60,
             Profile::Local => 30,
         };
-        let ours = Config::of(profile);
-        let probe_timeout = if profile == Profile::Lan { Duration::from_millis(500) } else { ours.probe_timeout };
-        Config { dialect: Dialect::Memberlist, order: Order::Own, suspicion_tenths, probe_timeout, ..ours }
+        let native = Config::of(profile);
+        let probe_timeout = if profile == Profile::Lan { Duration::from_millis(500) } else { native.probe_timeout };
+        Config { dialect: Dialect::Memberlist, order: Order::Own, suspicion_tenths, probe_timeout, ..native }
     }
 }

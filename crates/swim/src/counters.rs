@@ -1,37 +1,37 @@
-/// What a node counted since it started.
+/// SWIM counters, cumulative since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Probes begun.
+    /// Probes started.
     pub probes: u64,
-    /// Probes that no direct ping answered.
+    /// Probes whose direct ping timed out, so that indirect pings were sent.
     pub probes_indirect: u64,
-    /// Probes that nothing answered.
+    /// Probes that got no ack, directly or indirectly.
     pub probes_failed: u64,
-    /// Suspicions begun here, by own probe or by word.
+    /// Suspicions started, by a local probe or by an update from a peer.
     pub suspicions: u64,
     /// Suspicions that ended in a refutation.
     pub refuted: u64,
-    /// Members that this node itself declared dead.
+    /// Members that the local node declared dead.
     pub declared_dead: u64,
-    /// Accusations against this node that it refuted.
+    /// Accusations against the local node that it refuted.
     pub refutations: u64,
-    /// Deltas begun.
+    /// Delta syncs started.
     pub deltas: u64,
     /// Full syncs served.
     pub full_syncs: u64,
-    /// Joiners sent on to somebody else.
+    /// Joiners redirected to another member.
     pub sent_on: u64,
-    /// Pieces of news dropped because too much was waiting.
+    /// Membership updates dropped because the broadcast queue was full.
     pub news_dropped: u64,
-    /// Conversations refused because enough were open.
+    /// Sync sessions refused because too many were open, or closed because their send queue was full.
     pub talks_refused: u64,
-    /// Pings that could not be relayed because too many were.
+    /// Indirect ping requests dropped because too many were in flight.
     pub relays_refused: u64,
-    /// Members that did not fit the table.
+    /// Members rejected because the member table was full.
     pub members_refused: u64,
-    /// Rows of an earlier process that could not be read.
+    /// Persisted rows that could not be decoded at startup.
     pub unreadable: u64,
-    /// Batches that the disk lost; what was in them is written again.
+    /// Batches that failed to persist. Their contents are written again.
     pub unsaved: u64,
 }
 

@@ -1,24 +1,24 @@
-//! Every rule in which memberlist differs from ours, side by side.
+//! The rules in which the native protocol differs from memberlist.
 //!
 //! | rule | native | memberlist |
 //! |---|---|---|
-//! | suspicion, shortest | 0.8 periods x max(1, log10 n) | 4 periods x max(1, log10 n) |
-//! | confirmations that count | 3, or as many as there can be | multiplier - 2, none in clusters too small for it |
-//! | a helper's nack | accuses | only spares the asker's health |
-//! | it leaves after | 80 % of the timeout | all of it |
-//! | whom a conversation calls dead | is suspected, by who said so | is suspected, by oneself |
-//! | a direct ping is waited for | 300 ms | 500 ms |
-//! | members are probed | by one order of all nodes | by each node's own |
-//! | then the direct ping | is sent again, twice, beside the helpers' | is not |
-//! | a probe fails | as soon as all helpers nacked and the stream is refused | at the end of its period |
-//! | slow round trips | lengthen all timeouts and intervals | change nothing |
-//! | last call | a ping with the accusation, twice; at most 8 a period | none |
-//! | an accused answers | its accuser directly, and everybody | everybody |
-//! | news | told at once to ring neighbours and random peers, then in spare room | every 200 ms to 3 random peers |
-//! | views compared | digest on each ping and ack | full exchange every 30 s x log2 n |
-//! | one that is dead to me speaks | it is told | nothing |
-//! | equal incarnation, left against dead | left wins | first come |
-//! | one that left is accused | the accuser is told | nothing |
+//! | minimum suspicion timeout | 0.8 periods x max(1, log10 n) | 4 periods x max(1, log10 n) |
+//! | confirmations counted | 3, or as many as the cluster allows | multiplier - 2; none if the cluster is too small |
+//! | effect of a helper's nack | confirms the suspicion | only spares the prober's local health |
+//! | nack is sent after | 80 % of the probe timeout | the full timeout |
+//! | member reported dead in a sync | suspected, with the reporter as accuser | suspected, with the local node as accuser |
+//! | direct ping timeout | 300 ms | 500 ms |
+//! | probe order | shared by all nodes | independent on each node |
+//! | direct ping after its timeout | repeated twice, alongside the indirect pings | not repeated |
+//! | a probe fails | once all helpers have nacked and the stream has failed | at the end of its period |
+//! | slow round trips | lengthen all timeouts and intervals | have no effect |
+//! | last call before a suspicion expires | two pings that carry the suspicion; at most 8 per period | none |
+//! | a refutation goes to | the accuser directly, and into gossip | gossip only |
+//! | updates are sent | at once to ring neighbours and random peers, then piggybacked | every 200 ms to 3 random peers |
+//! | anti-entropy | a digest on each ping and ack | a full exchange every 30 s x log2 n |
+//! | packet from a dead member | answered with its tombstone | no special handling |
+//! | left against dead at equal incarnation | left wins | the first to arrive wins |
+//! | accusation of a member that left | answered with its tombstone | no special handling |
 
 use crate::{Config, Dialect, Status, Swim};
 use bruit_proto::{Duration, PeerId};
@@ -27,7 +27,7 @@ use bruit_proto::{Duration, PeerId};
 const PUSH_PULL: Duration = Duration::from_secs(30);
 
 impl Config {
-    /// Confirmations after which a suspicion lasts its shortest, among `n` members.
+    /// Returns the number of confirmations that reduce a suspicion to its minimum timeout in a cluster of `n` members.
     pub(crate) fn confirmations(&self, n: u32) -> u32 {
         match self.dialect {
             // The initiator and the accused cannot confirm.
@@ -39,20 +39,20 @@ impl Config {
         }
     }
 
-    /// How often memberlist exchanges everything with a random member: 30 s up to 32 members, then longer by log2.
+    /// Returns memberlist's push/pull interval for `n` members: 30 s up to 32 members, then growing with log2 n.
     pub(crate) fn push_pull_every(n: u32) -> Duration {
         PUSH_PULL * if n <= 32 { 1 } else { (n - 1).ilog2() - 5 + 2 }
     }
 }
 
 impl Swim {
-    /// Whether nacks name their senders as accusers.
+    /// Returns whether a helper that sends a nack counts as an accuser.
     pub(crate) fn nacks_accuse(&self) -> bool {
         self.native()
     }
 
-    /// Who accuses a member that the other side of a conversation, `from`, holds for dead on the word of `by`.
-    pub(crate) fn accuser_of_the_dead(&self, by: PeerId, from: Option<PeerId>) -> PeerId {
+    /// Returns the accuser to record when the sync peer `from` reports that `by` declared a member dead.
+    pub(crate) fn accuser_for_synced_death(&self, by: PeerId, from: Option<PeerId>) -> PeerId {
         let me = self.id();
         if !self.native() {
             return me;
@@ -60,18 +60,18 @@ impl Swim {
         if by == me { from.unwrap_or(by) } else { by }
     }
 
-    /// Whether timeouts follow measured round trips.
+    /// Returns whether timeouts adapt to measured round trips.
     pub(crate) fn adapts_to_round_trips(&self) -> bool {
         self.native()
     }
 
-    /// Whether an accused gets a last call.
+    /// Returns whether a suspect is pinged directly just before its suspicion expires.
     pub(crate) fn has_last_call(&self) -> bool {
         self.native()
     }
 
-    /// Whether one that is dead or left to me is told so when it speaks.
-    pub(crate) fn tells_the_dead(&self, status: Status) -> bool {
+    /// Returns whether a ping or ack from a member with this status is answered with its tombstone.
+    pub(crate) fn replies_with_tombstone(&self, status: Status) -> bool {
         self.native() && !status.is_live()
     }
 }
@@ -81,16 +81,16 @@ mod tests {
     use super::*;
     use crate::Profile;
 
-    /// memberlist's `pushPullScale`: 33 members double the interval, 65 triple it, 129 make it four times, 1000 six, 10,000 ten.
+    /// memberlist's `pushPullScale` multiplies the interval by 2 at 33 members, 3 at 65, 4 at 129, 6 at 1,000 and 10 at 10,000.
     #[test]
     fn push_pull_scales_as_memberlist_does() {
-        let times = |n| Config::push_pull_every(n).as_secs() / 30;
-        assert_eq!([2, 32, 33, 64, 65, 129, 1000, 10_000].map(times), [1, 1, 2, 2, 3, 4, 6, 10]);
+        let multiplier = |n| Config::push_pull_every(n).as_secs() / 30;
+        assert_eq!([2, 32, 33, 64, 65, 129, 1000, 10_000].map(multiplier), [1, 1, 2, 2, 3, 4, 6, 10]);
     }
 
-    /// memberlist's `suspectNode`: multiplier 4 wants two confirmations, none among three members.
+    /// In memberlist's `suspectNode`, a multiplier of 4 requires two confirmations, and none in a cluster of three.
     #[test]
-    fn confirmations_of_both() {
+    fn confirmation_counts_of_both_dialects() {
         let k = |config: &Config| [2, 3, 4, 100].map(|n| config.confirmations(n));
         assert_eq!(k(&Config::memberlist(Profile::Lan)), [0, 0, 2, 2]);
         assert_eq!(k(&Config::of(Profile::Lan)), [0, 1, 2, 3]);

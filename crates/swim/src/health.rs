@@ -1,6 +1,6 @@
 use bruit_proto::Duration;
 
-/// Local health (Lifeguard section IV-A): how much this node trusts its own view of others, 0 at best.
+/// The local health score (Lifeguard section IV-A). Zero is healthy; higher scores suggest that the local node is at fault.
 #[derive(Debug)]
 pub(crate) struct Health {
     score: u8,
@@ -8,7 +8,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Scores stay below `limit`.
+    /// Creates a score of zero that always stays below `limit`.
     pub(crate) fn new(limit: u8) -> Health {
         Health { score: 0, limit: limit.max(1) }
     }
@@ -17,17 +17,17 @@ impl Health {
         self.score
     }
 
-    /// A failed probe, a missed nack, an accusation that had to be refuted, a pause.
-    pub(crate) fn worse(&mut self, by: u8) {
+    /// Raises the score after a failed probe, a missed nack, a refutation or a pause.
+    pub(crate) fn raise(&mut self, by: u8) {
         self.score = self.score.saturating_add(by).min(self.limit - 1);
     }
 
-    /// A probe that was answered.
-    pub(crate) fn better(&mut self) {
+    /// Lowers the score after a successful probe.
+    pub(crate) fn lower(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
-    /// LHA-Probe: intervals grow by the score plus one.
+    /// Multiplies an interval by the score plus one (Lifeguard's LHA-Probe).
     pub(crate) fn scale(&self, span: Duration) -> Duration {
         span * u32::from(self.score + 1)
     }
@@ -41,11 +41,11 @@ mod tests {
     #[test]
     fn saturates_and_scales() {
         let mut h = Health::new(8);
-        h.better();
+        h.lower();
         assert_eq!(h.score(), 0);
-        h.worse(3);
+        h.raise(3);
         assert_eq!(h.scale(Duration::from_secs(1)), Duration::from_secs(4));
-        h.worse(200);
+        h.raise(200);
         assert_eq!(h.score(), 7);
     }
 }

@@ -1,147 +1,156 @@
-//! How this node gets into a cluster, and stays in touch with those through whom it can.
+//! The joiner's side of a join, and the list of contacts to join through.
 //!
-//! A *round* asks a group of contacts: one at first, twice as many with each moment that passes without an answer, each once.
-//! Whoever answers first carries the join. Contacts that somebody names are a group of their own, and each is answered for:
-//! [`Event::Joined`] through one of them, or [`Event::JoinFailed`] for each. A node that is alone goes on with all contacts that
-//! it has, and those whom an earlier process knew, until somebody lets it in.
+//! A *round* tries each contact of a group once. It connects to one contact first, and doubles the number of new connections
+//! after every [`HEDGE_DELAY`] without an answer. The join runs on the first connection that opens.
+//!
+//! The contacts of one [`Swim::join`] call form a group that always gets a result: [`Event::Joined`] for one of them, or
+//! [`Event::JoinFailed`] for each. A node without live peers keeps retrying all contacts and restored members until it joins.
 
 use crate::member::is_far_ahead;
-use crate::sync::{HEDGE, SILENCE};
+use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
 use crate::{Event, Message, Swim, Timer};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Record, Rng, StreamId, StreamNews, Time, Why};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Contacts remembered of those that were named, and as many behind the names of seeds.
+/// The maximum number of explicit contacts retained. The same limit applies separately to resolved seeds.
 const MAX_SEEDS: usize = 64;
-/// Dials at once: 256 addresses that nobody answers at take eight times [`SILENCE`], 40 s.
-const MAX_DIALS: usize = 32;
-/// Dials at once when all contacts have been dialled and none has answered: TCP sends a lost first segment again after a second,
-/// and another dial need not wait for it.
-const DIALS_AGAIN: usize = 4;
-/// Groups that wait for their round.
-const MAX_WAITING: usize = 64;
-/// Sent on more often than this, a join begins anew.
-const MAX_HOPS: u32 = 16;
-/// The first pause after a join that failed, doubled up to the second.
-const RETRY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
+/// The maximum number of concurrent connection attempts. 256 unresponsive addresses take 8 x [`IDLE_TIMEOUT`] = 40 s.
+const MAX_ATTEMPTS: usize = 32;
+/// The limit on concurrent attempts up to which contacts are tried again once all have been tried without an answer. TCP
+/// retransmits a lost SYN only after a second, and a new attempt avoids that wait.
+const MAX_REPEAT_ATTEMPTS: usize = 4;
+/// The maximum number of contact groups queued for a round.
+const MAX_QUEUED_GROUPS: usize = 64;
+/// The number of redirects after which a round stops following them, so that the join starts over.
+const MAX_REDIRECTS: u32 = 16;
+/// The initial and the maximum backoff after a failed round. The backoff doubles with each failure.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
 /// After this many failed rounds, at least two seconds, the contacts count as unreachable. The network may come up late.
-const FIRST_ROUNDS: u32 = 4;
+const INITIAL_ROUNDS: u32 = 4;
 
-/// Contacts, and the round under way.
+/// The known contacts and the current join round.
 pub(crate) struct Join {
-    /// Contacts that somebody named, the newest first.
-    named: Vec<PeerId>,
-    /// What the names of seeds lead to now.
+    /// The contacts passed to [`Swim::join`], newest first.
+    explicit_contacts: Vec<PeerId>,
+    /// The contacts that the seed hostnames currently resolve to.
     seeds: Vec<PeerId>,
-    /// Groups that somebody waits for.
-    waiting: VecDeque<Vec<PeerId>>,
+    /// Groups passed to [`Swim::join`] whose round has not started yet.
+    queued: VecDeque<Vec<PeerId>>,
     round: Option<Box<Round>>,
-    /// The last round failed, and the next one begins by the timer.
-    pausing: bool,
+    /// Whether the last round failed and the next one waits for the retry timer.
+    backing_off: bool,
     failures: u32,
     pub(crate) joined: bool,
-    /// Contacts that were not asked for their view since the last join.
-    unasked: Vec<PeerId>,
+    /// Contacts whose view has not been compared with the local one since the last join.
+    unvisited: Vec<PeerId>,
 }
 
 bruit_kit::idle!(Join {
-    named: Vec::new(),
+    explicit_contacts: Vec::new(),
     seeds: Vec::new(),
-    waiting: VecDeque::new(),
+    queued: VecDeque::new(),
     round: None,
-    pausing: false,
+    backing_off: false,
     failures: 0,
     joined: false,
-    unasked: Vec::new(),
+    unvisited: Vec::new(),
 });
 
-/// A group of contacts that is asked.
+/// One attempt to join through a group of contacts.
 struct Round {
-    /// Somebody waits for the answer of each.
-    named: bool,
-    /// Nobody else was known when it began.
+    /// Whether the group came from [`Swim::join`], so that each failure must be reported.
+    explicit: bool,
+    /// Whether the local node had no live peers when the round began.
     alone: bool,
     since: Time,
-    /// Not dialled yet, the next one last.
-    left: Vec<PeerId>,
-    dials: Vec<Dial>,
-    /// How many more are dialled when another moment has passed.
-    more: usize,
-    /// The dial that was answered first.
-    carrier: Option<StreamId>,
-    /// Members in whose hands contacts put us.
-    sent_to: Vec<(PeerId, PeerId)>,
-    /// Contacts that did: they are of the cluster.
+    /// The contacts not tried yet. The last one is tried next.
+    untried: Vec<PeerId>,
+    attempts: Vec<Attempt>,
+    /// The number of attempts started at the last hedge timeout. It doubles at each one.
+    batch_size: usize,
+    /// The connection that opened first, on which the join runs.
+    active_stream: Option<StreamId>,
+    /// Redirect targets and retries, which are tried first. Each pair is the peer to connect to and the original contact.
+    retry_first: Vec<(PeerId, PeerId)>,
+    /// Contacts that answered `Busy`, and are therefore cluster members.
     busy: Vec<PeerId>,
-    hops: u32,
+    redirects: u32,
 }
 
-struct Dial {
+struct Attempt {
     stream: StreamId,
     to: PeerId,
-    /// The contact that is asked, here or where it sent us.
+    /// The original contact, which differs from `to` after a redirect.
     contact: PeerId,
 }
 
 impl Round {
     fn next(&mut self) -> Option<(PeerId, PeerId)> {
-        self.sent_to.pop().or_else(|| self.left.pop().map(|contact| (contact, contact)))
+        self.retry_first.pop().or_else(|| self.untried.pop().map(|contact| (contact, contact)))
     }
 }
 
 impl Round {
-    /// Whoever was dialled least is dialled again, if few are.
-    fn again(&mut self) {
-        let dials = &self.dials;
-        let times = |dial: &&Dial| dials.iter().filter(|other| other.to == dial.to).count();
-        if let Some(Dial { to, contact, .. }) = dials.iter().min_by_key(times).filter(|_| dials.len() < DIALS_AGAIN) {
-            self.sent_to.push((*to, *contact));
+    /// Queues another attempt to the peer with the fewest pending ones, unless [`MAX_REPEAT_ATTEMPTS`] are pending in total.
+    fn queue_repeat(&mut self) {
+        let attempts = &self.attempts;
+        let times = |attempt: &&Attempt| attempts.iter().filter(|other| other.to == attempt.to).count();
+        if let Some(Attempt { to, contact, .. }) =
+            attempts.iter().min_by_key(times).filter(|_| attempts.len() < MAX_REPEAT_ATTEMPTS)
+        {
+            self.retry_first.push((*to, *contact));
         }
     }
 
-    /// Whether another dial to the same one is under way.
-    fn dials(&self, to: PeerId) -> bool {
-        self.dials.iter().any(|dial| dial.to == to)
+    /// Returns whether a connection attempt to `to` is pending.
+    fn has_attempt_to(&self, to: PeerId) -> bool {
+        self.attempts.iter().any(|attempt| attempt.to == to)
     }
 }
 
 impl Join {
-    /// All contacts, each once.
+    /// Returns the explicit contacts and the seeds, without duplicates.
     fn contacts(&self) -> impl Iterator<Item = PeerId> {
-        self.named.iter().copied().chain(self.seeds.iter().copied().filter(|seed| !self.named.contains(seed)))
+        self.explicit_contacts
+            .iter()
+            .copied()
+            .chain(self.seeds.iter().copied().filter(|seed| !self.explicit_contacts.contains(seed)))
     }
 
-    pub(crate) fn some_seed(&self, rng: &mut Rng) -> Option<PeerId> {
+    pub(crate) fn random_contact(&self, rng: &mut Rng) -> Option<PeerId> {
         let count = self.contacts().count() as u32;
-        (count > 0).then(|| self.contacts().nth(rng.below(count) as usize).expect("counted"))
+        (count > 0).then(|| self.contacts().nth(rng.below(count) as usize).expect("the index is below the count"))
     }
 
-    pub(crate) fn has_unasked(&self) -> bool {
-        !self.unasked.is_empty()
+    pub(crate) fn has_unvisited(&self) -> bool {
+        !self.unvisited.is_empty()
     }
 
-    /// The next contact that was not asked since the last join. Nodes that start together find each other first and may be an
-    /// island; whom else the seeds know is found within seconds so.
-    pub(crate) fn next_unasked(&mut self) -> Option<PeerId> {
-        self.unasked.pop()
+    /// Takes the next contact that has not been pinged since the last join.
+    ///
+    /// Nodes that start together may join each other first and form a separate cluster. Pinging the other contacts merges it
+    /// with the rest within seconds.
+    pub(crate) fn next_unvisited(&mut self) -> Option<PeerId> {
+        self.unvisited.pop()
     }
 
-    /// A join that began less than a second ago may still bring more than this node knows.
-    pub(crate) fn is_young(&self, now: Time) -> bool {
+    /// Returns whether a round began less than a second ago, in which case the member table may be about to grow.
+    pub(crate) fn started_recently(&self, now: Time) -> bool {
         self.round.as_ref().is_some_and(|round| now.since(round.since) < Duration::from_secs(1))
     }
 
-    /// Whether somebody is being asked on this stream to let us in.
-    fn asks_on(&self, stream: StreamId) -> bool {
-        self.round.as_ref().is_some_and(|round| round.carrier == Some(stream))
+    /// Returns whether the current join runs on `stream`.
+    fn runs_on(&self, stream: StreamId) -> bool {
+        self.round.as_ref().is_some_and(|round| round.active_stream == Some(stream))
     }
 }
 
 impl Swim {
-    /// Joins through one of these contacts, which come from the node's book, before any other. [`Event::Joined`] names the one
-    /// that let us in, or [`Event::JoinFailed`] follows for each. They are remembered as seeds, and tried again as long as nobody
-    /// else is known.
+    /// Joins a cluster through one of `contacts`, which are ids from the node's address book. They take priority over seeds.
+    ///
+    /// The result is an [`Event::Joined`] that names the successful contact, or an [`Event::JoinFailed`] for each contact. The
+    /// contacts are retained as seeds and retried whenever the node has no live peers.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let leaving = self.is_leaving();
         let join = &mut self.active.join;
@@ -154,100 +163,101 @@ impl Swim {
         if group.is_empty() {
             return;
         }
-        if leaving || join.waiting.len() >= MAX_WAITING {
+        if leaving || join.queued.len() >= MAX_QUEUED_GROUPS {
             return group.into_iter().for_each(|contact| cx.notify(Event::JoinFailed { contact, why: Why::Refused }));
         }
-        join.named.retain(|old| !group.contains(old));
-        join.named.splice(..0, group.iter().copied());
-        join.named.truncate(MAX_SEEDS);
-        // Whoever asks for the same meanwhile hears the same answer.
-        if !join.waiting.contains(&group) {
-            join.waiting.push_back(group);
+        join.explicit_contacts.retain(|old| !group.contains(old));
+        join.explicit_contacts.splice(..0, group.iter().copied());
+        join.explicit_contacts.truncate(MAX_SEEDS);
+        // Concurrent calls with the same contacts share one round and its result.
+        if !join.queued.contains(&group) {
+            join.queued.push_back(group);
         }
-        self.give_way(cx);
+        self.cancel_automatic_round(cx);
         self.begin_round(cx);
     }
 
-    /// What the names of seeds lead to now, in place of what they led to before. Of a node that is alone they are asked at once;
-    /// else the new ones are asked for their view.
+    /// Replaces the contacts that the seed hostnames resolve to.
+    ///
+    /// If any are new, a node without live peers tries to join immediately. Any other node pings the new ones to compare views.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         let join = &mut self.active.join;
-        let now: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
-        let old = std::mem::replace(&mut join.seeds, now);
-        join.unasked.retain(|contact| join.named.contains(contact) || join.seeds.contains(contact));
+        let resolved: Vec<PeerId> = contacts.iter().take(MAX_SEEDS).copied().collect();
+        let old = std::mem::replace(&mut join.seeds, resolved);
+        join.unvisited.retain(|contact| join.explicit_contacts.contains(contact) || join.seeds.contains(contact));
         let new: Vec<PeerId> = join.seeds.iter().filter(|seed| !old.contains(seed)).copied().collect();
         if new.is_empty() {
             return;
         }
         if self.members.live_count() == 0 {
-            self.give_way(cx);
+            self.cancel_automatic_round(cx);
             self.begin_round(cx);
         } else {
-            self.active.join.unasked.extend(new);
+            self.active.join.unvisited.extend(new);
         }
     }
 
-    /// Whether the node is alone and still in its first rounds of joining, through its contacts or the members of an earlier process.
+    /// Returns whether the node has no live peers and is in its first join rounds, through contacts or restored members.
     pub fn is_joining(&self) -> bool {
         let join = &self.active.join;
-        self.members.live_count() == 0 && join.failures < FIRST_ROUNDS && (join.round.is_some() || join.pausing)
+        self.members.live_count() == 0 && join.failures < INITIAL_ROUNDS && (join.round.is_some() || join.backing_off)
     }
 
-    /// Everybody else is gone: the way back leads through the seeds, one of which may be there again.
+    /// Starts a join round if the node has lost all its peers, since a seed may be reachable again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
-        if self.members.live_count() == 0 && self.active.join.joined && !self.active.join.pausing {
+        if self.members.live_count() == 0 && self.active.join.joined && !self.active.join.backing_off {
             self.begin_round(cx);
         }
     }
 
-    /// A round that nobody waits for and that nobody has answered ends: there is something better to ask.
-    fn give_way(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(round) = self.active.join.round.take_if(|round| !round.named && round.carrier.is_none()) {
-            round.dials.iter().for_each(|dial| cx.close(dial.stream));
+    /// Cancels an automatic round that has no open connection yet, so that newer contacts can be tried instead.
+    fn cancel_automatic_round(&mut self, cx: &mut Context<'_, Self>) {
+        if let Some(round) = self.active.join.round.take_if(|round| !round.explicit && round.active_stream.is_none()) {
+            round.attempts.iter().for_each(|attempt| cx.close(attempt.stream));
         }
     }
 
-    /// Asks the next group that somebody waits for; whoever is alone asks everybody.
+    /// Starts a round for the next queued group. If there is none, a node without live peers tries every known contact.
     pub(crate) fn begin_round(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() || self.active.join.round.is_some() {
             return;
         }
         let alone = self.members.live_count() == 0;
-        let group = self.active.join.waiting.pop_front();
-        let named = group.is_some();
-        let mut left = match group {
+        let group = self.active.join.queued.pop_front();
+        let explicit = group.is_some();
+        let mut untried = match group {
             Some(group) => group,
-            None if alone => self.whoever(),
+            None if alone => self.all_contacts(),
             None => return,
         };
-        if left.is_empty() {
+        if untried.is_empty() {
             return;
         }
-        // Those who start together begin at different ones.
-        let first = cx.rng.below(left.len() as u32) as usize;
-        left.rotate_left(first);
-        self.active.join.pausing = false;
+        // Start at a random contact, to spread the load of nodes that start together.
+        let first = cx.rng.below(untried.len() as u32) as usize;
+        untried.rotate_left(first);
+        self.active.join.backing_off = false;
         self.active.join.round = Some(Box::new(Round {
-            named,
+            explicit,
             alone,
             since: cx.now,
-            left,
-            dials: Vec::new(),
-            more: 1,
-            carrier: None,
-            sent_to: Vec::new(),
+            untried,
+            attempts: Vec::new(),
+            batch_size: 1,
+            active_stream: None,
+            retry_first: Vec::new(),
             busy: Vec::new(),
-            hops: 0,
+            redirects: 0,
         }));
-        self.dial(cx, 1);
+        self.connect(cx, 1);
     }
 
-    /// Contacts and those whom an earlier process knew, in turn.
-    fn whoever(&self) -> Vec<PeerId> {
-        let (mut contacts, mut recalled) = (self.active.join.contacts(), self.recalled().map(crate::Member::id));
+    /// Returns the contacts and the restored members, interleaved.
+    fn all_contacts(&self) -> Vec<PeerId> {
+        let (mut contacts, mut restored) = (self.active.join.contacts(), self.restored().map(crate::Member::id));
         let mut all = Vec::new();
         loop {
-            let pair = (contacts.next(), recalled.next());
+            let pair = (contacts.next(), restored.next());
             all.extend(pair.0.into_iter().chain(pair.1));
             if pair == (None, None) {
                 return all;
@@ -255,148 +265,151 @@ impl Swim {
         }
     }
 
-    /// Dials so many more.
-    fn dial(&mut self, cx: &mut Context<'_, Self>, count: usize) {
+    /// Starts up to `count` more connection attempts.
+    fn connect(&mut self, cx: &mut Context<'_, Self>, count: usize) {
         let Some(round) = &mut self.active.join.round else { return };
-        for _ in 0..count.min(MAX_DIALS.saturating_sub(round.dials.len())) {
+        for _ in 0..count.min(MAX_ATTEMPTS.saturating_sub(round.attempts.len())) {
             let Some((to, contact)) = round.next() else { break };
-            let stream = cx.open(to, Class::Bulk, SILENCE);
+            let stream = cx.open(to, Class::Bulk, IDLE_TIMEOUT);
             cx.label(stream, "join");
-            round.dials.push(Dial { stream, to, contact });
+            round.attempts.push(Attempt { stream, to, contact });
         }
-        cx.set(Timer::Join, HEDGE);
+        cx.set(Timer::Join, HEDGE_DELAY);
     }
 
-    /// Dials are slow, or it is time to try again.
-    pub(crate) fn go_on_joining(&mut self, cx: &mut Context<'_, Self>) {
+    /// Hedges slow connection attempts with further ones, or starts the next round after a backoff.
+    pub(crate) fn on_join_timer(&mut self, cx: &mut Context<'_, Self>) {
         match &mut self.active.join.round {
-            Some(round) if round.carrier.is_none() => {
-                round.more = (round.more * 2).min(MAX_DIALS);
-                let more = round.more;
-                if round.left.is_empty() && round.sent_to.is_empty() {
-                    round.again();
+            Some(round) if round.active_stream.is_none() => {
+                round.batch_size = (round.batch_size * 2).min(MAX_ATTEMPTS);
+                let batch_size = round.batch_size;
+                if round.untried.is_empty() && round.retry_first.is_empty() {
+                    round.queue_repeat();
                 }
-                if !round.left.is_empty() || !round.sent_to.is_empty() {
-                    self.dial(cx, more);
+                if !round.untried.is_empty() || !round.retry_first.is_empty() {
+                    self.connect(cx, batch_size);
                 }
             }
             Some(_) => {}
             None => {
-                self.active.join.pausing = false;
+                self.active.join.backing_off = false;
                 self.begin_round(cx);
             }
         }
     }
 
-    pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
+    pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
         if self.active.join.round.is_none() {
             return;
         }
         if self.is_leaving() {
-            return self.give_up_joining(cx);
+            return self.cancel_round(cx);
         }
         let Some(round) = &mut self.active.join.round else { return };
-        let Some(i) = round.dials.iter().position(|dial| dial.stream == stream) else { return };
-        match what {
-            StreamNews::Opened if round.carrier.is_some() => {
-                // Another was faster; this one is asked if that comes to nothing.
-                let Dial { to, contact, .. } = round.dials.swap_remove(i);
-                if !round.dials(to) {
-                    round.sent_to.push((to, contact));
+        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else { return };
+        match event {
+            StreamNews::Opened if round.active_stream.is_some() => {
+                // Another connection opened first. Keep this peer as a fallback in case that join fails.
+                let Attempt { to, contact, .. } = round.attempts.swap_remove(i);
+                if !round.has_attempt_to(to) {
+                    round.retry_first.push((to, contact));
                 }
                 cx.close(stream);
             }
             StreamNews::Opened => {
-                round.carrier = Some(stream);
+                round.active_stream = Some(stream);
                 cx.cancel(Timer::Join);
-                if self.talk_on(stream) {
-                    self.asks_on(stream);
-                    self.ask_to_join(cx, stream);
+                if self.open_session(stream) {
+                    self.set_initiated(stream);
+                    self.send_join(cx, stream);
                 }
             }
             StreamNews::Closed(why) => {
-                let Dial { contact, .. } = round.dials.swap_remove(i);
-                let carried = round.carrier.take_if(|carrier| *carrier == stream).is_some();
-                self.not_let_in(cx, contact, why, carried);
+                let Attempt { contact, .. } = round.attempts.swap_remove(i);
+                let was_active = round.active_stream.take_if(|active_stream| *active_stream == stream).is_some();
+                self.on_attempt_failed(cx, contact, why, was_active);
             }
         }
     }
 
-    fn ask_to_join(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+    fn send_join(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         let me = self.me();
         let message = Message::Join { incarnation: me.incarnation, record: me.record.clone() };
-        self.say(cx, stream, message);
+        self.enqueue(cx, stream, message);
     }
 
-    /// A dial came to nothing: on to the next, or to the end of the round.
-    fn not_let_in(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: Why, carried: bool) {
+    /// Handles a failed attempt: tries the next contact, or ends the round. `was_active` is whether the join ran on it.
+    fn on_attempt_failed(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: Why, was_active: bool) {
         let Some(round) = &mut self.active.join.round else { return };
-        if !carried && round.dials.iter().any(|dial| dial.contact == contact) {
-            return; // another dial to it may be answered
+        if !was_active && round.attempts.iter().any(|attempt| attempt.contact == contact) {
+            return; // another attempt for this contact may still succeed
         }
-        let over = round.carrier.is_none() && round.dials.is_empty() && round.left.is_empty() && round.sent_to.is_empty();
-        // Who was asked has told others of us before it broke off, and they let us in.
-        if carried && round.alone && self.members.live_count() > 0 {
-            return self.let_in(cx, contact);
+        let exhausted = round.active_stream.is_none()
+            && round.attempts.is_empty()
+            && round.untried.is_empty()
+            && round.retry_first.is_empty();
+        // The contact gossiped the local node's record before the stream broke, so other members completed the join.
+        if was_active && round.alone && self.members.live_count() > 0 {
+            return self.complete_join(cx, contact);
         }
-        if !round.busy.contains(&contact) && (round.named || over) {
-            // It closed without a word of why.
+        if !round.busy.contains(&contact) && (round.explicit || exhausted) {
+            // A clean close without a completed join counts as a refusal.
             let why = if why == Why::Done { Why::Refused } else { why };
             cx.notify(Event::JoinFailed { contact, why });
         }
-        if over {
+        if exhausted {
             self.end_round(cx);
-        } else if round.carrier.is_none() {
-            self.dial(cx, 1);
+        } else if round.active_stream.is_none() {
+            self.connect(cx, 1);
         }
     }
 
-    /// All were asked, and nobody has let us in.
+    /// Ends a round in which no contact completed the join, and schedules the next round.
     fn end_round(&mut self, cx: &mut Context<'_, Self>) {
         let Some(round) = self.active.join.round.take() else { return };
         if let Some(contact) = round.busy.first() {
-            // It is of the cluster, and so are we; or it has too many to serve, and is asked again.
+            // A busy contact is a cluster member. With live peers the join has succeeded; otherwise the contact is retried.
             if self.members.live_count() > 0 {
-                return self.let_in(cx, *contact);
+                return self.complete_join(cx, *contact);
             }
-            if round.named {
-                self.active.join.waiting.push_back(round.busy);
+            if round.explicit {
+                self.active.join.queued.push_back(round.busy);
             }
-        } else if !self.active.join.waiting.is_empty() {
+        } else if !self.active.join.queued.is_empty() {
             return self.begin_round(cx);
         }
         let join = &mut self.active.join;
-        let pause = (RETRY.0 * 2u32.saturating_pow(join.failures.min(8))).min(RETRY.1);
+        let backoff = (RETRY_BACKOFF.0 * 2u32.saturating_pow(join.failures.min(8))).min(RETRY_BACKOFF.1);
         join.failures += 1;
-        join.pausing = true;
-        let pause = cx.rng.between(pause / 2, pause);
-        cx.set(Timer::Join, pause);
+        join.backing_off = true;
+        let backoff = cx.rng.between(backoff / 2, backoff);
+        cx.set(Timer::Join, backoff);
     }
 
-    /// My name is known: announce above it.
+    /// Handles `Above`: the cluster has the local name at `incarnation`, so the join is repeated with a higher one.
     pub(crate) fn on_above(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64) {
-        let Some(stream) = from.path.stream().filter(|s| self.is_asking_on(*s)) else { return };
+        let Some(stream) = from.path.stream().filter(|s| self.is_initiated(*s)) else { return };
         if is_far_ahead(incarnation, self.me().incarnation) && self.active.join.joined {
             return cx.reject(from, "incarnation far ahead");
         }
         let Some(next) = incarnation.checked_add(1) else { return cx.reject(from, "incarnation far ahead") };
         let me = self.id();
         self.members.update(me, |m| m.incarnation = m.incarnation.max(next));
-        self.ask_to_join(cx, stream);
+        self.send_join(cx, stream);
     }
 
     pub(crate) fn on_taken(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        if from.path.stream().is_some_and(|stream| self.active.join.asks_on(stream)) {
-            self.give_up_joining(cx);
+        if from.path.stream().is_some_and(|stream| self.active.join.runs_on(stream)) {
+            self.cancel_round(cx);
             self.lose_name(cx);
         }
     }
 
-    /// Too many ask there: ask this member instead.
+    /// Handles `Busy`: closes the stream and, during a join, queues the member that the contact redirects to.
     pub(crate) fn on_busy(&mut self, cx: &mut Context<'_, Self>, from: Origin, ask: Option<Arc<Record>>) {
         let Some(stream) = from.path.stream() else { return };
         cx.close(stream);
-        if !self.active.join.asks_on(stream) {
+        if !self.active.join.runs_on(stream) {
             return;
         }
         let record = ask.filter(|record| record.id() != self.id());
@@ -404,42 +417,44 @@ impl Swim {
             cx.know(record.id(), Some(record));
         }
         let Some(round) = &mut self.active.join.round else { return };
-        let Some(contact) = round.dials.iter().find(|dial| dial.stream == stream).map(|dial| dial.contact) else { return };
+        let Some(contact) = round.attempts.iter().find(|attempt| attempt.stream == stream).map(|attempt| attempt.contact) else {
+            return;
+        };
         if !round.busy.contains(&contact) {
             round.busy.push(contact);
         }
-        round.hops += 1;
-        round.sent_to.extend(record.filter(|_| round.hops < MAX_HOPS).map(|record| (record.id(), contact)));
+        round.redirects += 1;
+        round.retry_first.extend(record.filter(|_| round.redirects < MAX_REDIRECTS).map(|record| (record.id(), contact)));
     }
 
-    /// The first full sync is done.
+    /// Completes the join when the full sync on its stream has finished.
     pub(crate) fn join_done(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if !self.active.join.asks_on(stream) {
+        if !self.active.join.runs_on(stream) {
             return;
         }
         let Some(round) = &mut self.active.join.round else { return };
-        // What else is to be said there goes on.
-        let Some(i) = round.dials.iter().position(|dial| dial.stream == stream) else { return };
-        let contact = round.dials.swap_remove(i).contact;
-        self.let_in(cx, contact);
+        // Remove the attempt so that its stream stays open for the rest of the sync.
+        let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else { return };
+        let contact = round.attempts.swap_remove(i).contact;
+        self.complete_join(cx, contact);
     }
 
-    /// This node is in the cluster: a contact let it in, or others to whom it led.
-    fn let_in(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
-        self.give_up_joining(cx);
+    /// Completes a join through `contact`, or through a member that it led to.
+    fn complete_join(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
+        self.cancel_round(cx);
         let join = &mut self.active.join;
-        (join.failures, join.pausing, join.joined) = (0, false, true);
-        join.unasked = join.contacts().filter(|other| *other != contact).collect();
+        (join.failures, join.backing_off, join.joined) = (0, false, true);
+        join.unvisited = join.contacts().filter(|other| *other != contact).collect();
         cx.notify(Event::Joined { contact });
         self.flush(cx);
         self.begin_settling(cx);
         self.begin_round(cx);
     }
 
-    /// The round is over, whoever might still answer.
-    fn give_up_joining(&mut self, cx: &mut Context<'_, Self>) {
+    /// Ends the current round and closes its pending connections.
+    fn cancel_round(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(round) = self.active.join.round.take() {
-            round.dials.iter().for_each(|dial| cx.close(dial.stream));
+            round.attempts.iter().for_each(|attempt| cx.close(attempt.stream));
         }
         cx.cancel(Timer::Join);
     }

@@ -2,31 +2,34 @@ use crate::member::Status;
 use crate::{Event, Message, Refused, Swim, Timer, Update, pick_live, suspicion_timeout};
 use bruit_proto::{Context, Duration, Origin, PeerId, StreamId, Time};
 
-/// A goodbye under way.
+/// The state of a graceful leave.
 pub(crate) struct Leave {
-    until: Time,
-    /// The number of all its pings, so that an answer counts however often it was asked for meanwhile.
+    deadline: Time,
+    /// The sequence number shared by all pings of the leave, so that an ack counts even after the ping was repeated.
     seq: u32,
-    /// Who was pinged and has not answered.
-    told: Vec<PeerId>,
-    /// Answers. A member may give several, so that one that has just crashed does not hold up a small cluster.
-    heard: u32,
-    over: bool,
-    /// The name goes too: not so where another process keeps it.
-    goodbye: bool,
+    /// Members that were pinged and have not acknowledged.
+    unacked: Vec<PeerId>,
+    /// The number of acks. One member may contribute several, so that a recent crash does not stall a leave in a small cluster.
+    acks: u32,
+    finished: bool,
+    /// Whether to publish a `Left` update. `false` after losing a name conflict, because the other process keeps the name.
+    announce_leave: bool,
 }
 
-/// As many acknowledgements as this make a goodbye safe: they relay it at once.
-const ENOUGH: u32 = 3;
-/// How often it is said again to others.
-const AGAIN: Duration = Duration::from_millis(100);
-/// At most this many are asked to acknowledge; past it only time ends the leave.
-const MAX_TOLD: usize = 64;
-/// Goodbyes that one who comes back is told of by one member, the latest: 256 of 30 bytes are seven packets.
-const MAX_RETOLD: usize = 256;
+/// The number of acks that complete a leave. Each receiver relays the update immediately.
+const REQUIRED_ACKS: u32 = 3;
+/// The interval at which the leave is sent again, to other members if possible.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of unacknowledged members from which no new ones are required, so that pings may be repeated.
+const MAX_UNACKED: usize = 64;
+/// The maximum number of recent leaves that one node sends to a returning member: 256 updates of 30 bytes fill seven packets.
+const MAX_RESENT_LEAVES: usize = 256;
 
 impl Swim {
-    /// Says goodbye to the cluster; [`Event::Gone`] follows once some members have it, or in time. Idempotent.
+    /// Leaves the cluster gracefully. Idempotent.
+    ///
+    /// [`Event::Gone`] follows after three acks (fewer in a smaller cluster), or at the latest after
+    /// [`Config::leave_within`](crate::Config::leave_within).
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() {
             return;
@@ -34,21 +37,22 @@ impl Swim {
         self.stop(cx, true);
         let (peer, clock) = (self.id(), self.active.clock.tick());
         self.members.update(peer, |m| m.intent = clock);
-        self.forget_news(peer);
-        self.go_on_leaving(cx);
+        self.cancel_broadcast(peer);
+        self.send_leave(cx);
     }
 
-    /// No more probing, refuting or joining: what is left is to say so.
-    pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>, goodbye: bool) {
+    /// Marks the local node as left and stops probing, refuting and joining. `announce_leave` enables the `Left` update.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>, announce_leave: bool) {
         let me = self.id();
         self.members.update(me, |m| {
             m.status = Status::Left;
             m.since = cx.now;
         });
-        // Neighbours of a partial view were told by whoever knows them: that and what was said last is to leave before the process ends.
-        let within = if self.is_partial() { AGAIN } else { self.config.leave_within };
+        // Under partial membership the overlay protocol notifies the neighbours. Wait only for its last packets to be sent.
+        let timeout = if self.is_partial() { RETRY_INTERVAL } else { self.config.leave_within };
         let seq = self.next_seq();
-        self.active.leave = Some(Leave { until: cx.now + within, seq, told: vec![], heard: 0, over: false, goodbye });
+        self.active.leave =
+            Some(Leave { deadline: cx.now + timeout, seq, unacked: vec![], acks: 0, finished: false, announce_leave });
         self.restart_probing(cx);
         for timer in [Timer::Probe, Timer::Suspicion, Timer::Join, Timer::Settle] {
             cx.cancel(timer);
@@ -56,88 +60,94 @@ impl Swim {
         self.flush(cx);
     }
 
-    pub(crate) fn go_on_leaving(&mut self, cx: &mut Context<'_, Self>) {
-        let enough = if self.is_partial() { ENOUGH } else { ENOUGH.min(self.members.live_count()) };
+    pub(crate) fn send_leave(&mut self, cx: &mut Context<'_, Self>) {
+        let required = if self.is_partial() { REQUIRED_ACKS } else { REQUIRED_ACKS.min(self.members.live_count()) };
         let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
-        if leave.over || leave.heard >= enough || cx.now >= leave.until {
-            return self.gone(cx);
+        if leave.finished || leave.acks >= required || cx.now >= leave.deadline {
+            return self.finish_leave(cx);
         }
-        let again = leave.told.len() >= (self.members.live_count() as usize).min(MAX_TOLD);
-        for peer in pick_live(&self.members, cx.rng, ENOUGH, |peer| !again && leave.told.contains(&peer)) {
+        let allow_repeats = leave.unacked.len() >= (self.members.live_count() as usize).min(MAX_UNACKED);
+        for peer in pick_live(&self.members, cx.rng, REQUIRED_ACKS, |peer| !allow_repeats && leave.unacked.contains(&peer)) {
             cx.send(peer, Message::Ping { seq: leave.seq, digest: self.members.digest() });
-            if !leave.told.contains(&peer) {
-                leave.told.push(peer);
+            if !leave.unacked.contains(&peer) {
+                leave.unacked.push(peer);
             }
         }
-        cx.set(Timer::Leave, AGAIN);
+        cx.set(Timer::Leave, RETRY_INTERVAL);
     }
 
-    /// Every datagram of one that has left carries its goodbye, or it would speak for a living one (`fill`); on a stream it
-    /// is said here.
-    pub(crate) fn say_goodbye(&self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if let Some(goodbye) = self.goodbye() {
-            let _ = cx.write(stream, Message::Update(goodbye));
+    /// Writes the local node's `Left` update to a stream, if it has left.
+    ///
+    /// Everything that a left node sends must carry this update, or it would be taken as a sign of life. `fill` adds it to
+    /// datagrams.
+    pub(crate) fn write_leave_update(&self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        if let Some(leave_update) = self.leave_update() {
+            let _ = cx.write(stream, Message::Update(leave_update));
         }
     }
 
-    /// What one that has left says of itself.
-    pub(crate) fn goodbye(&self) -> Option<Update> {
-        self.active.leave.as_ref().filter(|leave| leave.goodbye).map(|_| self.tombstone(self.me()))
+    /// Returns the local node's `Left` update, if it is leaving gracefully.
+    pub(crate) fn leave_update(&self) -> Option<Update> {
+        self.active.leave.as_ref().filter(|leave| leave.announce_leave).map(|_| self.tombstone(self.me()))
     }
 
-    /// Somebody acknowledges what came with a goodbye.
-    pub(crate) fn left_word_arrived(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
+    /// Counts an ack towards the leave, if it answers one of the leave's pings.
+    pub(crate) fn on_leave_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
         let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
-        let before = leave.told.len();
-        leave.told.retain(|t| (*t, leave.seq) != (peer, seq));
-        if leave.told.len() < before {
-            leave.heard += 1;
-            if leave.heard >= ENOUGH.min(self.members.live_count()) {
-                self.gone(cx);
+        let before = leave.unacked.len();
+        leave.unacked.retain(|t| (*t, leave.seq) != (peer, seq));
+        if leave.unacked.len() < before {
+            leave.acks += 1;
+            if leave.acks >= REQUIRED_ACKS.min(self.members.live_count()) {
+                self.finish_leave(cx);
             }
         }
     }
 
-    /// A member that was dead to this node is back, as this node was dead to it: the goodbyes that came meanwhile it may have
-    /// missed, and views of the live do not show that. It is told, and so are those who come back after it.
-    pub(crate) fn tell_who_left_since(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, dead: Time) {
+    /// Sends `peer`, which was declared dead at `dead_since` and has returned, the leaves that it may have missed.
+    ///
+    /// Digests cover only live members, so a sync would not reveal them. The updates are also broadcast again, for members that
+    /// return later.
+    pub(crate) fn resend_leaves_since(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, dead_since: Time) {
         if !self.native() {
             return;
         }
-        // Silence began before the verdict: a probe at the worst health, then the longest suspicion.
-        let verdict = self.paced(suspicion_timeout(&self.config, self.members.count(), 0));
-        let since = dead - (self.config.probe_every * u32::from(self.config.health_limit) + verdict);
-        let mut left: Vec<_> = self.members.gone_ones().filter(|m| m.status == Status::Left && m.since >= since).collect();
+        // The outage began earlier, by up to one probe period at the worst health plus the longest suspicion timeout.
+        let max_suspicion = self.paced(suspicion_timeout(&self.config, self.members.count(), 0));
+        let since = dead_since - (self.config.probe_every * u32::from(self.config.health_limit) + max_suspicion);
+        let mut left: Vec<_> = self.members.tombstones().filter(|m| m.status == Status::Left && m.since >= since).collect();
         left.sort_unstable_by_key(|m| (std::cmp::Reverse(m.since), m.id()));
-        let tombstones: Vec<Update> = left.into_iter().take(MAX_RETOLD).map(|m| self.tombstone(m)).collect();
+        let tombstones: Vec<Update> = left.into_iter().take(MAX_RESENT_LEAVES).map(|m| self.tombstone(m)).collect();
         for tombstone in tombstones {
             cx.send(peer, Message::Update(tombstone.clone()));
-            if !self.tells(tombstone.about()) {
+            if !self.is_broadcasting(tombstone.about()) {
                 self.broadcast(cx, tombstone, Some(peer));
             }
         }
     }
 
-    /// Somebody accuses one that left, and would call it dead for ever: it is told. Whether that was so.
-    pub(crate) fn insists_on_goodbye(&self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64) -> bool {
+    /// Answers an accusation of a member that has left with its tombstone, so that the accuser does not list it as dead
+    /// permanently. Returns whether it did.
+    pub(crate) fn reply_if_left(&self, cx: &mut Context<'_, Self>, from: Origin, peer: PeerId, incarnation: u64) -> bool {
         let held = self.members.get(peer).filter(|m| m.status == Status::Left && m.incarnation >= incarnation);
         let Some(held) = held.filter(|_| self.native()) else { return false };
         cx.reply(from.path, Message::Update(self.tombstone(held)));
         true
     }
 
-    fn gone(&mut self, cx: &mut Context<'_, Self>) {
+    fn finish_leave(&mut self, cx: &mut Context<'_, Self>) {
         let Some(leave) = self.active.get_mut().and_then(|active| active.leave.as_mut()) else { return };
         cx.cancel(Timer::Leave);
-        if !std::mem::replace(&mut leave.over, true) {
+        if !std::mem::replace(&mut leave.finished, true) {
             cx.notify(Event::Gone);
         }
     }
 
-    /// Declares a member left that cannot say so itself; `prune` forgets it as well. One that is alive refutes.
+    /// Marks another member as left on its behalf. With `prune`, also removes it from the member list. A member that is still
+    /// alive refutes this.
     ///
     /// # Errors
-    /// [`Refused::Unknown`] if nobody has this name, [`Refused::Leaving`] after a leave.
+    /// [`Refused::Unknown`] if no other member has this name; [`Refused::Leaving`] if the local node has begun to leave.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), Refused> {
         if self.is_leaving() {
             return Err(Refused::Leaving);
@@ -145,10 +155,10 @@ impl Swim {
         let peer = PeerId::named(name);
         let known = self.member(peer).filter(|m| m.record.name() == name && peer != self.id());
         let incarnation = known.ok_or_else(|| Refused::Unknown(name.into()))?.incarnation;
-        self.admit_recalled(peer);
+        self.promote_restored(peer);
         let clock = self.active.clock.tick();
-        self.depart(cx, None, peer, incarnation, (clock, prune));
-        self.remember_change(peer);
+        self.mark_left(cx, None, peer, incarnation, (clock, prune));
+        self.note_recent_change(peer);
         self.broadcast(cx, Update::Left { peer, incarnation, clock, prune }, None);
         Ok(())
     }

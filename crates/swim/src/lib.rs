@@ -5,32 +5,39 @@
 //! * Dadgar, Phillips, Currey: *Lifeguard*, 2017. Local health, suspicion that shrinks with each confirmation, the
 //!   buddy system.
 //!
-//! What is ours, where the papers leave holes that production falls into:
+//! This implementation adds the following, for production problems that the papers leave open:
 //!
-//! * **Digest and delta.** Every ping and ack carries four bytes of digest of the sender's live view. Equal views cost
-//!   nothing more; a mismatch that lasts starts a delta sync, in which only what differs travels (`sync`).
-//! * **Accusers count.** A helper's nack accuses, accusers travel with the suspicion, and just before it ends the
-//!   accused gets a last call (`suspicion`).
-//! * **Whoever is wrong about its own life is told.** An accused answers its accuser directly; one that is dead or
-//!   left to me and speaks is told so.
-//! * **Partitions heal by themselves**, whatever their length: some dead member is contacted every two periods, seeds
-//!   every minute (`maintenance`).
-//! * **Timeouts follow round trips.** On a congested network the whole protocol slows down instead of adding traffic (`pacing`).
-//! * **Admission.** A seed serves a bounded number of full syncs and sends the rest on (`admission`).
+//! * **Digests and delta sync.** Every ping and ack carries a four-byte digest of the sender's live members. Equal views cost
+//!   nothing more. A persistent mismatch starts a delta sync, which transfers only the differences (`sync`).
+//! * **Faster confirmation.** A helper's nack confirms a suspicion, and suspect updates carry their accusers. Just before a
+//!   suspicion expires, the suspect is pinged directly: the *last call* (`suspicion`).
+//! * **Direct refutation.** A suspect replies directly to its accuser. A member that is listed as dead or left and still sends
+//!   pings receives its own tombstone, so that it can refute it.
+//! * **Automatic partition healing**, however long the partition lasted. A random dead member is pinged every two periods, and a
+//!   seed every minute (`maintenance`).
+//! * **Adaptive timeouts.** On a congested network the whole protocol slows down instead of adding traffic (`pacing`).
+//! * **Admission control.** A seed serves a bounded number of full syncs and redirects the other joiners (`admission`).
+//! * **Restart without seeds.** With persistence, a node rejoins through the members that it stored (`persistence`).
 //!
-//! * **A restart needs no seeds**: with a disk, those whom it knew are asked (`persistence`).
-//!
-//! How the files divide it: `members` is the table, `member` the override order; `updates` merges what is said about
-//! members; `probe` and `suspicion` find failures, and `suspicion_log` keeps why; `broadcast_queue` disseminates; `sync`, `join`
-//! and `admission` hold sessions; `leave` says goodbye; `active_state` is what a quiet node has none of; `maintenance` looks after
-//! the dead, the seeds and the clock; `reachability` detects blocked UDP and a wrong advertised address;
-//! `dialect` lists what memberlist does otherwise.
+//! | modules | purpose |
+//! |---|---|
+//! | `members`, `member` | the member table, and the precedence of statuses |
+//! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
+//! | `probe`, `suspicion`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
+//! | `leave` | graceful and forced leave |
+//! | `maintenance` | periodic work: reconnecting, seeds, tombstone expiry, and recovery from long pauses |
+//! | `reachability` | detection of blocked UDP and of a wrong advertised address |
+//! | `partial_view`, `duplicate_name` | operation under partial membership |
+//! | `active_state` | state that an idle node does not allocate |
+//! | `dialect` | the differences from memberlist |
 
 mod active_state;
 mod admission;
 mod broadcast_queue;
 mod config;
 mod counters;
+mod deprecated;
 mod dialect;
 mod duplicate_name;
 mod health;
@@ -55,12 +62,14 @@ mod wire;
 
 pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
-pub use member::{Member, Status, beats};
-pub use members::Base;
+#[allow(deprecated)]
+pub use deprecated::*;
+pub use member::{Member, Status, supersedes};
+pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
-pub use suspicion_log::{Case, End, Ended, Step, Tried};
+pub use suspicion_log::{ProbeAction, ProbeStep, SuspicionEnd, SuspicionOutcome, SuspicionRecord};
 pub use user_ping::MAX_PINGS;
 
 use bruit_kit::Lazy;
@@ -72,103 +81,103 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The names of SWIM's timers. Their order is the order in which they run when due together.
+/// SWIM's timers. Timers that are due at the same time fire in declaration order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// News waits to be told.
+    /// The next gossip round is due.
     News,
-    /// A direct ping was not answered: ask helpers.
+    /// A direct ping has timed out, so indirect pings are due.
     Indirect,
-    /// A period begins.
+    /// The next protocol period begins.
     Probe,
-    /// A member that was pinged for somebody did not answer.
+    /// A ping relayed for another member has timed out, so a nack is due.
     Relay,
-    /// A suspicion comes to its last call or its end.
+    /// A suspicion is due for a last call or has expired.
     Suspicion,
-    /// A dial is slow, or a join is to be tried again.
+    /// A connection attempt is slow, or a failed join is due for a retry.
     Join,
-    /// Joiners wait to be served.
+    /// Queued joiners are due to be served or broadcast.
     Admission,
-    /// A claimed name's holder has not answered.
+    /// The holder of a claimed name has not answered a check.
     Claim,
-    /// Freshly joined: compare with somebody again.
+    /// A newly joined node is due to compare its view with another random member.
     Settle,
-    /// A leave is to be said again, or has lasted long enough.
+    /// A graceful leave is due to be sent again or has timed out.
     Leave,
-    /// A member that the user pinged has not answered.
+    /// A ping requested with [`Swim::ping`] has timed out.
     Ping,
 }
 
-/// What SWIM tells its composer.
+/// A notification from SWIM to the enclosing stack or driver.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A member came, went or changed; [`Peers`] already shows it.
+    /// A member joined, failed, left or changed its record. [`Peers`] already reflects the change.
     Peer {
-        /// Who.
+        /// The member that changed.
         peer: PeerId,
-        /// What happened.
+        /// The kind of change.
         change: Change,
     },
-    /// A member is suspected, by this node or by word of others.
+    /// A member became suspect, after a local probe or an update from a peer.
     Suspected {
-        /// Who.
+        /// The suspected member.
         peer: PeerId,
-        /// Who says so first.
+        /// The first accuser.
         by: PeerId,
     },
-    /// A suspected member turned out to be alive.
+    /// A suspected member refuted the suspicion.
     Refuted {
-        /// Who.
+        /// The member that is alive again.
         peer: PeerId,
     },
-    /// A join reached the cluster: the first full sync is done.
+    /// A join succeeded: the first full sync is complete.
     Joined {
-        /// The contact through which.
+        /// The contact through which the node joined.
         contact: PeerId,
     },
-    /// A contact could not be reached or did not answer in time. It will be tried again while nobody else is known.
+    /// A contact was unreachable or timed out. It is retried as long as the node has no live peers.
     JoinFailed {
-        /// Which.
+        /// The contact that failed.
         contact: PeerId,
-        /// Why.
+        /// The reason for the failure.
         why: Why,
     },
-    /// A member that was pinged by [`Swim::ping`] answered, after so long, or did not.
+    /// A ping requested with [`Swim::ping`] was answered or timed out.
     Pinged {
-        /// Who.
+        /// The pinged member.
         peer: PeerId,
-        /// Which ping.
+        /// The sequence number that [`Swim::ping`] returned.
         seq: u32,
-        /// From the ping to the ack; `None` if a period passed without one.
+        /// The round-trip time, or `None` if no ack arrived within one period.
         rtt: Option<Duration>,
     },
-    /// Another process holds this node's name and wins: stop this one, or give it another name.
+    /// The local node lost a name conflict with another process. Stop it, or restart it under another name.
     NameTaken,
-    /// This node's leave has reached the cluster, or its time is up: the process may end.
+    /// The graceful leave was acknowledged or timed out. The process may exit.
     Gone,
-    /// Nobody has answered for several periods (`true`), or somebody does again.
+    /// The node became isolated (`true`) because no peer has answered for several periods, or is no longer isolated (`false`).
     Isolated(bool),
 }
 
-/// The caller's mistake; nothing was changed.
+/// The error of a rejected call. The call had no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// No member of this name is known.
+    /// No member has the given name.
     Unknown(String),
-    /// This node has left or is leaving.
+    /// The local node has left or is leaving.
     Leaving,
-    /// Too many of these are under way.
+    /// [`MAX_PINGS`] pings are already in flight.
     Busy,
-    /// The record is out of its bounds.
+    /// The new record is invalid or exceeds a size limit.
     Record(BadRecord),
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Unknown(name) => write!(f, "no member is called {name:?}; list the members to see who is known"),
-            Refused::Leaving => f.write_str("this node has left or is leaving; start it again to change it"),
-            Refused::Busy => write!(f, "{MAX_PINGS} pings are under way; wait for some of them"),
+            Refused::Unknown(name) => write!(f, "member {name:?} not found; list the members to see their names"),
+            Refused::Leaving => f.write_str("this node has left or is leaving the cluster; restart it to make changes"),
+            Refused::Busy => write!(f, "too many pings in flight (limit {MAX_PINGS}); wait for some to complete"),
             Refused::Record(why) => why.fmt(f),
         }
     }
@@ -176,7 +185,7 @@ impl fmt::Display for Refused {
 
 impl std::error::Error for Refused {}
 
-/// One node's SWIM.
+/// The SWIM state machine of one node.
 pub struct Swim {
     config: Arc<Config>,
     members: members::Members,
@@ -184,20 +193,20 @@ pub struct Swim {
     health: health::Health,
     active: Lazy<active_state::ActiveState>,
     maintenance: maintenance::Maintenance,
-    /// One a second fills it in 136 years.
+    /// The number of probes started. At one per second it overflows after 136 years.
     probes: u32,
-    /// Nothing where it is this protocol alone that says who there is.
-    shown: Option<Box<partial_view::PartialView>>,
+    /// The state supplied by an overlay protocol, or `None` if SWIM alone determines the membership.
+    partial_view: Option<Box<partial_view::PartialView>>,
 }
 
 impl Swim {
-    /// One node; `record` is its own. `config` is shared by all nodes of a process.
+    /// Creates a node with its own `record`. All nodes of a process can share one `config`.
     pub fn new(config: Arc<Config>, record: Arc<Record>) -> Swim {
         Swim::with_base(config, Arc::default(), record)
     }
 
-    /// As [`new`](Swim::new), in a view that it shares with others and takes as true.
-    pub fn with_base(config: Arc<Config>, base: Arc<Base>, record: Arc<Record>) -> Swim {
+    /// Creates a node that starts with all members of `base` alive in its table. Many nodes can share one `base`.
+    pub fn with_base(config: Arc<Config>, base: Arc<SharedView>, record: Arc<Record>) -> Swim {
         Swim {
             members: members::Members::new(base, record),
             probe: probe::Probe::default(),
@@ -205,66 +214,66 @@ impl Swim {
             active: Lazy::default(),
             maintenance: maintenance::Maintenance::default(),
             probes: 0,
-            shown: None,
+            partial_view: None,
             config,
         }
     }
 
-    /// Everyone known, self first, those whom an earlier process knew last; pruned members are not.
+    /// Returns all known members except pruned ones: the local node first, and members restored from disk last.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.iter().filter(|m| !m.pruned).chain(self.recalled())
+        self.members.iter().filter(|m| !m.pruned).chain(self.restored())
     }
 
-    /// One of them.
+    /// Returns the member with this id, unless it is unknown or pruned.
     pub fn member(&self, peer: PeerId) -> Option<&Member> {
         let held = self.members.get(peer);
-        if held.is_some() { held.filter(|m| !m.pruned) } else { self.recalled().find(|m| m.id() == peer) }
+        if held.is_some() { held.filter(|m| !m.pruned) } else { self.restored().find(|m| m.id() == peer) }
     }
 
-    /// Self.
+    /// Returns the local node's entry.
     pub fn me(&self) -> &Member {
         self.members.me()
     }
 
-    /// Digest of the live view: equal views have equal digests.
+    /// Returns the digest of the live members. Equal views have equal digests.
     pub fn digest(&self) -> u32 {
         self.members.digest()
     }
 
-    /// Local health (Lifeguard section IV-A): 0 is healthy, `health_limit - 1` the worst.
+    /// Returns the local health score (Lifeguard section IV-A), from 0 (healthy) to `health_limit - 1`.
     pub fn health(&self) -> u8 {
         self.health.score()
     }
 
-    /// Whom this node probes now and has not heard from yet.
+    /// Returns the target of the probe in flight, if any.
     pub fn probing(&self) -> Option<PeerId> {
         self.probe.target()
     }
 
-    /// Whether nobody has answered for several periods.
+    /// Returns whether the node appears to be cut off: no peer has answered for several periods, or all peers have failed.
     pub fn is_isolated(&self) -> bool {
         self.active.isolation.isolated
     }
 
-    /// Whether a leave was begun.
+    /// Returns whether the node has begun or completed a leave.
     pub fn is_leaving(&self) -> bool {
         self.active.leave.is_some()
     }
 
-    /// What was counted so far.
+    /// Returns a snapshot of the counters.
     pub fn counters(&self) -> Counters {
         Counters { probes: self.probes.into(), ..self.active.counters }
     }
 
-    /// Who accuses this member now, the initiator first; empty unless it is suspect.
+    /// Returns the current accusers of `peer`, the initiator first. Empty unless `peer` is suspect.
     pub fn accusers(&self, peer: PeerId) -> &[PeerId] {
         self.active.suspicions.accusers(peer)
     }
 
-    /// Replaces this node's tags. Changes that come faster than news is told are told as one.
+    /// Replaces the local node's tags. Changes made faster than they are gossiped are coalesced.
     ///
     /// # Errors
-    /// [`Refused::Record`] if they are too long together, [`Refused::Leaving`] after a leave.
+    /// [`Refused::Record`] if the tags exceed the size limit; [`Refused::Leaving`] if the node has begun to leave.
     pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), Refused> {
         let record = self.me().record.with_tags(tags).map_err(Refused::Record)?;
         self.announce(cx, record)
@@ -273,7 +282,7 @@ impl Swim {
     /// Replaces the addresses that this node advertises.
     ///
     /// # Errors
-    /// As [`set_tags`](Swim::set_tags).
+    /// [`Refused::Record`] if the addresses are invalid; [`Refused::Leaving`] if the node has begun to leave.
     pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), Refused> {
         let me = &self.me().record;
         let record = Record::new(me.name(), me.session(), addresses, me.tags().clone()).map_err(Refused::Record)?;
@@ -291,7 +300,7 @@ impl Swim {
                 m.incarnation = m.incarnation.saturating_add(1);
             });
             if !self.is_partial() {
-                self.tell_of_me(cx);
+                self.broadcast_own_record(cx);
             }
         }
         Ok(())
@@ -306,7 +315,7 @@ impl Swim {
     }
 }
 
-/// The table that other parts of a stack are lent: live members, self excluded.
+/// The peer table for the other protocols of a stack: the live members, excluding the local node.
 impl Peers for Swim {
     fn len(&self) -> u32 {
         self.members.live_count()
@@ -324,10 +333,10 @@ impl Peers for Swim {
         self.members.previous(peer)
     }
     fn cluster_size(&self) -> u32 {
-        self.others().map_or(self.len(), |others| others.max(self.len()))
+        self.peer_estimate().map_or(self.len(), |others| others.max(self.len()))
     }
     fn is_member(&self, peer: PeerId) -> bool {
-        self.belongs(peer)
+        self.is_cluster_member(peer)
     }
 }
 
@@ -338,7 +347,7 @@ impl Protocol for Swim {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let (me, record) = (self.id(), self.me().record.clone());
-        // One of a base is there since time zero, and differs in nothing if this is it.
+        // A member of a shared view has `since` zero. Skip the update at time zero, so that no override is allocated.
         if self.me().since != cx.now {
             self.members.update(me, |m| m.since = cx.now);
         }
@@ -353,13 +362,13 @@ impl Protocol for Swim {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         if let Some(peer) = from.peer {
-            self.hear(cx, peer);
+            self.mark_seen(cx, peer);
         }
         if from.path.stream().is_none() {
             self.observe(reachability::Reachability::on_datagram);
         }
         if self.is_partial() {
-            return self.overhear(cx, from, message);
+            return self.on_partial_message(cx, from, message);
         }
         match message {
             Message::Ping { seq, digest } => self.on_ping(cx, from, seq, digest),
@@ -384,26 +393,26 @@ impl Protocol for Swim {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::News => self.tell(cx),
+            Timer::News => self.send_broadcasts(cx),
             Timer::Indirect => self.ask_helpers(cx),
             Timer::Probe => self.begin_period(cx),
             Timer::Relay => self.nack_relays(cx),
             Timer::Suspicion => self.end_suspicions(cx),
-            Timer::Join => self.go_on_joining(cx),
+            Timer::Join => self.on_join_timer(cx),
             Timer::Admission => self.admit_waiting(cx),
-            Timer::Claim => self.go_on_claims(cx),
+            Timer::Claim => self.check_claims(cx),
             Timer::Settle => self.settle(cx),
-            Timer::Leave => self.go_on_leaving(cx),
-            Timer::Ping => self.end_pings(cx),
+            Timer::Leave => self.send_leave(cx),
+            Timer::Ping => self.expire_user_pings(cx),
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        self.probe_stream(cx, stream, what);
-        self.join_stream(cx, stream, what);
-        self.sync_stream(cx, stream, what);
-        if what != StreamNews::Opened && self.active.admission.knows(stream) {
-            self.active.admission.forget(stream);
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+        self.probe_stream(cx, stream, event);
+        self.join_stream(cx, stream, event);
+        self.sync_stream(cx, stream, event);
+        if event != StreamNews::Opened && self.active.admission.has_stream(stream) {
+            self.active.admission.remove_stream(stream);
         }
     }
 
@@ -413,15 +422,15 @@ impl Protocol for Swim {
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         if self.is_partial() {
-            return self.shift_pings(cx, lost);
+            return self.shift_user_pings(cx, lost);
         }
-        self.wake(cx.now, lost);
+        self.on_long_pause(cx.now, lost);
         self.active.suspicions.shift(lost);
-        self.wait_for_suspicions(cx);
+        self.schedule_suspicion_timer(cx);
         self.forget_overdue_pings();
         self.restart_probing(cx);
-        self.shift_pings(cx, lost);
-        self.health.worse(1);
+        self.shift_user_pings(cx, lost);
+        self.health.raise(1);
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
@@ -432,7 +441,7 @@ impl Protocol for Swim {
     }
 }
 
-/// Picks up to `k` live others with a context's dice; `skip` names whom not.
+/// Picks up to `k` distinct live peers at random, excluding those for which `skip` returns `true`.
 fn pick_live(members: &members::Members, rng: &mut Rng, k: u32, skip: impl Fn(PeerId) -> bool) -> Vec<PeerId> {
     let live = members.live_count();
     let mut out = Vec::new();
@@ -448,7 +457,7 @@ fn pick_live(members: &members::Members, rng: &mut Rng, k: u32, skip: impl Fn(Pe
     out
 }
 
-/// The earlier of two moments that may not exist.
+/// Returns the earlier of two optional times.
 fn earlier(a: Option<Time>, b: Option<Time>) -> Option<Time> {
     [a, b].into_iter().flatten().min()
 }

@@ -3,67 +3,67 @@ use crate::member::Status;
 use crate::{Config, Event, Message, Swim};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
-/// The dead and left that are remembered with their addresses.
-const MAX_GONE: usize = 4096;
-/// Periods without any answer after which a node says that it may be isolated.
-const ISOLATED: u32 = 5;
+/// The maximum number of dead and left members retained, with their addresses.
+const MAX_TOMBSTONES: usize = 4096;
+/// The number of consecutive failed probes after which a node reports that it may be isolated.
+const ISOLATION_THRESHOLD: u32 = 5;
 
-/// What comes round by itself: looked after at the beginning of a period, so that it costs no wake-up of its own.
+/// Deadlines of periodic work. They are checked at the start of each period, so they need no timer.
 #[derive(Default)]
 pub(crate) struct Maintenance {
     at: Time,
     seeds_at: Time,
 }
 
-/// What a node that is well has none of.
+/// State for abnormal conditions: isolation, long pauses, name conflicts and diverging views.
 pub(crate) struct Isolation {
     pub(crate) isolated: bool,
-    /// Since when what comes is a sign of life: not what had waited while this node slept for long.
-    pub(crate) awake: Time,
-    /// From waking until a ping of later is answered.
-    asleep: Option<Backlog>,
-    pub(crate) rival: Rival,
+    /// The time from which input counts as a sign of life. Earlier input may have been buffered during a long pause.
+    pub(crate) fresh_from: Time,
+    /// Set from the end of a long pause until a ping sent after it is acknowledged.
+    backlog: Option<SocketBacklog>,
+    pub(crate) duplicate: Duplicate,
     mismatch: Mismatch,
 }
 
 bruit_kit::idle!(Isolation {
     isolated: false,
-    awake: Time::ZERO,
-    asleep: None,
-    rival: Rival { session: 0, words: 0 },
-    mismatch: Mismatch { contacts: 0, since: Time::ZERO }
+    fresh_from: Time::ZERO,
+    backlog: None,
+    duplicate: Duplicate { session: 0, updates: 0 },
+    mismatch: Mismatch { count: 0, since: Time::ZERO }
 });
 
-/// What the socket kept for a node that slept.
+/// Tracks the datagrams that the socket buffered during a long pause.
 #[derive(Clone, Copy)]
-struct Backlog {
-    /// This node's last ping before it woke.
+struct SocketBacklog {
+    /// The sequence number of the last ping sent before the node resumed.
     before: u32,
-    /// Pings of others that it may still hold.
+    /// An upper bound on the peers' pings that are still buffered.
     pings: u16,
 }
 
-/// The last process that spoke under this node's name and has the better right to it.
-pub(crate) struct Rival {
+/// The last other process seen under the local node's name with a lower session, which wins a name conflict.
+pub(crate) struct Duplicate {
     pub(crate) session: u64,
-    pub(crate) words: u32,
+    pub(crate) updates: u32,
 }
 
-/// Contacts in a row whose view differs from ours.
+/// A run of consecutive pings and acks whose digest differs from the local one.
 struct Mismatch {
-    contacts: u32,
+    count: u32,
     since: Time,
 }
 
-/// A view that changed this recently differs from others by nature.
-const FRESH: Duration = Duration::from_millis(400);
-/// Periods without a member's ping after which a node that slept is through with what its socket kept, even if nobody
-/// answers it.
-const DROWSY: u32 = 60;
-/// Packets that the agent's socket keeps.
+/// Digests are expected to differ for this long after a local change.
+const CHANGE_GRACE_PERIOD: Duration = Duration::from_millis(400);
+/// The number of periods without a member's ping after which a resumed node considers its socket drained, even if none of its
+/// own pings is acknowledged.
+const DRAIN_TIMEOUT_PERIODS: u32 = 60;
+/// The number of packets that the agent's socket can buffer.
 const MAX_BACKLOG: u16 = 1_000;
-/// A mismatch this old is one, whatever changes meanwhile.
-const OLD: Duration = Duration::from_secs(3);
+/// A digest mismatch that lasts this long starts a delta sync even while the view keeps changing.
+const MAX_MISMATCH_AGE: Duration = Duration::from_secs(3);
 
 impl Swim {
     pub(crate) fn start_maintenance(&mut self, cx: &mut Context<'_, Self>) {
@@ -71,46 +71,51 @@ impl Swim {
         self.maintenance.seeds_at = cx.now + self.config.seeds_every;
     }
 
-    /// This node slept for so long that others may have forgotten who died meanwhile. It vouches for nobody whom it has not
-    /// heard of anew. What its socket kept for it is over when a ping of now is answered, for the answer stood behind it.
+    /// Starts treating input as stale if the pause was so long that peers may have expired the tombstones of members that died
+    /// during it.
     ///
-    /// An eighth of the tombstone time, not half: word may wait in one sleeper after another, and all its waits together
-    /// must stay below half.
-    pub(crate) fn wake(&mut self, now: Time, lost: Duration) {
+    /// The node then passes on no member in a sync until it has fresh evidence for it. The socket counts as drained once a ping
+    /// sent after the pause is acknowledged, because that ack was queued behind all buffered datagrams.
+    ///
+    /// The threshold is an eighth of the tombstone time rather than half: an update may be delayed by several paused nodes in
+    /// turn, and the total delay must stay below half.
+    pub(crate) fn on_long_pause(&mut self, now: Time, lost: Duration) {
         if lost >= self.config.tombstone / 8 {
-            self.active.isolation.awake = now + self.drowsy_for();
-            self.active.isolation.asleep = Some(Backlog { before: self.last_seq(), pings: MAX_BACKLOG });
-            self.active.news.forget_all();
+            self.active.isolation.fresh_from = now + self.drain_timeout();
+            self.active.isolation.backlog = Some(SocketBacklog { before: self.last_seq(), pings: MAX_BACKLOG });
+            self.active.broadcasts.clear();
         }
     }
 
-    fn drowsy_for(&self) -> Duration {
-        (self.config.probe_every * DROWSY).min(self.config.tombstone / 2)
+    fn drain_timeout(&self) -> Duration {
+        (self.config.probe_every * DRAIN_TIMEOUT_PERIODS).min(self.config.tombstone / 2)
     }
 
-    /// A datagram brings a ping. While members are heard and none answers, the socket is not drained, however long that takes
-    /// a slow processor. Only the live count: they are probed, so their answer ends it.
-    pub(crate) fn pinged(&mut self, now: Time, by: PeerId) {
-        let Some(backlog) = self.active.isolation.asleep else { return };
-        if backlog.pings > 0 && self.is_drowsy(now) && self.members.status(by).is_some_and(Status::is_live) {
-            self.active.isolation.awake = now + self.drowsy_for();
-            self.active.isolation.asleep = Some(Backlog { pings: backlog.pings - 1, ..backlog });
+    /// Extends the stale period when a ping arrives by datagram.
+    ///
+    /// While pings keep arriving but no ack does, the socket is not drained yet, however long that takes on a slow CPU. Only
+    /// pings from live members count, because those members are probed and their acks end the stale period.
+    pub(crate) fn note_ping_after_pause(&mut self, now: Time, by: PeerId) {
+        let Some(backlog) = self.active.isolation.backlog else { return };
+        if backlog.pings > 0 && self.is_input_stale(now) && self.members.status(by).is_some_and(Status::is_live) {
+            self.active.isolation.fresh_from = now + self.drain_timeout();
+            self.active.isolation.backlog = Some(SocketBacklog { pings: backlog.pings - 1, ..backlog });
         }
     }
 
-    /// A datagram answers the ping of this number.
-    pub(crate) fn answered(&mut self, now: Time, seq: u32) {
-        let Some(Backlog { before, .. }) = self.active.isolation.asleep else { return };
+    /// Ends the stale period if `seq`, acknowledged by datagram, belongs to a ping sent after the pause.
+    pub(crate) fn note_ack_after_pause(&mut self, now: Time, seq: u32) {
+        let Some(SocketBacklog { before, .. }) = self.active.isolation.backlog else { return };
         if (1..=self.last_seq().wrapping_sub(before)).contains(&seq.wrapping_sub(before)) {
             let isolation = &mut self.active.isolation;
-            // What was heard at this very moment may have waited, too.
-            (isolation.awake, isolation.asleep) = (isolation.awake.min(now + Duration::from_micros(1)), None);
+            // Other input with the same timestamp may also have been buffered.
+            (isolation.fresh_from, isolation.backlog) = (isolation.fresh_from.min(now + Duration::from_micros(1)), None);
         }
     }
 
-    /// Whether what comes may have waited in a socket for longer than anybody remembers.
-    pub(crate) fn is_drowsy(&self, now: Time) -> bool {
-        now < self.active.isolation.awake
+    /// Returns whether input may have been buffered in the socket for longer than tombstones are retained.
+    pub(crate) fn is_input_stale(&self, now: Time) -> bool {
+        now < self.active.isolation.fresh_from
     }
 
     pub(crate) fn maintain(&mut self, cx: &mut Context<'_, Self>) {
@@ -118,59 +123,59 @@ impl Swim {
             return;
         }
         self.maintenance.at = cx.now + self.config.reconnect_every;
-        self.forget_recalled(cx);
-        self.call_the_dead(cx);
+        self.expire_restored(cx);
+        self.ping_dead_member(cx);
         self.rejoin_when_alone(cx);
-        if let Some(seed) = self.seed_to_call(cx) {
+        if let Some(seed) = self.seed_to_ping(cx) {
             let seq = self.next_seq();
             cx.send(seed, Message::Ping { seq, digest: self.members.digest() });
         }
         self.reap(cx);
-        self.look_around(cx);
+        self.update_isolation(cx);
         if !self.native() {
-            self.exchange_everything(cx);
+            self.push_pull(cx);
         }
         self.flush(cx);
     }
 
-    /// Whether this node is cut off: nobody answers, or nobody is left and somebody went without a goodbye. An answered probe
-    /// ends it, or an operator who gives up the dead.
-    fn look_around(&mut self, cx: &mut Context<'_, Self>) {
+    /// Updates the isolation flag. A node is isolated if its probes keep failing, or if it has no live peers and at least one
+    /// peer is dead rather than left. Isolation ends when a probe succeeds or an operator force-leaves the dead members.
+    fn update_isolation(&mut self, cx: &mut Context<'_, Self>) {
         let alone = self.members.live_count() == 0;
-        let lost = alone && self.members.gone_ones().any(|m| m.status == Status::Dead && !m.pruned);
-        let isolated = lost || self.probe.unanswered >= ISOLATED;
+        let lost = alone && self.members.tombstones().any(|m| m.status == Status::Dead && !m.pruned);
+        let isolated = lost || self.probe.unanswered >= ISOLATION_THRESHOLD;
         if isolated != self.active.isolation.isolated && (isolated || alone) {
             self.active.isolation.isolated = isolated;
             cx.notify(Event::Isolated(isolated));
         }
     }
 
-    /// One dead member is contacted, so that two halves of a healed partition find each other again.
-    fn call_the_dead(&mut self, cx: &mut Context<'_, Self>) {
-        let dead = || self.members.gone_ones().filter(|m| m.status == Status::Dead && !m.pruned).chain(self.recalled());
+    /// Pings one random dead member, so that the two sides of a healed partition reconnect.
+    fn ping_dead_member(&mut self, cx: &mut Context<'_, Self>) {
+        let dead = || self.members.tombstones().filter(|m| m.status == Status::Dead && !m.pruned).chain(self.restored());
         let count = dead().count();
         if count == 0 {
             return;
         }
         let i = cx.rng.below(count as u32) as usize;
-        let peer = dead().nth(i).expect("counted").id();
+        let peer = dead().nth(i).expect("the index is below the count").id();
         let seq = self.next_seq();
         cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
     }
 
-    fn seed_to_call(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {
-        if self.active.join.has_unasked() {
-            return self.active.join.next_unasked();
+    fn seed_to_ping(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {
+        if self.active.join.has_unvisited() {
+            return self.active.join.next_unvisited();
         }
         if cx.now < self.maintenance.seeds_at {
             return None;
         }
         self.maintenance.seeds_at = cx.now + self.config.seeds_every;
-        self.active.join.some_seed(cx.rng)
+        self.active.join.random_contact(cx.rng)
     }
 
-    /// memberlist's periodic full exchange, in its dialect only.
-    fn exchange_everything(&mut self, cx: &mut Context<'_, Self>) {
+    /// Runs memberlist's periodic push/pull with a random member. Used only in the memberlist dialect.
+    fn push_pull(&mut self, cx: &mut Context<'_, Self>) {
         let every = Config::push_pull_every(self.members.count());
         match self.active.sync.exchange_at {
             Some(at) if cx.now >= at => {
@@ -184,78 +189,82 @@ impl Swim {
         }
     }
 
-    /// Tombstones end: everybody has heard by now, and nobody passes on what is older than half of this.
+    /// Removes expired tombstones. This is safe because syncs pass on only members confirmed within half the tombstone time.
     fn reap(&mut self, cx: &mut Context<'_, Self>) {
-        let old = |m: &&crate::Member| cx.now.since(m.since) > self.config.tombstone;
-        let over: Vec<PeerId> = self.members.gone_ones().filter(old).map(crate::Member::id).collect();
-        over.into_iter().for_each(|peer| self.forget(cx, peer));
+        let is_expired = |m: &&crate::Member| cx.now.since(m.since) > self.config.tombstone;
+        let expired: Vec<PeerId> = self.members.tombstones().filter(is_expired).map(crate::Member::id).collect();
+        expired.into_iter().for_each(|peer| self.remove_member(cx, peer));
     }
 
-    /// Keeps the number of the gone within its bound: the oldest goes.
-    pub(crate) fn keep_few_tombstones(&mut self, cx: &mut Context<'_, Self>) {
-        if self.members.gone() > MAX_GONE {
-            let oldest = self.members.gone_ones().min_by_key(|m| (m.since, m.id())).map(crate::Member::id);
+    /// Evicts the oldest tombstone if there are more than [`MAX_TOMBSTONES`].
+    pub(crate) fn evict_excess_tombstones(&mut self, cx: &mut Context<'_, Self>) {
+        if self.members.tombstone_count() > MAX_TOMBSTONES {
+            let oldest = self.members.tombstones().min_by_key(|m| (m.since, m.id())).map(crate::Member::id);
             if let Some(peer) = oldest {
-                self.forget(cx, peer);
+                self.remove_member(cx, peer);
             }
         }
     }
 
-    fn forget(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    fn remove_member(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.members.remove(peer);
         self.cease_probing(cx, peer);
-        self.forget_news(peer);
+        self.cancel_broadcast(peer);
         cx.know(peer, None);
     }
 
-    /// Something came from this peer: it lives, whatever we believe.
-    pub(crate) fn hear(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    /// Records that a message arrived from `peer`, whatever its status in the table.
+    pub(crate) fn mark_seen(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.members.touch(peer, cx.now);
     }
 
-    /// Its digest against ours: equal costs nothing; a mismatch that lasts two contacts starts a delta.
+    /// Compares a peer's digest with the local one. A mismatch on two consecutive pings or acks starts a delta sync.
     pub(crate) fn compare(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32) {
         let Some(peer) = from.peer else { return };
         match self.members.status(peer) {
-            // Among joiners strangers are many, and deltas bring them.
+            // A new node receives pings from many unknown peers. Delta syncs will fetch their records.
             None if self.is_settling() => {}
             None => return cx.reply(from.path, Message::Who),
-            Some(status) if self.tells_the_dead(status) => {
+            Some(status) if self.replies_with_tombstone(status) => {
                 let tombstone = self.members.get(peer).map(|held| self.tombstone(held));
-                return tombstone.into_iter().for_each(|tombstone| cx.reply(from.path, Message::Update(tombstone)));
+                if let Some(tombstone) = tombstone {
+                    cx.reply(from.path, Message::Update(tombstone));
+                }
+                return;
             }
             Some(_) => {}
         }
         if !self.native() || self.is_leaving() {
             return;
         }
-        if digest == self.digest_to_show() {
-            if self.active.isolation.mismatch.contacts > 0 {
-                self.active.isolation.mismatch.contacts = 0;
+        if digest == self.advertised_digest() {
+            if self.active.isolation.mismatch.count > 0 {
+                self.active.isolation.mismatch.count = 0;
             }
             return;
         }
-        let ActiveState { isolation: Isolation { mismatch, .. }, news, .. } = &mut *self.active;
-        if mismatch.contacts == 0 {
+        let ActiveState { isolation: Isolation { mismatch, .. }, broadcasts, .. } = &mut *self.active;
+        if mismatch.count == 0 {
             mismatch.since = cx.now;
         }
-        mismatch.contacts += 1;
-        let changing = cx.now.since(news.last) <= FRESH && cx.now.since(mismatch.since) <= OLD;
-        let lasts = mismatch.contacts >= 2 && !changing;
-        if (lasts || self.is_settling()) && self.members.status(peer).is_some() {
-            self.active.isolation.mismatch.contacts = 0;
-            self.disagreed();
+        mismatch.count += 1;
+        let changing =
+            cx.now.since(broadcasts.last_change) <= CHANGE_GRACE_PERIOD && cx.now.since(mismatch.since) <= MAX_MISMATCH_AGE;
+        let persistent = mismatch.count >= 2 && !changing;
+        if (persistent || self.is_settling()) && self.members.status(peer).is_some() {
+            self.active.isolation.mismatch.count = 0;
+            self.on_digest_mismatch();
             self.start_delta(cx, peer);
         }
     }
 
-    /// The digest of this node's live view, as pings and acks carry it.
-    pub(crate) fn digest_to_show(&self) -> u32 {
+    /// Returns the digest that pings and acks carry.
+    pub(crate) fn advertised_digest(&self) -> u32 {
         if bruit_proto::mutant("digest compares equal always") { 0 } else { self.members.digest() }
     }
 
     pub(crate) fn on_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
-        let answer = if self.is_leaving() { self.goodbye() } else { Some(self.my_update()) };
+        let answer = if self.is_leaving() { self.leave_update() } else { Some(self.local_update()) };
         if let Some(answer) = answer {
             cx.reply(from.path, Message::Update(answer));
         }
@@ -270,11 +279,11 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    fn woken(tombstone: Duration, lost: Duration) -> Swim {
+    fn resumed(tombstone: Duration, lost: Duration) -> Swim {
         let record = Record::new("n1", 1, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
         let mut swim = Swim::new(Arc::new(Config { tombstone, ..Config::of(crate::Profile::Lan) }), Arc::new(record));
         swim.next_seq();
-        swim.wake(Time::ZERO, lost);
+        swim.on_long_pause(Time::ZERO, lost);
         swim
     }
 
@@ -283,58 +292,58 @@ mod tests {
     }
 
     #[test]
-    fn who_slept_is_awake_when_a_ping_of_later_is_answered() {
-        let mut swim = woken(MINUTE, MINUTE);
+    fn ack_to_a_new_ping_ends_the_stale_period() {
+        let mut swim = resumed(MINUTE, MINUTE);
         let before = swim.last_seq();
-        for unasked in [before, before.wrapping_sub(1), before.wrapping_add(1)] {
-            swim.answered(after(5), unasked);
-            assert!(swim.is_drowsy(after(5)), "a ping of before, or none");
+        for stale_seq in [before, before.wrapping_sub(1), before.wrapping_add(1)] {
+            swim.note_ack_after_pause(after(5), stale_seq);
+            assert!(swim.is_input_stale(after(5)), "the ping predates the pause or was never sent");
         }
-        let asked = swim.next_seq();
-        swim.answered(after(6), asked);
-        assert!(swim.is_drowsy(after(6)) && !swim.is_drowsy(after(6) + Duration::from_micros(1)));
+        let seq = swim.next_seq();
+        swim.note_ack_after_pause(after(6), seq);
+        assert!(swim.is_input_stale(after(6)) && !swim.is_input_stale(after(6) + Duration::from_micros(1)));
     }
 
-    /// All that its socket kept is heard at one moment, an answer of now behind it (the lab's seed 7861134).
+    /// All buffered datagrams arrive with the same timestamp as the fresh ack behind them (simulator seed 7861134).
     #[test]
-    fn what_waited_is_no_sign_of_life() {
-        let mut swim = woken(MINUTE, MINUTE);
+    fn buffered_input_is_not_a_sign_of_life() {
+        let mut swim = resumed(MINUTE, MINUTE);
         let record = Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
         let peer = record.id();
         swim.members.insert(Arc::new(record), 1, crate::Status::Alive, Time::ZERO);
-        let mut vouched = |at| {
+        let mut may_sync_at = |at| {
             swim.members.touch(peer, at);
-            let asked = swim.next_seq();
-            swim.answered(at, asked);
-            swim.vouches(swim.members.get(peer).unwrap(), at)
+            let seq = swim.next_seq();
+            swim.note_ack_after_pause(at, seq);
+            swim.may_sync(swim.members.get(peer).unwrap(), at)
         };
-        assert!(!vouched(after(6)) && vouched(after(7)));
+        assert!(!may_sync_at(after(6)) && may_sync_at(after(7)));
     }
 
     #[test]
-    fn who_slept_and_is_never_answered_is_drowsy_for_a_while_only() {
-        let ends = |tombstone| (0..100).find(|s| !woken(tombstone, tombstone).is_drowsy(after(*s)));
+    fn stale_period_times_out_without_acks() {
+        let ends = |tombstone| (0..100).find(|s| !resumed(tombstone, tombstone).is_input_stale(after(*s)));
         assert_eq!([MINUTE, 60 * MINUTE].map(ends), [Some(30), Some(60)]);
     }
 
-    /// The lab's seed 13010432.
+    /// Regression test for simulator seed 13010432.
     #[test]
-    fn pings_of_members_keep_drowsy_while_they_may_have_waited() {
+    fn pings_from_live_members_extend_the_stale_period() {
         let ends = |status| {
-            let mut swim = woken(MINUTE, MINUTE);
+            let mut swim = resumed(MINUTE, MINUTE);
             let record = Record::new("n2", 2, vec!["127.0.0.1:2".parse().unwrap()], Tags::default()).unwrap();
             let peer = record.id();
             swim.members.insert(Arc::new(record), 1, status, Time::ZERO);
             (1..2_000).find(|s| {
-                swim.pinged(after(*s), peer);
-                !swim.is_drowsy(after(*s))
+                swim.note_ping_after_pause(after(*s), peer);
+                !swim.is_input_stale(after(*s))
             })
         };
         assert_eq!([Status::Alive, Status::Left].map(ends), [Some(1_030), Some(30)]);
     }
 
     #[test]
-    fn a_nap_is_none() {
-        assert!(!woken(MINUTE, MINUTE / 9).is_drowsy(Time::ZERO));
+    fn short_pause_starts_no_stale_period() {
+        assert!(!resumed(MINUTE, MINUTE / 9).is_input_stale(Time::ZERO));
     }
 }

@@ -2,106 +2,109 @@ use crate::Update;
 use bruit_proto::{PeerId, Record, Time, mix, mutant};
 use std::sync::Arc;
 
-/// What is believed of a member. The order is the override order at equal incarnation (SWIM section 4.2; *left* is
-/// ours, above *dead*: a goodbye is not undone by an accusation).
+/// The status of a member.
+///
+/// At equal incarnation a later variant overrides an earlier one (SWIM section 4.2). `Left` is an addition to the paper. It
+/// ranks above `Dead`, so that an accusation cannot undo a graceful leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Status {
-    /// It answers.
+    /// The member responds to probes.
     Alive,
-    /// It did not answer somebody; it may still refute.
+    /// The member failed a probe and can still refute the suspicion.
     Suspect,
-    /// It failed.
+    /// The member did not refute a suspicion in time.
     Dead,
-    /// It said goodbye, or an operator did for it.
+    /// The member left gracefully, or an operator forced it to leave.
     Left,
 }
 
 impl Status {
-    /// Alive or suspect: one may talk to it.
+    /// Returns whether the status is alive or suspect.
     pub fn is_live(self) -> bool {
         self <= Status::Suspect
     }
 }
 
-/// One member as this node sees it.
+/// The local node's view of one member.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Who and where.
+    /// The member's name, session, addresses and tags.
     pub record: Arc<Record>,
-    /// Its own counter: only the member itself raises it.
+    /// The incarnation number, which only the member itself increments.
     pub incarnation: u64,
-    /// What is believed of it.
+    /// The member's current status.
     pub status: Status,
-    /// Since when, by this node's clock.
+    /// When the status last changed, by the local clock.
     pub since: Time,
-    /// When this node last had word from it or of it.
+    /// When the local node last received a message from the member, or a new `Alive` update about it.
     pub heard: Time,
-    /// Stamp of the last leave, force-leave or prune that named it.
+    /// The Lamport time of the last leave, force-leave or prune of this member.
     pub intent: u64,
-    /// Forgotten on an operator's word: kept as a tombstone only, not listed and not contacted.
+    /// Whether an operator pruned the member. It then remains only as a tombstone, and is neither listed nor contacted.
     pub(crate) pruned: bool,
-    recalled: bool,
+    restored: bool,
     pub(crate) id: PeerId,
-    /// Where it stands in the list of live peers, if it is there.
-    pub(crate) place: u32,
+    /// The member's index in the list of live peers, or `u32::MAX` if it is not in that list.
+    pub(crate) live_index: u32,
 }
 
 impl Member {
     pub(crate) fn new(record: Arc<Record>, incarnation: u64, status: Status, now: Time) -> Member {
         let id = record.id();
-        let (pruned, recalled) = (false, false);
-        Member { record, incarnation, status, since: now, heard: now, intent: 0, pruned, recalled, id, place: u32::MAX }
+        let (pruned, restored) = (false, false);
+        Member { record, incarnation, status, since: now, heard: now, intent: 0, pruned, restored, id, live_index: u32::MAX }
     }
 
-    /// One whom an earlier process of this node knew.
-    pub(crate) fn recalled(record: Arc<Record>, now: Time) -> Member {
-        Member { recalled: true, ..Member::new(record, 0, Status::Dead, now) }
+    /// Creates a member that was restored from disk.
+    pub(crate) fn restored(record: Arc<Record>, now: Time) -> Member {
+        Member { restored: true, ..Member::new(record, 0, Status::Dead, now) }
     }
 
-    /// Whether only an earlier process of this node knew it. It is held for dead until there is word of it; its incarnation
-    /// is not known.
-    pub fn is_recalled(&self) -> bool {
-        self.recalled
+    /// Returns whether the member is known only from the state that an earlier process persisted.
+    ///
+    /// Such a member is listed as dead until an update about it arrives, and its incarnation is unknown.
+    pub fn is_restored(&self) -> bool {
+        self.restored
     }
 
-    /// Its id.
+    /// Returns the member's id.
     pub fn id(&self) -> PeerId {
         self.id
     }
 
-    /// Alive or suspect: one may talk to it.
+    /// Returns whether the member is alive or suspect.
     pub fn is_live(&self) -> bool {
         self.status.is_live()
     }
 
-    /// What it says of itself, to be passed on.
+    /// Returns the `Alive` update for the member's current record and incarnation.
     pub(crate) fn alive(&self) -> Update {
         Update::Alive { incarnation: self.incarnation, record: self.record.clone() }
     }
 
-    /// What this member adds to the digest of a view: nothing unless it is live; suspicion does not count, it passes.
+    /// Returns the member's contribution to the view digest: zero unless it is live. Suspicion is transient and has no effect.
     pub(crate) fn hash(&self) -> u64 {
         if self.is_live() { fingerprint(self.id, self.incarnation, self.record.digest()) } else { 0 }
     }
 }
 
-/// A hash of one version of one member, equal on every node.
+/// Hashes one version of one member. The result is the same on every node.
 pub(crate) fn fingerprint(id: PeerId, incarnation: u64, record: u64) -> u64 {
     mix(id.0 ^ mix(incarnation ^ mix(record)))
 }
 
-/// A member raises its incarnation by one at a time; further ahead than this is no member's word.
+/// The largest accepted increase of an incarnation. Members increment by one, so a larger jump cannot be genuine.
 const MAX_JUMP: u64 = 1 << 20;
 
-/// Whether a claimed incarnation is too far above the one that is known.
+/// Returns whether a claimed incarnation exceeds the known one by more than [`MAX_JUMP`].
 pub(crate) fn is_far_ahead(claim: u64, known: u64) -> bool {
     claim.saturating_sub(known) > MAX_JUMP
 }
 
-/// Whether a claim beats what is held: SWIM section 4.2, with *left* on top.
+/// Returns whether the incarnation and status in `claim` override those in `held` (SWIM section 4.2, with `Left` highest).
 ///
-/// A higher incarnation wins whatever it says; at the same one the higher status does.
-pub fn beats(claim: (u64, Status), held: (u64, Status)) -> bool {
+/// The higher incarnation wins regardless of status. At equal incarnation the higher [`Status`] wins.
+pub fn supersedes(claim: (u64, Status), held: (u64, Status)) -> bool {
     if mutant("dead overrides a higher incarnation") && claim.1 == Status::Dead && held.1 < Status::Dead {
         return true;
     }
@@ -117,35 +120,35 @@ mod tests {
 
     const ALL: [Status; 4] = [Status::Alive, Status::Suspect, Status::Dead, Status::Left];
 
-    /// SWIM section 4.2, every pair: {Alive,i} beats Suspect and Alive of lower j; {Suspect,i} beats Suspect of lower
-    /// j and Alive of j up to i; {Confirm,i} beats all of j up to i (the paper says any j; a restarted member needs
-    /// more, so ours stops at i).
+    /// Checks every pair in SWIM section 4.2. {Alive,i} overrides Suspect and Alive with j < i. {Suspect,i} overrides Suspect
+    /// with j < i and Alive with j <= i. {Confirm,i} overrides both with j <= i: the paper allows any j, but a restarted member
+    /// must be able to return with a higher incarnation.
     #[test]
     fn override_order_of_the_paper() {
         for i in 0..4 {
             for j in 0..4 {
-                assert_eq!(beats((i, Status::Alive), (j, Status::Alive)), i > j);
-                assert_eq!(beats((i, Status::Alive), (j, Status::Suspect)), i > j);
-                assert_eq!(beats((i, Status::Suspect), (j, Status::Suspect)), i > j);
-                assert_eq!(beats((i, Status::Suspect), (j, Status::Alive)), i >= j);
-                assert_eq!(beats((i, Status::Dead), (j, Status::Alive)), i >= j);
-                assert_eq!(beats((i, Status::Dead), (j, Status::Suspect)), i >= j);
-                assert_eq!(beats((i, Status::Dead), (j, Status::Left)), i > j);
-                assert_eq!(beats((i, Status::Left), (j, Status::Dead)), i >= j);
+                assert_eq!(supersedes((i, Status::Alive), (j, Status::Alive)), i > j);
+                assert_eq!(supersedes((i, Status::Alive), (j, Status::Suspect)), i > j);
+                assert_eq!(supersedes((i, Status::Suspect), (j, Status::Suspect)), i > j);
+                assert_eq!(supersedes((i, Status::Suspect), (j, Status::Alive)), i >= j);
+                assert_eq!(supersedes((i, Status::Dead), (j, Status::Alive)), i >= j);
+                assert_eq!(supersedes((i, Status::Dead), (j, Status::Suspect)), i >= j);
+                assert_eq!(supersedes((i, Status::Dead), (j, Status::Left)), i > j);
+                assert_eq!(supersedes((i, Status::Left), (j, Status::Dead)), i >= j);
             }
         }
     }
 
-    /// A total order: merging is commutative, associative and idempotent, whatever arrives in whatever order.
+    /// A total order makes merging commutative, associative and idempotent, so the order of arrival does not matter.
     #[test]
     fn order_is_total() {
         let claims: Vec<_> = (0..4).flat_map(|i| ALL.map(|s| (i, s))).collect();
         for a in &claims {
-            assert!(!beats(*a, *a));
+            assert!(!supersedes(*a, *a));
             for b in &claims {
-                assert_eq!(beats(*a, *b), a != b && !beats(*b, *a));
+                assert_eq!(supersedes(*a, *b), a != b && !supersedes(*b, *a));
                 for c in &claims {
-                    assert!(!(beats(*a, *b) && beats(*b, *c)) || beats(*a, *c));
+                    assert!(!(supersedes(*a, *b) && supersedes(*b, *c)) || supersedes(*a, *c));
                 }
             }
         }

@@ -4,257 +4,265 @@ use bruit_proto::{PeerId, Record, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A view that many nodes begin with and share, everyone alive in it. Empty in production; the lab's large clusters
-/// would hold N x N members without.
+/// An initial member table, with every member alive, that many nodes can share.
+///
+/// It is empty in production. Without it, a simulated cluster of N nodes would hold N x N entries.
 #[derive(Default)]
-pub struct Base {
+pub struct SharedView {
     roster: Arc<Roster>,
-    /// In its order.
+    /// The members, in the order of `roster`.
     members: Vec<Member>,
     digest: u64,
 }
 
-impl Base {
-    /// Everyone alive at incarnation 1; of two records of one name the first.
-    pub fn new(records: impl IntoIterator<Item = Arc<Record>>) -> Base {
+impl SharedView {
+    /// Creates a view with every member alive at incarnation 1. Of two records with the same name, the first is used.
+    pub fn new(records: impl IntoIterator<Item = Arc<Record>>) -> SharedView {
         let mut members: Vec<Member> = records.into_iter().map(|r| Member::new(r, 1, Status::Alive, Time::ZERO)).collect();
         members.sort_by_key(Member::id);
         members.dedup_by_key(|m| m.id);
         let digest = members.iter().fold(0, |sum: u64, m| sum.wrapping_add(m.hash()));
-        Base { roster: Arc::new(Roster::new(members.iter().map(Member::id))), members, digest }
+        SharedView { roster: Arc::new(Roster::new(members.iter().map(Member::id))), members, digest }
     }
 
-    /// Who is in it.
+    /// Returns the ids of the members.
     pub fn roster(&self) -> &Arc<Roster> {
         &self.roster
     }
 }
 
-/// The table of members: what is shared, and what this node knows otherwise.
+/// The member table: a shared base view plus the local node's differences from it.
 pub(crate) struct Members {
-    base: Arc<Base>,
-    /// Self's place in the base.
-    my_place: u32,
-    /// Nothing while the base is all that there is to know, self included.
-    own: Option<Box<Overrides>>,
+    base: Arc<SharedView>,
+    /// The local node's index in the base, or [`NO_INDEX`].
+    my_index: u32,
+    /// `None` as long as the table equals the base, including the local node's entry.
+    overrides: Option<Box<Overrides>>,
 }
 
 /// Members that differ from the base, or are not in it.
 struct Overrides {
     me: Member,
-    /// Sum of the live members' hashes, self and the base included.
+    /// The sum of the hashes of all live members, including the local node and the base.
     digest: u64,
     slots: Vec<Option<Member>>,
     free: Vec<u32>,
-    index: BTreeMap<PeerId, u32>,
-    /// Live ones, in no order, for picking.
+    slot_by_id: BTreeMap<PeerId, u32>,
+    /// The live members in `slots`, unordered, for random selection.
     live: Vec<PeerId>,
-    /// The gone, by id.
-    gone: BTreeMap<PeerId, u32>,
-    /// Places in the base that own slots stand for, sorted.
+    /// The slots of dead and left members, by id.
+    tombstones: BTreeMap<PeerId, u32>,
+    /// The sorted indexes of base members that are overridden or removed.
     hidden: Vec<u32>,
 }
 
-const NOWHERE: u32 = u32::MAX;
+const NO_INDEX: u32 = u32::MAX;
 
 impl Members {
-    /// Self and the base.
-    pub(crate) fn new(base: Arc<Base>, record: Arc<Record>) -> Members {
-        if let Some(place) = base.roster.place(record.id()) {
-            return Members { base, my_place: place as u32, own: None };
+    /// Creates a table that contains the base and the local node.
+    pub(crate) fn new(base: Arc<SharedView>, record: Arc<Record>) -> Members {
+        if let Some(index) = base.roster.place(record.id()) {
+            return Members { base, my_index: index as u32, overrides: None };
         }
         let me = Member::new(record, 0, Status::Alive, Time::ZERO);
         let digest = base.digest.wrapping_add(me.hash());
-        Members { base, my_place: NOWHERE, own: Some(Box::new(Overrides::new(me, digest, Vec::new()))) }
+        Members { base, my_index: NO_INDEX, overrides: Some(Box::new(Overrides::new(me, digest, Vec::new()))) }
     }
 
-    fn own(&mut self) -> &mut Overrides {
-        let (base, place) = (&self.base, self.my_place);
-        self.own.get_or_insert_with(|| Box::new(Overrides::new(base.members[place as usize].clone(), base.digest, vec![place])))
+    fn overrides_mut(&mut self) -> &mut Overrides {
+        let (base, index) = (&self.base, self.my_index);
+        self.overrides
+            .get_or_insert_with(|| Box::new(Overrides::new(base.members[index as usize].clone(), base.digest, vec![index])))
     }
 
     pub(crate) fn me(&self) -> &Member {
-        self.own.as_ref().map_or_else(|| &self.base.members[self.my_place as usize], |own| &own.me)
+        self.overrides.as_ref().map_or_else(|| &self.base.members[self.my_index as usize], |overrides| &overrides.me)
     }
 
     pub(crate) fn get(&self, id: PeerId) -> Option<&Member> {
-        let own = self.own.as_ref().and_then(|own| own.get(id));
-        own.or_else(|| Some(&self.base.members[self.base.roster.place(id)?]))
+        let overrides = self.overrides.as_ref().and_then(|overrides| overrides.get(id));
+        overrides.or_else(|| Some(&self.base.members[self.base.roster.place(id)?]))
     }
 
-    /// What is believed of a member. Whoever is in the base is not looked at for it: it is alive there.
+    /// Returns a member's status. Base members are always alive, so their entries need not be read.
     pub(crate) fn status(&self, id: PeerId) -> Option<Status> {
-        let own = self.own.as_ref().and_then(|own| own.get(id));
-        own.map(|m| m.status).or_else(|| self.base.roster.place(id).map(|_| Status::Alive))
+        let overrides = self.overrides.as_ref().and_then(|overrides| overrides.get(id));
+        overrides.map(|m| m.status).or_else(|| self.base.roster.place(id).map(|_| Status::Alive))
     }
 
-    /// How many members the table holds.
+    /// Returns the number of members of any status, including the local node.
     pub(crate) fn len(&self) -> usize {
         let base = self.base.roster.len();
-        self.own.as_ref().map_or(base, |own| 1 + own.index.len() + base - own.hidden.len())
+        self.overrides.as_ref().map_or(base, |overrides| 1 + overrides.slot_by_id.len() + base - overrides.hidden.len())
     }
 
-    /// The live other that stands `k` places after the next one to self on the ring of ids, for `k` below
-    /// [`live_count`](Members::live_count): another one for each `k`.
+    /// Returns the live peer `k` positions after the local node's successor on the ring of ids. Each `k` below
+    /// [`live_count`](Members::live_count) yields a different peer.
     ///
-    /// Where a base is shared, its places come first, and those of the gone stand for their successors.
+    /// With a shared base, the base members come first, and one that is no longer live is replaced by its successor.
     pub(crate) fn nth_after_me(&self, k: u32) -> PeerId {
         let base = self.base.roster.len() as u32;
         if base == 0 {
-            let own = self.own.as_ref().expect("somebody else is live");
-            return own.round(own.me.id).filter(|p| !own.gone.contains_key(p)).nth(k as usize).expect("k is below their number");
+            let overrides = self.overrides.as_ref().expect("without a base, live peers are overrides");
+            return overrides
+                .ring_from(overrides.me.id)
+                .filter(|p| !overrides.tombstones.contains_key(p))
+                .nth(k as usize)
+                .expect("k is below the live count");
         }
-        let others = base - u32::from(self.my_place != NOWHERE);
+        let others = base - u32::from(self.my_index != NO_INDEX);
         if k >= others {
-            let own = self.own.iter().flat_map(|own| &own.live);
-            let new = own.filter(|p| self.base.roster.place(**p).is_none()).nth((k - others) as usize);
-            return *new.expect("what the base has not is live");
+            let overrides = self.overrides.iter().flat_map(|overrides| &overrides.live);
+            let new = overrides.filter(|p| self.base.roster.place(**p).is_none()).nth((k - others) as usize);
+            return *new.expect("the remaining live peers are outside the base");
         }
-        let start = if self.my_place == NOWHERE { 0 } else { self.my_place + 1 };
-        let place = (start + k) % base;
-        let id = self.base.roster.id(place as usize);
-        let own = self.own.as_ref().and_then(|own| own.get(id));
-        let gone = self.is_hidden(place) && !own.is_some_and(Member::is_live);
-        if gone { self.next(id).unwrap_or(id) } else { id }
+        let start = if self.my_index == NO_INDEX { 0 } else { self.my_index + 1 };
+        let index = (start + k) % base;
+        let id = self.base.roster.id(index as usize);
+        let overrides = self.overrides.as_ref().and_then(|overrides| overrides.get(id));
+        let is_gone = self.is_hidden(index) && !overrides.is_some_and(Member::is_live);
+        if is_gone { self.next(id).unwrap_or(id) } else { id }
     }
 
-    /// Self first.
+    /// Returns all members, the local node first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
-        let base = self.base.members.iter().zip(0..).filter(|(_, place)| !self.is_hidden(*place)).map(|x| x.0);
-        let own = self.own.iter().flat_map(|own| own.slots.iter().flatten());
-        std::iter::once(self.me()).chain(base).chain(own)
+        let base = self.base.members.iter().zip(0..).filter(|(_, index)| !self.is_hidden(*index)).map(|x| x.0);
+        let overrides = self.overrides.iter().flat_map(|overrides| overrides.slots.iter().flatten());
+        std::iter::once(self.me()).chain(base).chain(overrides)
     }
 
-    /// Live others.
+    /// Returns the number of live members, excluding the local node.
     pub(crate) fn live_count(&self) -> u32 {
         let base = self.base.roster.len();
-        let others = match &self.own {
-            Some(own) => base - own.hidden.len() + own.live.len(),
+        let others = match &self.overrides {
+            Some(overrides) => base - overrides.hidden.len() + overrides.live.len(),
             None => base - 1,
         };
         others as u32
     }
 
-    /// The `i`-th live other, in no order.
+    /// Returns the `i`-th live peer, in arbitrary order.
     pub(crate) fn live_at(&self, i: u32) -> PeerId {
-        let Some(own) = &self.own else { return self.base.roster.id(i as usize + usize::from(i >= self.my_place)) };
-        let shown = (self.base.roster.len() - own.hidden.len()) as u32;
-        if i >= shown {
-            return own.live[(i - shown) as usize];
+        let Some(overrides) = &self.overrides else { return self.base.roster.id(i as usize + usize::from(i >= self.my_index)) };
+        let visible = (self.base.roster.len() - overrides.hidden.len()) as u32;
+        if i >= visible {
+            return overrides.live[(i - visible) as usize];
         }
-        // The place that has `i` shown places before it: hidden[k] - k of them lie before hidden[k].
-        let (mut low, mut high) = (0, own.hidden.len());
+        // Binary search for the index with `i` visible entries before it. `hidden[k] - k` visible entries precede `hidden[k]`.
+        let (mut low, mut high) = (0, overrides.hidden.len());
         while low < high {
             let k = (low + high) / 2;
-            if own.hidden[k] - k as u32 <= i { low = k + 1 } else { high = k }
+            if overrides.hidden[k] - k as u32 <= i { low = k + 1 } else { high = k }
         }
         self.base.roster.id(i as usize + low)
     }
 
-    /// Live members, self included while it has not left: the n of every formula.
+    /// Returns the number of live members, including the local node unless it has left. This is the n in all formulas.
     pub(crate) fn count(&self) -> u32 {
         self.live_count() + u32::from(self.me().is_live())
     }
 
-    /// Dead and left others, tombstones included, by id.
-    pub(crate) fn gone_ones(&self) -> impl Iterator<Item = &Member> {
-        self.own.iter().flat_map(|own| own.gone.values().filter_map(|slot| own.slots[*slot as usize].as_ref()))
+    /// Returns the dead and left peers, including pruned ones, ordered by id.
+    pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Member> {
+        self.overrides
+            .iter()
+            .flat_map(|overrides| overrides.tombstones.values().filter_map(|slot| overrides.slots[*slot as usize].as_ref()))
     }
 
-    /// How many they are.
-    pub(crate) fn gone(&self) -> usize {
-        self.own.as_ref().map_or(0, |own| own.gone.len())
+    /// Returns the number of dead and left peers.
+    pub(crate) fn tombstone_count(&self) -> usize {
+        self.overrides.as_ref().map_or(0, |overrides| overrides.tombstones.len())
     }
 
-    /// Equal for equal live views, on every node.
+    /// Returns the digest of the live members. Equal views have the same digest on every node.
     pub(crate) fn digest(&self) -> u32 {
-        let digest = self.own.as_ref().map_or(self.base.digest, |own| own.digest);
+        let digest = self.overrides.as_ref().map_or(self.base.digest, |overrides| overrides.digest);
         (digest ^ digest >> 32) as u32
     }
 
-    /// A member that was not known.
+    /// Adds a member. Panics if it is already in the table.
     pub(crate) fn insert(&mut self, record: Arc<Record>, incarnation: u64, status: Status, now: Time) {
         assert!(self.get(record.id()).is_none(), "{record:?} is in the table already");
-        self.own().take_in(Member::new(record, incarnation, status, now));
+        self.overrides_mut().insert_member(Member::new(record, incarnation, status, now));
     }
 
-    /// Changes a member; the digest and the list of live peers follow.
+    /// Applies `change` to a member, and updates the digest and the list of live peers.
     pub(crate) fn update(&mut self, id: PeerId, change: impl FnOnce(&mut Member)) {
-        let own = self.own();
-        if id == own.me.id {
-            own.digest = own.digest.wrapping_sub(own.me.hash());
-            change(&mut own.me);
-            own.digest = own.digest.wrapping_add(own.me.hash());
-        } else if let Some(mut member) = self.take_out(id) {
+        let overrides = self.overrides_mut();
+        if id == overrides.me.id {
+            overrides.digest = overrides.digest.wrapping_sub(overrides.me.hash());
+            change(&mut overrides.me);
+            overrides.digest = overrides.digest.wrapping_add(overrides.me.hash());
+        } else if let Some(mut member) = self.take_member(id) {
             change(&mut member);
-            self.own().take_in(member);
+            self.overrides_mut().insert_member(member);
         }
     }
 
-    /// Notes that there was word of this member; one in the base needs no note.
+    /// Sets the time at which a member was last seen. Does nothing for members that are only in the base.
     pub(crate) fn touch(&mut self, id: PeerId, now: Time) {
-        if let Some(own) = &mut self.own
-            && let Some(slot) = own.index.get(&id)
+        if let Some(overrides) = &mut self.overrides
+            && let Some(slot) = overrides.slot_by_id.get(&id)
         {
-            own.slots[*slot as usize].as_mut().expect("indexed slots are taken").heard = now;
+            overrides.slots[*slot as usize].as_mut().expect("indexed slots are occupied").heard = now;
         }
     }
 
-    /// Forgets a member; its slot waits for another.
+    /// Removes a member and frees its slot for reuse.
     pub(crate) fn remove(&mut self, id: PeerId) {
-        self.take_out(id);
+        self.take_member(id);
     }
 
-    /// Takes a member out of its own slot, or hides its place in the base; the digest follows.
-    fn take_out(&mut self, id: PeerId) -> Option<Member> {
-        let own = self.own();
-        if let Some(slot) = own.index.get(&id).copied() {
-            return Some(own.take_out(slot));
+    /// Removes a member from its slot or hides it in the base, updates the digest, and returns the member.
+    fn take_member(&mut self, id: PeerId) -> Option<Member> {
+        let overrides = self.overrides_mut();
+        if let Some(slot) = overrides.slot_by_id.get(&id).copied() {
+            return Some(overrides.take_member(slot));
         }
-        let place = self.base.roster.place(id)?;
-        let member = self.base.members[place].clone();
-        self.own().hide(place as u32, member.hash()).then_some(member)
+        let index = self.base.roster.place(id)?;
+        let member = self.base.members[index].clone();
+        self.overrides_mut().hide(index as u32, member.hash()).then_some(member)
     }
 
-    /// The first live other after `id` on the ring of ids.
+    /// Returns the first live peer after `id` on the ring of ids.
     pub(crate) fn next(&self, id: PeerId) -> Option<PeerId> {
-        let places = self.base.roster.upto(id);
-        let around = (places..self.base.roster.len()).chain(0..places);
+        let split = self.base.roster.upto(id);
+        let around = (split..self.base.roster.len()).chain(0..split);
         let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
-        let own = self.own.as_ref().and_then(|own| own.next(id));
-        // Distance upwards from just above `id`, going round.
-        [base, own].into_iter().flatten().min_by_key(|p| p.0.wrapping_sub(id.0).wrapping_sub(1))
+        let overrides = self.overrides.as_ref().and_then(|overrides| overrides.next(id));
+        // Compare by the wrapping distance upwards from `id + 1`.
+        [base, overrides].into_iter().flatten().min_by_key(|p| p.0.wrapping_sub(id.0).wrapping_sub(1))
     }
 
-    /// The last live other before `id` on the ring of ids.
+    /// Returns the last live peer before `id` on the ring of ids.
     pub(crate) fn previous(&self, id: PeerId) -> Option<PeerId> {
-        let places = self.base.roster.before(id);
-        let around = (0..places).rev().chain((places..self.base.roster.len()).rev());
+        let split = self.base.roster.before(id);
+        let around = (0..split).rev().chain((split..self.base.roster.len()).rev());
         let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
-        let own = self.own.as_ref().and_then(|own| own.previous(id));
-        [base, own].into_iter().flatten().min_by_key(|p| id.0.wrapping_sub(p.0).wrapping_sub(1))
+        let overrides = self.overrides.as_ref().and_then(|overrides| overrides.previous(id));
+        [base, overrides].into_iter().flatten().min_by_key(|p| id.0.wrapping_sub(p.0).wrapping_sub(1))
     }
 
-    fn is_hidden(&self, place: u32) -> bool {
-        match &self.own {
-            Some(own) => own.hidden.binary_search(&place).is_ok(),
-            None => place == self.my_place,
+    fn is_hidden(&self, index: u32) -> bool {
+        match &self.overrides {
+            Some(overrides) => overrides.hidden.binary_search(&index).is_ok(),
+            None => index == self.my_index,
         }
     }
 }
 
 impl Overrides {
     fn new(me: Member, digest: u64, hidden: Vec<u32>) -> Overrides {
-        let (index, gone) = (BTreeMap::new(), BTreeMap::new());
-        Overrides { me, digest, slots: Vec::new(), free: Vec::new(), index, live: Vec::new(), gone, hidden }
+        let (slot_by_id, tombstones) = (BTreeMap::new(), BTreeMap::new());
+        Overrides { me, digest, slots: Vec::new(), free: Vec::new(), slot_by_id, live: Vec::new(), tombstones, hidden }
     }
 
     fn get(&self, id: PeerId) -> Option<&Member> {
-        if id == self.me.id { Some(&self.me) } else { self.slots[*self.index.get(&id)? as usize].as_ref() }
+        if id == self.me.id { Some(&self.me) } else { self.slots[*self.slot_by_id.get(&id)? as usize].as_ref() }
     }
 
-    /// Puts a member into a free slot; the digest follows.
-    fn take_in(&mut self, mut member: Member) {
+    /// Stores a member in a free slot and updates the digest.
+    fn insert_member(&mut self, mut member: Member) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             self.slots.len() as u32 - 1
@@ -262,53 +270,53 @@ impl Overrides {
         let id = member.id;
         self.digest = self.digest.wrapping_add(member.hash());
         if member.is_live() {
-            member.place = self.live.len() as u32;
+            member.live_index = self.live.len() as u32;
             self.live.push(id);
         } else {
-            self.gone.insert(id, slot);
+            self.tombstones.insert(id, slot);
         }
-        self.index.insert(id, slot);
+        self.slot_by_id.insert(id, slot);
         self.slots[slot as usize] = Some(member);
     }
 
-    fn take_out(&mut self, slot: u32) -> Member {
-        let mut member = self.slots[slot as usize].take().expect("the slot is taken");
+    fn take_member(&mut self, slot: u32) -> Member {
+        let mut member = self.slots[slot as usize].take().expect("the slot is occupied");
         self.free.push(slot);
         self.digest = self.digest.wrapping_sub(member.hash());
-        self.index.remove(&member.id);
-        self.gone.remove(&member.id);
-        let place = std::mem::replace(&mut member.place, NOWHERE);
-        if place != NOWHERE {
-            self.live.swap_remove(place as usize);
-            if let Some(moved) = self.live.get(place as usize) {
-                let slot = self.index[moved];
-                self.slots[slot as usize].as_mut().expect("indexed slots are taken").place = place;
+        self.slot_by_id.remove(&member.id);
+        self.tombstones.remove(&member.id);
+        let index = std::mem::replace(&mut member.live_index, NO_INDEX);
+        if index != NO_INDEX {
+            self.live.swap_remove(index as usize);
+            if let Some(moved) = self.live.get(index as usize) {
+                let slot = self.slot_by_id[moved];
+                self.slots[slot as usize].as_mut().expect("indexed slots are occupied").live_index = index;
             }
         }
         member
     }
 
-    /// Hides a place in the base, whose member adds `hash` to the digest; whether it was shown.
-    fn hide(&mut self, place: u32, hash: u64) -> bool {
-        let Err(at) = self.hidden.binary_search(&place) else { return false };
-        self.hidden.insert(at, place);
+    /// Hides a base member and subtracts its `hash` from the digest. Returns `false` if it was already hidden.
+    fn hide(&mut self, index: u32, hash: u64) -> bool {
+        let Err(at) = self.hidden.binary_search(&index) else { return false };
+        self.hidden.insert(at, index);
         self.digest = self.digest.wrapping_sub(hash);
         true
     }
 
-    /// All, once round the ring of ids from `id`.
-    fn round(&self, id: PeerId) -> impl Iterator<Item = PeerId> {
+    /// Returns the ids of all overrides in ring order, starting after `id`.
+    fn ring_from(&self, id: PeerId) -> impl Iterator<Item = PeerId> {
         use std::ops::Bound::{Excluded, Unbounded};
-        self.index.range((Excluded(id), Unbounded)).chain(self.index.range(..=id)).map(|x| *x.0)
+        self.slot_by_id.range((Excluded(id), Unbounded)).chain(self.slot_by_id.range(..=id)).map(|x| *x.0)
     }
 
     fn next(&self, id: PeerId) -> Option<PeerId> {
-        self.round(id).find(|p| !self.gone.contains_key(p))
+        self.ring_from(id).find(|p| !self.tombstones.contains_key(p))
     }
 
     fn previous(&self, id: PeerId) -> Option<PeerId> {
-        let round = self.index.range(..id).rev().chain(self.index.range(id..).rev());
-        round.map(|x| *x.0).find(|p| !self.gone.contains_key(p))
+        let ring = self.slot_by_id.range(..id).rev().chain(self.slot_by_id.range(id..).rev());
+        ring.map(|x| *x.0).find(|p| !self.tombstones.contains_key(p))
     }
 }
 
@@ -321,10 +329,10 @@ mod tests {
         Arc::new(Record::new(name, 1, vec!["10.0.0.1:7946".parse().unwrap()], Tags::default()).unwrap())
     }
 
-    fn of(base: &[u32], own: &[u32]) -> Members {
-        let base = Base::new(base.iter().map(|i| record(&format!("n{i}"))).chain([record("me")]));
+    fn table(base: &[u32], overrides: &[u32]) -> Members {
+        let base = SharedView::new(base.iter().map(|i| record(&format!("n{i}"))).chain([record("me")]));
         let mut members = Members::new(Arc::new(base), record("me"));
-        own.iter().for_each(|i| members.insert(record(&format!("n{i}")), 1, Status::Alive, Time::ZERO));
+        overrides.iter().for_each(|i| members.insert(record(&format!("n{i}")), 1, Status::Alive, Time::ZERO));
         members
     }
 
@@ -334,11 +342,11 @@ mod tests {
         all
     }
 
-    /// What is shared and what is own make no difference that shows.
+    /// A table behaves the same whether its members are in the base or in the overrides.
     #[test]
-    fn base_and_own_are_one_table() {
+    fn base_and_overrides_behave_as_one_table() {
         let all: Vec<u32> = (0..20).collect();
-        let mut tables = [of(&all, &[]), of(&all[..7], &all[7..]), of(&[], &all)];
+        let mut tables = [table(&all, &[]), table(&all[..7], &all[7..]), table(&[], &all)];
         tables[2].update(record("me").id(), |m| m.incarnation = 1);
         let third = record("n3").id();
         let steps: [&dyn Fn(&mut Members); 5] = [
@@ -353,30 +361,30 @@ mod tests {
             let [a, b, c] = &tables;
             assert!(a.digest() == b.digest() && b.digest() == c.digest());
             assert!(live(a) == live(b) && live(b) == live(c));
-            assert!(a.iter().count() == c.iter().count() && b.gone() == c.gone());
+            assert!(a.iter().count() == c.iter().count() && b.tombstone_count() == c.tombstone_count());
             let ring = |m: &Members| live(m).iter().map(|p| (m.next(*p), m.previous(*p))).collect::<Vec<_>>();
             assert!(ring(a) == ring(b) && ring(b) == ring(c));
-            let met = |m: &Members| {
+            let visited = |m: &Members| {
                 let mut all: Vec<_> = (0..m.live_count()).map(|k| m.nth_after_me(k)).collect();
                 all.sort();
                 all
             };
-            assert_eq!(met(c), live(c));
-            assert!(met(a).iter().chain(&met(b)).all(|p| live(a).contains(p)));
-            // As long as nobody is gone, everybody is met once, the suspect included.
-            assert!(c.gone() > 0 || (met(a) == live(a) && met(b) == live(b)));
+            assert_eq!(visited(c), live(c));
+            assert!(visited(a).iter().chain(&visited(b)).all(|p| live(a).contains(p)));
+            // While all members are live, each is visited exactly once, including the suspect.
+            assert!(c.tombstone_count() > 0 || (visited(a) == live(a) && visited(b) == live(b)));
         }
     }
 
     #[test]
-    fn a_contact_is_nobody_in_the_base() {
-        let members = of(&[1, 2, 3], &[]);
+    fn contact_ids_are_not_in_the_base() {
+        let members = table(&[1, 2, 3], &[]);
         assert!((0..4096).all(|i| members.get(PeerId::contact(i << 51)).is_none()));
     }
 
     #[test]
     fn suspicion_does_not_change_the_digest_and_death_does() {
-        let (mut a, b) = (of(&[], &[1, 2, 3]), of(&[], &[3, 2, 1]));
+        let (mut a, b) = (table(&[], &[1, 2, 3]), table(&[], &[3, 2, 1]));
         assert_eq!(a.digest(), b.digest());
         a.update(record("n3").id(), |m| m.status = Status::Suspect);
         assert_eq!(a.digest(), b.digest());

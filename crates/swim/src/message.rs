@@ -1,69 +1,69 @@
 use bruit_proto::{PeerId, Record};
 use std::sync::Arc;
 
-/// The most accusers that travel with a suspicion: the initiator and the confirmations that count.
+/// The maximum number of accusers in a suspect update: the initiator plus the confirmations that count.
 pub const MAX_ACCUSERS: usize = 4;
-/// The most fingerprints in one message: 32,768 of four bytes are half of the largest frame.
+/// The maximum number of fingerprints in one message. At four bytes each, 32,768 fill half of the largest frame.
 pub const MAX_FINGERPRINTS: usize = 32_768;
-/// Most buckets of a digest search: 2^10 sums of four bytes.
+/// The maximum depth of a bucket comparison in a delta sync: 2^10 sums of four bytes.
 pub const MAX_DEPTH: u8 = 10;
 
-/// What SWIM nodes say to each other.
+/// A SWIM protocol message.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the variant's sentence names its fields")]
+#[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Message {
-    /// Are you there? With a digest of the asker's live view.
+    /// A liveness probe, with the digest of the sender's live members.
     Ping { seq: u32, digest: u32 },
-    /// I am, with a digest of my live view. A helper's ack speaks for the target.
+    /// The reply to a ping, with the digest of the sender's live members. A helper sends it on behalf of the target.
     Ack { seq: u32, digest: u32 },
-    /// Ping this member for me.
+    /// A request to ping `target` on the sender's behalf.
     PingReq { seq: u32, target: PeerId },
-    /// I, a helper, am there; the target does not answer me (Lifeguard section IV-A).
+    /// A helper's report that the target of a ping request did not answer (Lifeguard section IV-A).
     Nack { seq: u32 },
-    /// A statement about a member.
+    /// A membership update.
     Update(Update),
-    /// I do not know you: say who you are.
+    /// A request for the receiver's record, which the sender lacks.
     Who,
-    /// Is the process with this session still there? Asked at the address of a name that somebody claims.
+    /// Checks whether the process with `session` is still running. Sent to the holder of a name that a joiner claims.
     Check { seq: u32, session: u64 },
-    /// It is.
+    /// The reply to a `Check`: the process is running.
     Here { seq: u32 },
-    /// Opens a join: I want all that you know. My record, at this incarnation.
+    /// Starts a join and requests a full sync. Carries the joiner's record and incarnation.
     Join { incarnation: u64, record: Arc<Record> },
-    /// Your name is known at this incarnation: announce yourself above it.
+    /// A reply to `Join`: the name is known at `incarnation`, so the joiner must retry with a higher one.
     Above { incarnation: u64 },
-    /// Your name is taken by a process that answers.
+    /// A reply to `Join`: a running process holds the name.
     Taken,
-    /// I serve enough others: ask this member.
+    /// Declines a join or sync. `ask` is a member to try instead.
     Busy { ask: Option<Arc<Record>> },
-    /// Opens a delta, or answers one: fingerprints of what changed last here.
+    /// The fingerprints of the sender's most recently changed members. Starts a delta sync if `asks`; otherwise it is the reply.
     Recent { asks: bool, fingerprints: Vec<u32> },
-    /// Send me the members with these fingerprints.
+    /// Requests the members with these fingerprints.
     Want { fingerprints: Vec<u32> },
-    /// All that was wanted has been sent; what I hold now.
+    /// Marks the end of the requested members. Carries the sender's current digest and Lamport clock.
     Sent { digest: u32, clock: u64 },
-    /// Sums of my live members' fingerprints in 2^depth buckets.
+    /// The sums of the fingerprints of the sender's live members, in 2^`depth` buckets.
     Sums { depth: u8, sums: Vec<u32> },
-    /// My fingerprints in the buckets that differ.
+    /// The reply to `Sums`: the buckets that differ, and the sender's fingerprints in them.
     Buckets { depth: u8, buckets: Vec<u16>, fingerprints: Vec<u32> },
 }
 
-/// A statement about a member that travels on unchanged.
+/// A membership update, which nodes relay unchanged.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the variant's sentence names its fields")]
+#[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Update {
-    /// It says of itself that it is alive.
+    /// The member with `record` is alive at `incarnation`. Originates from that member.
     Alive { incarnation: u64, record: Arc<Record> },
-    /// These could not reach it.
+    /// The `accusers` could not reach `peer`.
     Suspect { peer: PeerId, incarnation: u64, accusers: Vec<PeerId> },
-    /// Its suspicion was never refuted.
+    /// `by` declared `peer` dead after an unrefuted suspicion.
     Dead { peer: PeerId, incarnation: u64, by: PeerId },
-    /// It left, on its own or an operator's word; a pruned one is forgotten too. `clock` stamps the word.
+    /// `peer` left, gracefully or by force, at Lamport time `clock`. With `prune` it is also removed from member lists.
     Left { peer: PeerId, incarnation: u64, clock: u64, prune: bool },
 }
 
 impl Update {
-    /// Whom it is about.
+    /// Returns the id of the member that the update concerns.
     pub fn about(&self) -> PeerId {
         match self {
             Update::Alive { record, .. } => record.id(),

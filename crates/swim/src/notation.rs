@@ -1,4 +1,4 @@
-//! How messages are written down: members as `name:incarnation`.
+//! The text notation of SWIM messages. Members are written as `name:incarnation`.
 
 use crate::message::{Message, Update};
 use bruit_proto::{Notation, PeerId};
@@ -35,7 +35,7 @@ impl Notation for Message {
             Message::Ack { seq, .. } => format!("ack {seq}"),
             Message::PingReq { seq, target } => format!("ping-req {seq} {}", name(*target)),
             Message::Nack { seq } => format!("nack {seq}"),
-            Message::Update(update) => stated(update, name),
+            Message::Update(update) => format_update(update, name),
             Message::Who => "who".into(),
             Message::Check { seq, session } => format!("check {seq} session {session:x}"),
             Message::Here { seq } => format!("here {seq}"),
@@ -57,7 +57,7 @@ impl Notation for Message {
     }
 }
 
-fn stated(update: &Update, name: &dyn Fn(PeerId) -> String) -> String {
+fn format_update(update: &Update, name: &dyn Fn(PeerId) -> String) -> String {
     match update {
         Update::Alive { incarnation, record } => format!("alive {}:{incarnation}", record.name()),
         Update::Suspect { peer, incarnation, accusers } => {
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_written_as_the_literature_does() {
+    fn notation_matches_the_literature() {
         let check = |message: Message, written: &str| assert_eq!(message.note(&|id| format!("n{}", id.0)), written);
         check(Message::Ping { seq: 12, digest: 1 }, "ping 12");
         check(Message::PingReq { seq: 12, target: PeerId(3) }, "ping-req 12 n3");

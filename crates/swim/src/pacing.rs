@@ -5,9 +5,9 @@
 //! this loop, because it lengthens only the probe period.
 //!
 //! So each probe measures a round trip, even if its ack arrives after the probe has failed. The estimate is the smaller of the
-//! last two samples: one slow peer does not raise it, and one prompt ack resets it. While 1.5 times the estimate exceeds the probe
-//! timeout, every timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast network, only
-//! slower, and its traffic falls by the same factor.
+//! last two samples: one slow peer does not raise it, and one prompt ack resets it. While 1.5 times the estimate exceeds the
+//! probe timeout, every timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast network,
+//! only slower, and its traffic falls by the same factor.
 
 use crate::{Swim, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
@@ -16,11 +16,12 @@ use bruit_proto::{Context, Duration, PeerId, Time};
 const UNIT: u32 = 1_000;
 /// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an overload within that time.
 const MAX_SLOWDOWN: u32 = 16 * UNIT;
-/// Probes whose acks are still awaited. Periods lengthen after each failure, so eight cover more than half a minute.
+/// The maximum number of timed-out pings tracked. Periods lengthen after each failure, so eight cover more than half a minute.
 const MAX_OVERDUE: usize = 8;
 /// The estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
-/// Last calls in one period. Every node calls every suspect, so without a limit a partition costs n^2 pings at once.
+/// The maximum number of last calls per period. Every node pings every suspect, so without a limit a partition would cause
+/// n^2 pings at once.
 const MAX_LAST_CALLS: u32 = 8;
 
 /// The round-trip estimate and the limits that follow from it.
@@ -30,7 +31,7 @@ pub(crate) struct Pacing {
     samples: [Duration; 2],
     /// The peer of the newer sample, and when its ack arrived.
     sampled: (PeerId, Time),
-    /// In thousandths.
+    /// The slowdown factor, in thousandths.
     slowdown: u32,
     /// When the current window of last calls ends, and how many were made in it.
     last_calls: (Time, u32),
@@ -55,12 +56,12 @@ struct Overdue {
 }
 
 impl Swim {
-    /// The factor by which slow round trips currently lengthen all timeouts and intervals: from 1 to 16.
+    /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts and intervals.
     pub fn slowdown(&self) -> f64 {
         f64::from(self.active.pacing.slowdown) / f64::from(UNIT)
     }
 
-    /// A configured duration under the current slowdown.
+    /// Scales a configured duration by the current slowdown.
     pub(crate) fn paced(&self, span: Duration) -> Duration {
         match self.active.pacing.slowdown {
             UNIT => span,
@@ -68,7 +69,7 @@ impl Swim {
         }
     }
 
-    /// What the slowdown adds to a configured duration. Zero on a healthy network.
+    /// Returns the time that the slowdown adds to a configured duration. Zero on a healthy network.
     pub(crate) fn excess(&self, span: Duration) -> Duration {
         self.paced(span) - span
     }
@@ -77,7 +78,8 @@ impl Swim {
         self.paced(self.config.probe_timeout)
     }
 
-    /// Local health and slow round trips usually have the same cause, so their factors are not multiplied.
+    /// Returns the current probe period. Poor local health and slow round trips usually have the same cause, so the larger of
+    /// their factors applies, not their product.
     pub(crate) fn probe_period(&self) -> Duration {
         self.health.scale(self.config.probe_every).max(self.paced(self.config.probe_every))
     }
@@ -91,12 +93,12 @@ impl Swim {
         overdue.push(Overdue { peer, seq, sent });
     }
 
-    /// Whether this ping is unanswered and has not timed out yet.
+    /// Returns whether the ping `seq` is unanswered and has not timed out yet.
     pub(crate) fn awaits_ack(&self, now: Time, seq: u32) -> bool {
         self.active.pacing.overdue.iter().any(|ping| ping.seq == seq && now.since(ping.sent) < self.probe_timeout())
     }
 
-    /// Takes a sample if this ack answers such a ping.
+    /// Takes a round-trip sample if the ack answers a ping registered with [`expect_late_ack`](Swim::expect_late_ack).
     pub(crate) fn on_late_ack(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, seq: u32) {
         if let Some(i) = self.active.pacing.overdue.iter().position(|ping| (ping.peer, ping.seq) == (peer, seq)) {
             let sent = self.active.pacing.overdue.remove(i).sent;
@@ -105,7 +107,7 @@ impl Swim {
         }
     }
 
-    /// A peer has answered the direct ping that was sent at `sent`.
+    /// Updates the round-trip estimate when `peer` acknowledges a direct ping that was sent at `sent`.
     pub(crate) fn on_round_trip(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, sent: Time) {
         let measured = cx.now.since(sent);
         let sample = if measured * 3 / 2 > self.config.probe_timeout { measured } else { Duration::ZERO };
@@ -138,7 +140,7 @@ impl Swim {
         }
     }
 
-    /// After a pause of this node, the acks that waited in its socket say nothing about the network.
+    /// Discards the tracked pings after a local pause, because acks buffered in the socket do not measure the network.
     pub(crate) fn forget_overdue_pings(&mut self) {
         if let Some(active) = self.active.get_mut() {
             active.pacing.overdue.clear();
@@ -158,11 +160,11 @@ impl Swim {
             // Running suspicions keep the fraction of their time that is left. Otherwise they would all expire now.
             self.active.suspicions.rescale(cx.now, |elapsed| elapsed * new / old);
         }
-        self.wait_for_suspicions(cx);
+        self.schedule_suspicion_timer(cx);
         cx.set(Timer::Probe, self.probe_period());
     }
 
-    /// Whether the limit allows another last call now. If so, the call is counted.
+    /// Counts a last call and returns whether it is within the limit for the current period.
     pub(crate) fn admit_last_call(&mut self, now: Time) -> bool {
         let window = self.paced(self.config.probe_every);
         let (until, calls) = &mut self.active.pacing.last_calls;
@@ -173,7 +175,7 @@ impl Swim {
         *calls <= MAX_LAST_CALLS
     }
 
-    /// Whether a delta sync may begin now. On a healthy network it always may.
+    /// Returns whether a delta sync may begin now. Always `true` on a healthy network.
     pub(crate) fn admit_delta(&mut self, now: Time) -> bool {
         let pause = self.excess(self.config.probe_every);
         if pause.is_zero() {

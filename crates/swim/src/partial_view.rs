@@ -1,6 +1,8 @@
-//! The table where not everybody knows everybody: another protocol says who this node's neighbours are. Where they are all that it
-//! knows, they are shown here to those who ask a table of members; nothing is said of them, and nobody is probed. Beside all members
-//! they belong to the cluster, though they may be in nobody's table.
+//! The member table under partial membership, where an overlay protocol such as HyParView chooses the node's neighbours.
+//!
+//! With partial membership alone, the table mirrors the neighbours, so that code that reads the member list keeps working. SWIM
+//! then neither gossips nor probes. When the overlay runs alongside full membership, its neighbours count as cluster members even
+//! if they are not in the table.
 
 use crate::duplicate_name::DuplicateName;
 use crate::member::{Member, Status};
@@ -9,78 +11,84 @@ use bruit_proto::{Change, Context, Nobody, Origin, PeerId, Peers, Record};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Neighbours that failed and are still shown.
-const FAILED: usize = 8;
-/// Former neighbours that are remembered: one turn may end all links of the largest view.
-const PARTED: usize = 16;
+/// The maximum number of failed neighbours that remain listed as dead.
+const MAX_FAILED: usize = 8;
+/// The maximum number of removed neighbours retained. One turn may remove all neighbours of the largest active view.
+const MAX_REMOVED: usize = 16;
 
-/// What another protocol says.
+/// The membership state supplied by the overlay protocol.
 #[derive(Debug, Default)]
 pub(crate) struct PartialView {
-    /// Whether neighbours are all that this node knows.
-    alone: bool,
-    /// Neighbours beside all members.
-    beside: Vec<PeerId>,
-    /// Neighbours that were taken out of the table, the latest last: events that name them are read after the turn.
-    parted: VecDeque<Member>,
-    /// How many others the cluster has.
-    others: u32,
-    /// One who takes this node for a member among others that all know each other.
-    full: Option<Arc<str>>,
+    /// Whether the table contains only neighbours, because full membership is off.
+    neighbours_only: bool,
+    /// The overlay's neighbours, when it runs alongside full membership.
+    overlay_neighbours: Vec<PeerId>,
+    /// Neighbours removed from the table, newest last. Events that refer to them are processed after the turn has ended.
+    removed: VecDeque<Member>,
+    /// The estimated cluster size, excluding the local node.
+    peer_estimate: u32,
+    /// The name of a peer that was seen to run full membership.
+    full_membership_peer: Option<Arc<str>>,
     pub(crate) duplicate_name: DuplicateName,
 }
 
 impl Swim {
-    /// From the start on another protocol says who there is, by [`show`](Swim::show) and [`hide`](Swim::hide). This one answers pings,
-    /// and nothing else. Whom an earlier process knew is returned: they may be neighbours again.
-    pub fn become_shown(&mut self) -> Vec<Arc<Record>> {
-        self.shown = Some(Box::new(PartialView { alone: true, ..PartialView::default() }));
-        self.take_restored()
+    /// Switches to partial membership. Must be called before the node starts.
+    ///
+    /// An overlay protocol then maintains the table with [`add_neighbour`](Swim::add_neighbour) and
+    /// [`remove_neighbour`](Swim::remove_neighbour), and SWIM only answers pings. Returns the records restored from disk, as
+    /// candidates for neighbours.
+    pub fn enable_partial_membership(&mut self) -> Vec<Arc<Record>> {
+        self.partial_view = Some(Box::new(PartialView { neighbours_only: true, ..PartialView::default() }));
+        self.take_loaded_records()
     }
 
-    /// Whether the members are this node's neighbours, and not all that there are.
+    /// Returns whether the table contains only the node's neighbours rather than the whole cluster.
     pub fn is_partial(&self) -> bool {
-        self.shown.as_ref().is_some_and(|shown| shown.alone)
+        self.partial_view.as_ref().is_some_and(|partial_view| partial_view.neighbours_only)
     }
 
-    /// Whether somebody belongs to the cluster, in the table or not.
-    pub(crate) fn belongs(&self, peer: PeerId) -> bool {
-        let Some(shown) = &self.shown else { return self.contains(peer) };
-        // Where neighbours alone are known, anybody may: who is not of the cluster, the node's label and keys keep out.
-        let may = shown.alone && peer != self.id() && peer != PeerId::NONE && !peer.is_contact();
-        may || self.contains(peer) || shown.beside.contains(&peer)
+    /// Returns whether `peer` counts as a cluster member, even if it is not in the table.
+    pub(crate) fn is_cluster_member(&self, peer: PeerId) -> bool {
+        let Some(partial_view) = &self.partial_view else { return self.contains(peer) };
+        // Under partial membership any node may be a member. The cluster label and the encryption keys exclude outsiders.
+        let may_be_member = partial_view.neighbours_only && peer != self.id() && peer != PeerId::NONE && !peer.is_contact();
+        may_be_member || self.contains(peer) || partial_view.overlay_neighbours.contains(&peer)
     }
 
-    /// Somebody is a neighbour beside all members, or is one no more.
-    pub fn set_beside(&mut self, peer: PeerId, change: Change) {
-        let beside = &mut self.shown.get_or_insert_default().beside;
-        beside.retain(|other| *other != peer);
-        beside.extend((change == Change::Up).then_some(peer));
+    /// Adds (`Change::Up`) or removes a neighbour of an overlay that runs alongside full membership.
+    pub fn set_overlay_neighbour(&mut self, peer: PeerId, change: Change) {
+        let overlay_neighbours = &mut self.partial_view.get_or_insert_default().overlay_neighbours;
+        overlay_neighbours.retain(|other| *other != peer);
+        overlay_neighbours.extend((change == Change::Up).then_some(peer));
     }
 
-    /// The table for those who need all members: where neighbours alone are known, nobody.
-    pub fn everybody(&self) -> &dyn Peers {
+    /// Returns the peer table for protocols that need the whole member list. It is empty under partial membership.
+    pub fn full_membership(&self) -> &dyn Peers {
         if self.is_partial() { &Nobody } else { self }
     }
 
-    /// Somebody of a cluster in which all know each other, who was met by a node that knows its neighbours alone.
-    pub fn full_member(&self) -> Option<&Arc<str>> {
-        self.shown.as_ref()?.full.as_ref()
+    /// Returns the name of a peer that runs full membership, if the local node runs partial membership and has met one.
+    pub fn full_membership_peer(&self) -> Option<&Arc<str>> {
+        self.partial_view.as_ref()?.full_membership_peer.as_ref()
     }
 
-    /// How many others the cluster has, which nobody knows exactly.
-    pub fn set_others(&mut self, others: u32) {
-        if let Some(shown) = &mut self.shown {
-            shown.others = others;
+    /// Sets the overlay's estimate of the cluster size, excluding the local node.
+    pub fn set_peer_estimate(&mut self, peer_estimate: u32) {
+        if let Some(partial_view) = &mut self.partial_view {
+            partial_view.peer_estimate = peer_estimate;
         }
     }
 
-    pub(crate) fn others(&self) -> Option<u32> {
-        self.shown.as_ref().filter(|shown| shown.alone).map(|shown| shown.others)
+    pub(crate) fn peer_estimate(&self) -> Option<u32> {
+        self.partial_view
+            .as_ref()
+            .filter(|partial_view| partial_view.neighbours_only)
+            .map(|partial_view| partial_view.peer_estimate)
     }
 
-    /// Somebody is a neighbour from now on.
-    pub fn show(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
+    /// Adds a neighbour to the table under partial membership, or replaces its record.
+    pub fn add_neighbour(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         let peer = record.id();
         let has_moved = self.member(peer).is_some_and(|old| old.is_live() && old.record.addresses() != record.addresses());
         self.members.remove(peer);
@@ -89,53 +97,58 @@ impl Swim {
         self.flush(cx);
     }
 
-    /// Somebody is a neighbour no more. Who failed is shown as dead for a while; who is another's neighbour now is not shown.
-    pub fn hide(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+    /// Removes a neighbour under partial membership. After `Change::Down` it stays listed as dead until later failures evict it;
+    /// after any other change it is removed immediately.
+    pub fn remove_neighbour(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if change == Change::Down {
             self.members.update(peer, |m| (m.status, m.since) = (Status::Dead, cx.now));
-            while self.members.gone() > FAILED
-                && let Some(first) = self.members.gone_ones().min_by_key(|m| m.since).map(|m| m.id())
+            while self.members.tombstone_count() > MAX_FAILED
+                && let Some(first) = self.members.tombstones().min_by_key(|m| m.since).map(|m| m.id())
             {
-                self.part(first);
+                self.move_to_removed(first);
             }
         } else {
             self.members.update(peer, |m| (m.status, m.since) = (Status::Left, cx.now));
-            self.part(peer);
+            self.move_to_removed(peer);
         }
         cx.notify(Event::Peer { peer, change });
     }
 
-    fn part(&mut self, peer: PeerId) {
+    fn move_to_removed(&mut self, peer: PeerId) {
         let member = self.member(peer).cloned();
         self.members.remove(peer);
-        let parted = &mut self.shown.get_or_insert_default().parted;
-        if parted.len() == PARTED {
-            parted.pop_front();
+        let removed = &mut self.partial_view.get_or_insert_default().removed;
+        if removed.len() == MAX_REMOVED {
+            removed.pop_front();
         }
-        parted.extend(member);
+        removed.extend(member);
     }
 
-    /// The member that an event names: as [`member`](Swim::member), or a neighbour that has just been taken out of the table.
+    /// Returns the member that an event refers to. Unlike [`member`](Swim::member), also finds recently removed neighbours.
     pub fn last_known(&self, peer: PeerId) -> Option<&Member> {
-        self.member(peer).or_else(|| self.shown.as_ref()?.parted.iter().rfind(|member| member.id() == peer))
+        self.member(peer).or_else(|| self.partial_view.as_ref()?.removed.iter().rfind(|member| member.id() == peer))
     }
 
-    /// Asks a contact that let this node in by no other way whether it belongs to a cluster in which all know each other.
-    pub fn ask_who(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
+    /// Requests the record of a contact that did not answer an overlay join, to detect whether it runs full membership.
+    pub fn request_identity(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
         cx.send(contact, Message::Who);
     }
 
-    /// What another says to this one, which knows its neighbours alone.
-    pub(crate) fn overhear(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+    /// Handles a SWIM message under partial membership.
+    pub(crate) fn on_partial_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
             Message::Ping { seq, .. } => cx.reply(from.path, Message::Ack { seq, digest: 0 }),
-            Message::Ack { seq, .. } => _ = from.peer.is_some_and(|peer| self.answers_ping(cx, peer, seq)),
+            Message::Ack { seq, .. } => _ = from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)),
             Message::Update(Update::Alive { record, .. }) if record.id() == self.id() => self.on_own_record(cx.now, &record),
             Message::Update(Update::Alive { record, .. }) => {
-                self.shown.iter_mut().for_each(|shown| shown.full = Some(record.name().into()));
+                if let Some(partial_view) = &mut self.partial_view {
+                    partial_view.full_membership_peer = Some(record.name().into());
+                }
             }
             _ => cx.reject(from, "membership of a cluster in which all know each other"),
         }
-        from.path.stream().into_iter().for_each(|stream| cx.close(stream));
+        if let Some(stream) = from.path.stream() {
+            cx.close(stream);
+        }
     }
 }

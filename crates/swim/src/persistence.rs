@@ -1,8 +1,8 @@
-//! What survives the process: its own incarnation, the clock of intents, and whom to join through next time.
+//! State that survives a restart: the local incarnation, the Lamport clock of intents, and members to rejoin through.
 //!
-//! Those who were members are *recalled* at the next start: what became of them meanwhile others know. They are asked, like
-//! seeds, so that a restart needs none; and they are listed as dead, and called as the dead are, until there is word of them.
-//! They are no part of the table of members, so nothing is said of them to others.
+//! Stored members are *restored* at the next start, with their current status unknown. They serve as join contacts, so a restart
+//! needs no seeds. Until an update about one arrives, it is listed as dead and pinged like other dead members. Restored members
+//! are kept outside the member table, so they are never gossiped.
 
 use crate::member::Status;
 use crate::members::Members;
@@ -11,72 +11,73 @@ use bruit_proto::{Batch, Context, Lost, Malformed, PeerId, Reader, Receipt, Reco
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Members whose addresses are kept: 256. When all of them are elsewhere, so is the cluster. Written anew, which a change
-/// of all of them needs, they are 256 x 60 bytes with short names; with the longest names and tags 256 x 800.
-const MAX_KEPT: usize = 256;
-/// So many of them are for the dead, however many live: the other half of a partition that may outlast this process.
-const KEPT_DEAD: usize = MAX_KEPT / 4;
-const ME: &[u8] = b"me";
-/// What the keys of members begin with.
-const MEMBER: u8 = b'm';
+/// The maximum number of members stored. If all 256 have moved, so has the cluster. Rewriting all of them takes 256 x 60 bytes
+/// with short names, and 256 x 800 bytes with the longest names and tags.
+const MAX_STORED: usize = 256;
+/// The entries reserved for dead members, which may be the other side of a partition that outlasts this process.
+const RESERVED_FOR_DEAD: usize = MAX_STORED / 4;
+const LOCAL_KEY: &[u8] = b"me";
+/// The first byte of a member's storage key.
+const MEMBER_PREFIX: u8 = b'm';
 
-/// What is on the disk, or soon will be.
+/// The state that is on disk or is being written.
 #[derive(Clone, Default)]
 struct Persisted {
-    /// Own incarnation and clock.
+    /// The local incarnation and Lamport clock.
     me: Option<(u64, u64)>,
-    /// Members by id, with the digest of what is kept of each, and since when it is dead.
+    /// The record digest of each stored member and, if it is dead, the time of its death.
     members: BTreeMap<PeerId, (u64, Option<Wall>)>,
 }
 
-/// One whom an earlier process knew, and of whom there is no word yet.
-struct Recalled {
+/// A member restored from disk about which no update has arrived yet.
+struct RestoredMember {
     member: Member,
-    /// Since when it is dead; of one that lived at the end of that process, since this one began.
-    lost: Wall,
+    /// When the member was declared dead. If it was stored as live, when this process started.
+    dead_since: Wall,
 }
 
-/// A node's memory beyond its process.
+/// The stored state, and the members restored from it.
 #[derive(Default)]
 pub(crate) struct Persistence {
-    kept: Persisted,
-    /// The view that the members were chosen from: its digest, how many are gone, and how many recalled.
-    seen: Option<(u32, usize, usize)>,
-    /// The batch under way, and what is there if it is lost.
-    writing: Option<(Receipt, Persisted)>,
-    /// Records of an earlier process, and since when who is dead; taken at the start.
-    restored: Vec<(Arc<Record>, Option<Wall>)>,
-    recalled: Vec<Recalled>,
+    persisted: Persisted,
+    /// The view from which the stored members were last selected: its digest, tombstone count and number of restored members.
+    last_view: Option<(u32, usize, usize)>,
+    /// The batch in flight, and the state to roll back to if it fails.
+    in_flight: Option<(Receipt, Persisted)>,
+    /// The records read from disk, each with its time of death if it was dead. Consumed when the node starts.
+    loaded: Vec<(Arc<Record>, Option<Wall>)>,
+    restored: Vec<RestoredMember>,
 }
 
 impl Swim {
-    /// From now on what must survive this process is persisted; begins above what earlier ones of its name `restored`, and
-    /// rejoins through whom they knew.
-    pub fn keep(mut self, restored: &Restored) -> Swim {
-        let mut keep = Persistence::default();
+    /// Enables persistence and loads the state that an earlier process with the same name stored.
+    ///
+    /// The node starts above the stored incarnation and rejoins through the stored members.
+    pub fn with_persistence(mut self, restored: &Restored) -> Swim {
+        let mut persistence = Persistence::default();
         let (mut incarnation, mut unreadable) = (None, 0);
         for (key, value) in restored.iter() {
-            if key == ME {
-                match me(value) {
+            if key == LOCAL_KEY {
+                match decode_local(value) {
                     Ok(found) => {
                         incarnation = found.0.checked_add(1);
-                        keep.kept.me = Some(found);
+                        persistence.persisted.me = Some(found);
                     }
                     Err(_) => unreadable += 1,
                 }
             } else {
-                match member(value) {
-                    Ok((record, lost)) if key == self::key(record.id()) => {
-                        keep.kept.members.insert(record.id(), (record.digest(), lost));
-                        keep.restored.push((record, lost));
+                match decode_member(value) {
+                    Ok((record, dead_since)) if key == self::key(record.id()) => {
+                        persistence.persisted.members.insert(record.id(), (record.digest(), dead_since));
+                        persistence.loaded.push((record, dead_since));
                     }
                     _ => unreadable += 1,
                 }
             }
         }
         let me = self.id();
-        keep.restored.retain(|(record, _)| record.id() != me);
-        if let Some((_, clock)) = keep.kept.me {
+        persistence.loaded.retain(|(record, _)| record.id() != me);
+        if let Some((_, clock)) = persistence.persisted.me {
             self.active.clock.approach(clock);
         }
         if let Some(incarnation) = incarnation {
@@ -85,52 +86,56 @@ impl Swim {
         if unreadable > 0 {
             self.active.counters.unreadable = unreadable;
         }
-        self.active.keep = Some(keep);
+        self.active.persistence = Some(persistence);
         self
     }
 
-    /// Joins through those whom an earlier process knew, but for those who had been dead for too long.
+    /// Starts a join through the stored members, except those that have been dead for longer than the tombstone time.
     pub(crate) fn rejoin(&mut self, cx: &mut Context<'_, Self>) {
         let tombstone = self.config.tombstone.as_millis() as u64;
-        let Some(keep) = self.active.get_mut().and_then(|busy| busy.keep.as_mut()) else { return };
-        for (record, lost) in std::mem::take(&mut keep.restored) {
-            let lost = lost.unwrap_or(cx.wall);
-            if cx.wall.0.saturating_sub(lost.0) <= tombstone {
+        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
+            let dead_since = dead_since.unwrap_or(cx.wall);
+            if cx.wall.0.saturating_sub(dead_since.0) <= tombstone {
                 cx.know(record.id(), Some(&record));
-                keep.recalled.push(Recalled { member: Member::recalled(record, cx.now), lost });
+                persistence.restored.push(RestoredMember { member: Member::restored(record, cx.now), dead_since });
             }
         }
         self.begin_round(cx);
     }
 
-    /// Whom an earlier process knew, for another protocol to join through.
-    pub(crate) fn take_restored(&mut self) -> Vec<Arc<Record>> {
-        let keep = self.active.get_mut().and_then(|busy| busy.keep.as_mut());
-        keep.map_or(Vec::new(), |keep| std::mem::take(&mut keep.restored)).into_iter().map(|restored| restored.0).collect()
+    /// Takes the records read from disk, so that an overlay protocol can join through them.
+    pub(crate) fn take_loaded_records(&mut self) -> Vec<Arc<Record>> {
+        let persistence = self.active.get_mut().and_then(|active| active.persistence.as_mut());
+        persistence
+            .map_or(Vec::new(), |persistence| std::mem::take(&mut persistence.loaded))
+            .into_iter()
+            .map(|restored| restored.0)
+            .collect()
     }
 
-    /// Those whom only an earlier process knew.
-    pub(crate) fn recalled(&self) -> impl Iterator<Item = &Member> {
-        let all = self.active.keep.iter().flat_map(|keep| &keep.recalled).map(|recalled| &recalled.member);
+    /// Returns the restored members that are not in the member table.
+    pub(crate) fn restored(&self) -> impl Iterator<Item = &Member> {
+        let all = self.active.persistence.iter().flat_map(|persistence| &persistence.restored).map(|restored| &restored.member);
         all.filter(|member| self.members.get(member.id()).is_none())
     }
 
-    /// Something is said of one that may be recalled: it is a member that is dead, of which more can be said.
-    pub(crate) fn admit_recalled(&mut self, peer: PeerId) {
-        let found = self.recalled().find(|member| member.id() == peer).map(|member| (member.record.clone(), member.since));
+    /// Moves `peer` into the member table as dead if it is a restored member, so that an update can be applied to it.
+    pub(crate) fn promote_restored(&mut self, peer: PeerId) {
+        let found = self.restored().find(|member| member.id() == peer).map(|member| (member.record.clone(), member.since));
         if let Some((record, since)) = found {
             self.members.insert(record, 0, Status::Dead, since);
         }
     }
 
-    /// Whoever is in the table is recalled no more; the others for as long as the dead are remembered.
-    pub(crate) fn forget_recalled(&mut self, cx: &mut Context<'_, Self>) {
-        if self.active.keep.as_ref().is_none_or(|keep| keep.recalled.is_empty()) {
+    /// Drops the restored members that are now in the table or have outlived the tombstone time.
+    pub(crate) fn expire_restored(&mut self, cx: &mut Context<'_, Self>) {
+        if self.active.persistence.as_ref().is_none_or(|persistence| persistence.restored.is_empty()) {
             return;
         }
         let (members, tombstone) = (&self.members, self.config.tombstone);
-        let Some(keep) = self.active.get_mut().and_then(|busy| busy.keep.as_mut()) else { return };
-        keep.recalled.retain(|Recalled { member, .. }| {
+        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        persistence.restored.retain(|RestoredMember { member, .. }| {
             let unknown = members.get(member.id()).is_none();
             let old = cx.now.since(member.since) > tombstone;
             if unknown && old {
@@ -140,83 +145,88 @@ impl Swim {
         });
     }
 
-    /// Writes what has changed, unless that is under way. Called once in a period or two and when this node joined or left:
-    /// what happens in between is written as one.
+    /// Persists any changes, unless a write is already in flight.
+    ///
+    /// Called every one or two periods, and after a join or leave. The changes in between are written as one batch.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        if self.active.keep.as_ref().is_none_or(|keep| keep.writing.is_some()) {
+        if self.active.persistence.as_ref().is_none_or(|persistence| persistence.in_flight.is_some()) {
             return;
         }
         let now = (self.members.me().incarnation, self.active.clock.now());
-        let Some(keep) = self.active.get_mut().and_then(|busy| busy.keep.as_mut()) else { return };
-        let before = keep.kept.clone();
+        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        let before = persistence.persisted.clone();
         let mut batch = Batch::new();
-        if keep.kept.me.replace(now) != Some(now) {
+        if persistence.persisted.me.replace(now) != Some(now) {
             let write = |out: &mut Vec<u8>| [now.0, now.1].into_iter().for_each(|n| put_varint(out, n));
-            batch.push((ME.to_vec(), Some(bytes(write))));
+            batch.push((LOCAL_KEY.to_vec(), Some(bytes(write))));
         }
-        keep.write_members(&self.members, (cx.now, cx.wall), &mut batch);
+        persistence.write_members(&self.members, (cx.now, cx.wall), &mut batch);
         if !batch.is_empty() {
-            keep.writing = Some((cx.persist(batch), before));
+            persistence.in_flight = Some((cx.persist(batch), before));
         }
     }
 
     pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), Lost>) {
-        let Some(keep) = self.active.get_mut().and_then(|busy| busy.keep.as_mut()) else { return };
-        let Some((_, before)) = keep.writing.take_if(|writing| writing.0 == receipt) else { return };
+        let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
+        let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt) else { return };
         if outcome.is_err() {
-            (keep.kept, keep.seen) = (before, None);
+            (persistence.persisted, persistence.last_view) = (before, None);
             self.active.counters.unsaved += 1;
         }
     }
 }
 
 impl Persistence {
-    /// Some of the dead, those who live, then more of the dead, as many as are kept; whoever is kept stays rather than another.
-    /// A node that is alone knows nobody better than those whom it knew.
+    /// Adds the changes to the stored members to `batch`. A node without live peers leaves them unchanged, since they are its
+    /// best contacts.
     fn write_members(&mut self, members: &Members, now: (Time, Wall), batch: &mut Batch) {
-        let seen = Some((members.digest(), members.gone(), self.recalled.len()));
-        if members.live_count() == 0 || std::mem::replace(&mut self.seen, seen) == seen {
+        let last_view = Some((members.digest(), members.tombstone_count(), self.restored.len()));
+        if members.live_count() == 0 || std::mem::replace(&mut self.last_view, last_view) == last_view {
             return;
         }
-        let wanted = self.wanted(members, now);
-        let gone: Vec<PeerId> = self.kept.members.keys().copied().filter(|id| !wanted.contains_key(id)).collect();
-        for id in gone {
-            self.kept.members.remove(&id);
+        let selected = self.select_members(members, now);
+        let removed: Vec<PeerId> = self.persisted.members.keys().copied().filter(|id| !selected.contains_key(id)).collect();
+        for id in removed {
+            self.persisted.members.remove(&id);
             batch.push((key(id), None));
         }
-        for (id, (record, lost)) in wanted {
-            let new = (record.digest(), lost);
-            if self.kept.members.insert(id, new) != Some(new) {
-                batch.push((key(id), Some(bytes(|out| put_member(&record, lost, out)))));
+        for (id, (record, dead_since)) in selected {
+            let new = (record.digest(), dead_since);
+            if self.persisted.members.insert(id, new) != Some(new) {
+                batch.push((key(id), Some(bytes(|out| put_member(&record, dead_since, out)))));
             }
         }
     }
 
-    /// Who is to be kept, and since when who is dead.
-    fn wanted(&self, members: &Members, (now, wall): (Time, Wall)) -> BTreeMap<PeerId, (Arc<Record>, Option<Wall>)> {
+    /// Selects up to [`MAX_STORED`] members, each with its time of death if it is dead.
+    ///
+    /// Up to [`RESERVED_FOR_DEAD`] dead members come first, then the live ones, then the remaining dead ones. Within each group,
+    /// members that are already stored take priority.
+    fn select_members(&self, members: &Members, (now, wall): (Time, Wall)) -> BTreeMap<PeerId, (Arc<Record>, Option<Wall>)> {
         let me = members.me().id();
         let others = members.iter().filter(|m| m.id() != me && m.status != Status::Left && !m.pruned);
         let others =
             others.map(|m| (m, (!m.is_live()).then(|| Wall(wall.0.saturating_sub(now.since(m.since).as_millis() as u64)))));
-        let recalled = self.recalled.iter().filter(|r| members.get(r.member.id()).is_none()).map(|r| (&r.member, Some(r.lost)));
+        let restored =
+            self.restored.iter().filter(|r| members.get(r.member.id()).is_none()).map(|r| (&r.member, Some(r.dead_since)));
         let (mut live, mut dead) = (Vec::new(), Vec::new());
-        for (member, lost) in others.chain(recalled) {
-            let kept = self.kept.members.get(&member.id());
-            // When it died is reckoned once: clocks drift.
-            let lost = lost.map(|lost| kept.and_then(|kept| kept.1).unwrap_or(lost));
-            let all = if lost.is_some() { &mut dead } else { &mut live };
-            all.push((kept.is_none(), member.id(), &member.record, lost));
+        for (member, dead_since) in others.chain(restored) {
+            let persisted = self.persisted.members.get(&member.id());
+            // Keep the stored time of death. Recomputing it would give a different value as the clocks drift.
+            let dead_since = dead_since.map(|dead_since| persisted.and_then(|persisted| persisted.1).unwrap_or(dead_since));
+            let all = if dead_since.is_some() { &mut dead } else { &mut live };
+            all.push((persisted.is_none(), member.id(), &member.record, dead_since));
         }
         live.sort_unstable_by_key(|x| (x.0, x.1));
         dead.sort_unstable_by_key(|x| (x.0, x.1));
-        let more = dead.split_off(dead.len().min(KEPT_DEAD));
-        let all = dead.into_iter().chain(live).chain(more).take(MAX_KEPT);
-        all.map(|(_, id, record, lost)| (id, (record.clone(), lost))).collect()
+        let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
+        let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
+        all.map(|(_, id, record, dead_since)| (id, (record.clone(), dead_since))).collect()
     }
 }
 
 fn key(id: PeerId) -> Vec<u8> {
-    [&[MEMBER], &id.0.to_be_bytes()[..]].concat()
+    [&[MEMBER_PREFIX], &id.0.to_be_bytes()[..]].concat()
 }
 
 fn bytes(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
@@ -225,23 +235,23 @@ fn bytes(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     out
 }
 
-fn me(value: &[u8]) -> Result<(u64, u64), Malformed> {
+fn decode_local(value: &[u8]) -> Result<(u64, u64), Malformed> {
     let mut input = Reader::new(value);
     let found = (input.varint()?, input.varint()?);
     if input.is_empty() { Ok(found) } else { Err(Malformed("more than a record")) }
 }
 
-/// A record; of one that is dead, since when.
-fn put_member(record: &Record, lost: Option<Wall>, out: &mut Vec<u8>) {
+/// Encodes a record, followed by the time of death if the member is dead.
+fn put_member(record: &Record, dead_since: Option<Wall>, out: &mut Vec<u8>) {
     record.encode(out);
-    if let Some(Wall(lost)) = lost {
-        put_varint(out, lost);
+    if let Some(Wall(dead_since)) = dead_since {
+        put_varint(out, dead_since);
     }
 }
 
-fn member(value: &[u8]) -> Result<(Arc<Record>, Option<Wall>), Malformed> {
+fn decode_member(value: &[u8]) -> Result<(Arc<Record>, Option<Wall>), Malformed> {
     let mut input = Reader::new(value);
     let record = Arc::new(Record::decode(&mut input)?);
-    let lost = if input.is_empty() { None } else { Some(Wall(input.varint()?)) };
-    if input.is_empty() { Ok((record, lost)) } else { Err(Malformed("more than a record")) }
+    let dead_since = if input.is_empty() { None } else { Some(Wall(input.varint()?)) };
+    if input.is_empty() { Ok((record, dead_since)) } else { Err(Malformed("more than a record")) }
 }

@@ -1,63 +1,65 @@
 use crate::reachability::Reachability;
-use crate::suspicion_log::{Step, Tried, step};
+use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::user_ping::UserPing;
 use crate::{Event, Message, Order, Swim, Timer, earlier, pick_live};
 use bruit_kit::Permutation;
 use bruit_proto::{Class, Context, Duration, Origin, Path, PeerId, StreamId, StreamNews, Time, Wall, Why, mix, mutant};
 
-/// Pings relayed for others at once: 256, which is what 80 neighbours with k = 3 could ask for in one timeout.
+/// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3 within one timeout.
 const MAX_RELAYS: usize = 256;
 
-/// Missed periods that are made up for. Catching up doubles the probe rate, which should not last long after an overload.
+/// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which should not last long after
+/// an overload.
 const MAX_CATCH_UP: u64 = 8;
 
-/// Whom this node probes, and for whom it does.
+/// The state of the failure detector's probes.
 #[derive(Default)]
 pub(crate) struct Probe {
-    /// Number of the last period that had a probe.
+    /// The number of the last period in which a probe was sent.
     period: u64,
     seq: u32,
-    current: Option<Current>,
-    /// Periods in a row in which nobody answered.
+    current: Option<ActiveProbe>,
+    /// The number of consecutive failed probes.
     pub(crate) unanswered: u32,
 }
 
-/// The probe of this period.
-struct Current {
+/// The probe in flight.
+struct ActiveProbe {
     target: PeerId,
     seq: u32,
-    /// When it began, in milliseconds modulo 2^16: it is read only until the direct ping times out, within 65 s.
+    /// The start time, in milliseconds modulo 2^16. It is read only until the direct ping times out, which is within 65 s.
     began: u16,
-    /// Whether it is the second of its period: there is no third.
-    second: bool,
-    /// Set once the direct ping was not answered in time.
+    /// Whether this is a catch-up probe, the second of its period. There is never a third.
+    is_catch_up: bool,
+    /// Set once the direct ping has timed out.
     indirect: Option<Box<Indirect>>,
 }
 
-/// What is tried when a direct ping fails.
+/// The second phase of a probe, after the direct ping has timed out.
 #[derive(Default)]
 struct Indirect {
-    /// The number of these further pings. It differs from that of the first, whose ack thus measures a round trip.
+    /// The sequence number of this phase's pings. It differs from the first ping's, so that a late ack to that ping still
+    /// measures a round trip.
     seq: u32,
     helpers: Vec<PeerId>,
     nacks: Vec<PeerId>,
     stream: Option<StreamId>,
-    /// Neither a datagram nor a stream can reach it any more in this period.
+    /// Whether the fallback ping over TCP has failed.
     stream_failed: bool,
     /// The target's host accepted or refused the connection.
     host_responded: bool,
-    /// What was tried, for whoever asks why.
-    steps: Vec<Step>,
+    /// The steps taken, for the suspicion log.
+    steps: Vec<ProbeStep>,
 }
 
 impl Probe {
-    /// Of the probe under way.
+    /// Returns the target of the probe in flight.
     pub(crate) fn target(&self) -> Option<PeerId> {
         self.current.as_ref().map(|current| current.target)
     }
 }
 
-impl Current {
+impl ActiveProbe {
     fn began(&self, now: Time) -> Time {
         now - Duration::from_millis(millis(now).wrapping_sub(self.began).into())
     }
@@ -66,46 +68,46 @@ impl Current {
         seq == self.seq || self.indirect.as_ref().is_some_and(|indirect| seq == indirect.seq)
     }
 
-    /// One more step of a probe that has come to its helpers.
-    fn step(&mut self, at: Time, what: Tried) {
+    /// Logs a step, if the probe has reached its indirect phase.
+    fn step(&mut self, at: Time, action: ProbeAction) {
         if let Some(indirect) = &mut self.indirect {
-            step(&mut indirect.steps, at, what);
+            step(&mut indirect.steps, at, action);
         }
     }
 }
 
-/// Milliseconds modulo 2^16.
+/// Converts a time to milliseconds modulo 2^16.
 fn millis(now: Time) -> u16 {
     (now.0 / 1000) as u16
 }
 
-/// Pings that are no probes of this node's own.
+/// Pings in flight that are not part of the local node's probes.
 pub(crate) struct PingRelays {
-    /// For others.
+    /// Pings relayed for other members.
     relays: Vec<Relay>,
-    /// For the user.
-    pub(crate) asked: Vec<UserPing>,
+    /// Pings requested with [`Swim::ping`].
+    pub(crate) user_pings: Vec<UserPing>,
 }
 
-bruit_kit::idle!(PingRelays { relays: Vec::new(), asked: Vec::new() });
+bruit_kit::idle!(PingRelays { relays: Vec::new(), user_pings: Vec::new() });
 
-/// A ping made for somebody else (SWIM section 3.1).
+/// A ping sent on behalf of another member (SWIM section 3.1).
 struct Relay {
     seq: u32,
-    asker: Path,
-    theirs: u32,
-    until: Time,
+    requester: Path,
+    requester_seq: u32,
+    deadline: Time,
 }
 
 impl Swim {
-    /// The first probe comes at a random moment of the first period: nodes that start together do not probe together.
+    /// Schedules the first probe at a random time in the first period, so that nodes started together do not probe in step.
     pub(crate) fn start_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.probe.seq = cx.rng.below(1 << 14);
         let wait = cx.rng.between(Duration::ZERO, self.config.probe_every);
         cx.set(Timer::Probe, wait);
     }
 
-    /// Forgets the probe under way: this node stood still, so silence means nothing.
+    /// Abandons the probe and the relayed pings in flight. After a local pause, missing acks are no evidence of failure.
     pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.drop_probe(cx);
         if !self.active.ping_relays.relays.is_empty() {
@@ -115,7 +117,7 @@ impl Swim {
         cx.set(Timer::Probe, self.config.probe_every);
     }
 
-    /// Another process took the place of this member, or it is forgotten: silence so far says nothing about who is there now.
+    /// Abandons a probe of `peer` after it restarted or was removed. The missing ack concerns only the previous process.
     pub(crate) fn cease_probing(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.probe.target() == Some(peer) {
             self.drop_probe(cx);
@@ -134,12 +136,12 @@ impl Swim {
         self.probe.seq
     }
 
-    /// The number of the last ping.
+    /// Returns the sequence number of the last ping.
     pub(crate) fn last_seq(&self) -> u32 {
         self.probe.seq
     }
 
-    /// A protocol period (SWIM section 3.1): ends the last probe, begins the next.
+    /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next one.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() {
             return;
@@ -150,39 +152,42 @@ impl Swim {
         self.expire_round_trips(cx);
         cx.set(Timer::Probe, self.probe_period());
         self.maintain(cx);
-        self.probe_somebody(cx, false);
+        self.start_probe(cx, false);
     }
 
-    fn probe_somebody(&mut self, cx: &mut Context<'_, Self>, second: bool) {
+    fn start_probe(&mut self, cx: &mut Context<'_, Self>, is_catch_up: bool) {
         let Some(target) = self.next_target(cx) else {
-            // Nobody is left whose silence could speak against this node.
-            self.health.better();
+            // Without peers no probe can succeed or fail, so let the local health recover.
+            self.health.lower();
             self.probe.unanswered = 0;
             return;
         };
         let seq = self.next_seq();
-        self.probe.current = Some(Current { target, seq, began: millis(cx.now), second, indirect: None });
+        self.probe.current = Some(ActiveProbe { target, seq, began: millis(cx.now), is_catch_up, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
         cx.set(Timer::Indirect, self.probe_timeout());
     }
 
-    /// A ping; one that is suspected is told so with it (Lifeguard section IV-C, the buddy system).
+    /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
-        cx.send(target, Message::Ping { seq, digest: self.digest_to_show() });
+        cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
         if let Some(accusation) = self.active.suspicions.as_update(target).filter(|_| self.config.buddy) {
             cx.send(target, Message::Update(accusation));
         }
     }
 
-    /// Round-robin in random order (SWIM section 4.3), and by default together: whom a node probes follows from the number of the
-    /// period, its own place on the ring of ids and the size of its view.
+    /// Selects the next probe target, round-robin in random order (SWIM section 4.3).
     ///
-    /// In period t everybody probes whoever stands `offset(t)` places after it, where a lap of offsets is a keyed
-    /// permutation of `0..n-1` and each lap has another key. So everybody is probed once in every period, not e^-1 of
-    /// all by nobody: the first probe of a crashed member comes within one period instead of one on average. Each
-    /// meets each once in a lap, so between two probes lie at most 2N-1 periods while the membership stands. The
-    /// number comes from the wall clock; where clocks or views differ, targets are as good as random.
+    /// With [`Order::Shared`], the target depends only on the period number, the node's position on the ring of ids and the size
+    /// of its view. In period t every node probes the member `offset(t)` positions after itself. The offsets of one cycle are a
+    /// keyed permutation of `0..n-1`, and each cycle has a new key.
+    ///
+    /// Every member is therefore probed once in every period, whereas independent orders miss a fraction e^-1 of them. A crashed
+    /// member is first probed within one period, not after one period on average. Each node probes each member once per cycle, so
+    /// with stable membership two probes of a member are at most 2N-1 periods apart.
+    ///
+    /// The period number comes from the wall clock. If clocks or views differ, the targets are effectively random.
     fn next_target(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {
         let others = u64::from(self.members.live_count());
         let slots = others - u64::from(others > 1 && mutant("probe order skips the last slot"));
@@ -190,43 +195,46 @@ impl Swim {
             return None;
         }
         let (shared, last) = (self.config.order == Order::Shared, self.probe.period);
-        let (period, own) = if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
-        // A number that was missed, because health made a period long, is made up for: its member would wait a lap. And a
-        // clock that stands or was set back a little must not probe the same member again and again.
+        let (period, order_key) = if shared { (self.period(cx.wall), 0) } else { (last + 1, self.id().0) };
+        // Catch up on periods missed because poor health lengthened them; otherwise their targets would wait a whole cycle.
+        // Also advance if the clock has stopped or was set back slightly, so that the same member is not probed repeatedly.
         let tolerated = if period > last { (2 * slots).min(MAX_CATCH_UP) } else { 2 * slots };
         let period = if period.abs_diff(last) <= tolerated { last + 1 } else { period };
         self.probe.period = period;
-        let lap = Permutation::new(mix((period / slots) ^ own) ^ slots, slots as u32);
-        Some(self.members.nth_after_me(lap.get((period % slots) as u32)))
+        let cycle = Permutation::new(mix((period / slots) ^ order_key) ^ slots, slots as u32);
+        Some(self.members.nth_after_me(cycle.get((period % slots) as u32)))
     }
 
     fn period(&self, wall: Wall) -> u64 {
         wall.0 / (self.config.probe_every.as_millis() as u64).max(1)
     }
 
-    /// A probe was answered early: if this node is behind the others, it probes one more in this period.
+    /// After a successful probe, sends one more in the same period if the node is behind the shared schedule.
     fn catch_up(&mut self, cx: &mut Context<'_, Self>) {
         let behind = self.config.order == Order::Shared && self.period(cx.wall) > self.probe.period;
         if behind && self.excess(self.config.probe_every).is_zero() && !self.is_leaving() {
-            self.probe_somebody(cx, true);
+            self.start_probe(cx, true);
         }
     }
 
-    /// No direct ack in time: k helpers and, in parallel, a ping by stream (memberlist's fallback for hosts that lose
-    /// datagrams only).
+    /// Handles the timeout of a direct ping: sends ping requests to k helpers and, in parallel, a ping over a stream. The latter
+    /// is memberlist's fallback for hosts that lose only datagrams.
     pub(crate) fn ask_helpers(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &self.probe.current else { return };
         let (target, first_seq, began) = (current.target, current.seq, current.began(cx.now));
-        // Unlike memberlist, the direct ping is repeated beside the indirect ones. A lost packet is the likeliest reason for
-        // silence, and a suspicion costs the whole cluster what a ping costs two nodes.
-        let again = self.native();
+        // Unlike in memberlist, the direct ping is repeated alongside the indirect ones. Packet loss is the likeliest cause of a
+        // timeout, and a suspicion costs every node about as much as a ping costs two.
+        let repeats_ping = self.native();
         if let Some(seq) = current.indirect.as_ref().map(|indirect| indirect.seq) {
             self.send_ping(cx, target, seq);
-            return self.probe.current.iter_mut().for_each(|current| current.step(cx.now, Tried::Ping));
+            if let Some(current) = &mut self.probe.current {
+                current.step(cx.now, ProbeAction::Ping);
+            }
+            return;
         }
-        let seq = if again { self.next_seq() } else { first_seq };
+        let seq = if repeats_ping { self.next_seq() } else { first_seq };
         self.expect_late_ack(target, first_seq, began);
-        if again {
+        if repeats_ping {
             self.send_ping(cx, target, seq);
             cx.set(Timer::Indirect, self.probe_timeout() / 2);
         }
@@ -234,16 +242,16 @@ impl Swim {
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
         let indirect = current.indirect.insert(Box::new(Indirect { seq, ..Indirect::default() }));
-        step(&mut indirect.steps, began, Tried::Ping);
-        if again {
-            step(&mut indirect.steps, cx.now, Tried::Ping);
+        step(&mut indirect.steps, began, ProbeAction::Ping);
+        if repeats_ping {
+            step(&mut indirect.steps, cx.now, ProbeAction::Ping);
         }
         indirect.helpers = pick_live(&self.members, cx.rng, self.config.helpers, |p| p == target);
         for helper in &indirect.helpers {
             cx.send(*helper, Message::PingReq { seq, target });
-            step(&mut indirect.steps, cx.now, Tried::Helper(*helper));
+            step(&mut indirect.steps, cx.now, ProbeAction::Helper(*helper));
         }
-        step(&mut indirect.steps, cx.now, Tried::Stream);
+        step(&mut indirect.steps, cx.now, ProbeAction::Stream);
         let stream = cx.open(target, Class::Ask, deadline);
         cx.label(stream, "probe over TCP");
         let digest = self.members.digest();
@@ -251,47 +259,47 @@ impl Swim {
             Ok(()) => indirect.stream = Some(stream),
             Err(_) => {
                 indirect.stream_failed = true;
-                step(&mut indirect.steps, cx.now, Tried::StreamFailed);
+                step(&mut indirect.steps, cx.now, ProbeAction::StreamFailed);
             }
         }
     }
 
-    /// News of the fallback ping's stream.
-    pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
+    /// Handles an event on the stream of the fallback ping.
+    pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
         let indirect = self.probe.current.as_mut().and_then(|c| c.indirect.as_mut());
         if let Some(indirect) = indirect.filter(|i| i.stream == Some(stream)) {
-            indirect.host_responded |= matches!(what, StreamNews::Opened | StreamNews::Closed(Why::Refused));
-            if what == StreamNews::Opened {
+            indirect.host_responded |= matches!(event, StreamNews::Opened | StreamNews::Closed(Why::Refused));
+            if event == StreamNews::Opened {
                 return;
             }
             indirect.stream = None;
             indirect.stream_failed = true;
-            step(&mut indirect.steps, cx.now, Tried::StreamFailed);
+            step(&mut indirect.steps, cx.now, ProbeAction::StreamFailed);
             self.fail_early(cx);
         }
     }
 
-    /// All helpers nacked and the stream failed: nothing more can come in this period.
+    /// Fails the probe before its period ends if all helpers have nacked and the stream has failed.
     fn fail_early(&mut self, cx: &mut Context<'_, Self>) {
-        let over = |i: &Indirect| i.stream_failed && !i.helpers.is_empty() && i.nacks.len() == i.helpers.len();
+        let is_exhausted = |i: &Indirect| i.stream_failed && !i.helpers.is_empty() && i.nacks.len() == i.helpers.len();
         let indirect = self.probe.current.as_ref().and_then(|c| c.indirect.as_deref());
-        if self.nacks_accuse() && indirect.is_some_and(over) {
+        if self.nacks_accuse() && indirect.is_some_and(is_exhausted) {
             self.probe_failed(cx);
         }
     }
 
-    /// Nobody reached the target in this period.
+    /// Handles a probe that got no ack: raises the local health score and suspects the target.
     fn probe_failed(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &mut self.probe.current else { return };
         let target = current.target;
-        current.step(cx.now, Tried::Silence);
+        current.step(cx.now, ProbeAction::Silence);
         let got_response =
             current.indirect.as_ref().is_some_and(|indirect| indirect.host_responded || !indirect.nacks.is_empty());
         let (helpers, nacks, steps) =
             current.indirect.take().map_or((0, vec![], vec![]), |i| (i.helpers.len(), i.nacks, i.steps));
         let health = self.health.score();
         let missed = if helpers == 0 { 1 } else { helpers - nacks.len() };
-        self.health.worse(missed as u8);
+        self.health.raise(missed as u8);
         self.active.counters.probes_failed += 1;
         self.active.reachability.got_response = got_response;
         self.probe.unanswered += 1;
@@ -309,20 +317,22 @@ impl Swim {
         let probed = self.members.get(target).filter(|m| m.is_live());
         if let Some(incarnation) = probed.map(|m| m.incarnation) {
             self.accuse(cx, target, incarnation, &accusers, None);
-            self.active.suspicions.cases.probed(target, steps, health);
+            self.active.suspicions.log.probed(target, steps, health);
         }
     }
 
     pub(crate) fn on_ping(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, digest: u32) {
-        cx.reply(from.path, Message::Ack { seq, digest: self.digest_to_show() });
+        cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         match from.path.stream() {
             Some(stream) => {
-                self.say_goodbye(cx, stream);
+                self.write_leave_update(cx, stream);
                 cx.close(stream);
             }
             None => {
                 self.observe(Reachability::on_datagram_ping);
-                from.peer.into_iter().for_each(|peer| self.pinged(cx.now, peer));
+                if let Some(peer) = from.peer {
+                    self.note_ping_after_pause(cx.now, peer);
+                }
                 self.compare(cx, from, digest);
             }
         }
@@ -331,26 +341,28 @@ impl Swim {
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, digest: u32) {
         if from.path.stream().is_none() {
             self.observe(Reachability::on_datagram_ack);
-            self.answered(cx.now, seq);
-            from.peer.into_iter().for_each(|peer| self.on_late_ack(cx, peer, seq));
+            self.note_ack_after_pause(cx.now, seq);
+            if let Some(peer) = from.peer {
+                self.on_late_ack(cx, peer, seq);
+            }
             self.compare(cx, from, digest);
-            if digest == self.digest_to_show() {
-                self.agrees(cx, seq);
+            if digest == self.advertised_digest() {
+                self.on_digest_match(cx, seq);
             }
         }
-        if from.peer.is_some_and(|peer| self.answers_ping(cx, peer, seq)) {
+        if from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)) {
             return;
         }
         if let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) {
             let relay = self.active.ping_relays.relays.swap_remove(i);
-            let answer = Message::Ack { seq: relay.theirs, digest: self.digest_to_show() };
-            return cx.reply(relay.asker, answer);
+            let answer = Message::Ack { seq: relay.requester_seq, digest: self.advertised_digest() };
+            return cx.reply(relay.requester, answer);
         }
         if let Some(current) = self.probe.current.as_ref().filter(|current| current.is_answered_by(seq)) {
-            let (target, second, began, is_prompt) =
-                (current.target, current.second, current.began(cx.now), current.indirect.is_none());
+            let (target, is_catch_up, began, is_prompt) =
+                (current.target, current.is_catch_up, current.began(cx.now), current.indirect.is_none());
             self.drop_probe(cx);
-            self.health.better();
+            self.health.lower();
             if is_prompt {
                 self.on_round_trip(cx, target, began);
             } else if from.path.stream().is_some() {
@@ -358,15 +370,15 @@ impl Swim {
                 cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
             }
             self.end_isolation(cx);
-            if !second {
+            if !is_catch_up {
                 self.catch_up(cx);
             }
         } else if let Some(peer) = from.peer {
-            self.left_word_arrived(cx, peer, seq);
+            self.on_leave_ack(cx, peer, seq);
         }
     }
 
-    /// A probe was answered, in time or not.
+    /// Clears the isolation state after a probe was acknowledged, even if late.
     pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_, Self>) {
         self.probe.unanswered = 0;
         if self.active.isolation.isolated {
@@ -377,43 +389,43 @@ impl Swim {
 
     pub(crate) fn on_ping_req(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32, target: PeerId) {
         if target == self.id() {
-            return cx.reply(from.path, Message::Ack { seq, digest: self.digest_to_show() });
+            return cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         }
         if self.members.status(target).is_none() {
-            return; // cannot tell: the asker counts a missing nack
+            return; // unknown target: the prober counts this as a missed nack
         }
         if self.active.ping_relays.relays.len() >= MAX_RELAYS {
             self.active.counters.relays_refused += 1;
             return;
         }
-        let mine = self.next_seq();
-        // Lifeguard section IV-A: the nack leaves at 80 % of the timeout, in both dialects. memberlist waits for all of it: with
-        // its own settings that nack comes after the end of the period in which it would count.
-        let until = cx.now + self.probe_timeout() * 4 / 5;
-        self.active.ping_relays.relays.push(Relay { seq: mine, asker: from.path, theirs: seq, until });
-        self.send_ping(cx, target, mine);
-        self.wait_for_relays(cx);
+        let relay_seq = self.next_seq();
+        // Lifeguard section IV-A: nack at 80 % of the timeout, in both dialects. memberlist waits for the full timeout, so with
+        // its default settings the nack arrives after the period in which it would count.
+        let deadline = cx.now + self.probe_timeout() * 4 / 5;
+        self.active.ping_relays.relays.push(Relay { seq: relay_seq, requester: from.path, requester_seq: seq, deadline });
+        self.send_ping(cx, target, relay_seq);
+        self.schedule_relay_timer(cx);
     }
 
-    fn wait_for_relays(&mut self, cx: &mut Context<'_, Self>) {
-        let next = self.active.ping_relays.relays.iter().fold(None, |next, r| earlier(next, Some(r.until)));
+    fn schedule_relay_timer(&mut self, cx: &mut Context<'_, Self>) {
+        let next = self.active.ping_relays.relays.iter().fold(None, |next, r| earlier(next, Some(r.deadline)));
         match next {
             Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
             None => cx.cancel(Timer::Relay),
         }
     }
 
-    /// The targets of relayed pings are silent: their askers hear that we, at least, are there.
+    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the helper is reachable.
     pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
         self.active.ping_relays.relays.retain(|relay| {
-            let waits = relay.until > now;
-            if !waits {
-                cx.reply(relay.asker, Message::Nack { seq: relay.theirs });
+            let is_pending = relay.deadline > now;
+            if !is_pending {
+                cx.reply(relay.requester, Message::Nack { seq: relay.requester_seq });
             }
-            waits
+            is_pending
         });
-        self.wait_for_relays(cx);
+        self.schedule_relay_timer(cx);
     }
 
     pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
@@ -422,7 +434,7 @@ impl Swim {
         let Some(indirect) = indirect.filter(|indirect| indirect.seq == seq) else { return };
         if indirect.helpers.contains(&helper) && !indirect.nacks.contains(&helper) {
             indirect.nacks.push(helper);
-            step(&mut indirect.steps, cx.now, Tried::Nack(helper));
+            step(&mut indirect.steps, cx.now, ProbeAction::Nack(helper));
             self.fail_early(cx);
         }
     }

@@ -5,11 +5,11 @@ use bruit_proto::{PeerId, Peers};
 
 /// Consecutive probes that establish a fault. With 30 % packet loss, five TCP-only answers in a row have a chance of about 1e-3
 /// between two nodes, and 2e-5 with helpers.
-const PROBES: u32 = 5;
-/// Accusations without any incoming ping that establish an unreachable address. One may concern an earlier process.
-const ACCUSATIONS: u32 = 2;
-/// Peers that are named in a fault.
-const MAX_NAMED: usize = 3;
+const MIN_PROBES: u32 = 5;
+/// Accusations without any incoming ping that establish an unreachable address. A single one may concern an earlier process.
+const MIN_ACCUSATIONS: u32 = 2;
+/// The maximum number of peers listed in a fault.
+const MAX_LISTED_PEERS: usize = 3;
 
 /// Why other members cannot reach this node properly, although it reaches them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ const MAX_NAMED: usize = 3;
 pub enum Unreachable {
     /// Probes are answered over TCP only.
     Datagrams {
-        /// Some of the members that answered so.
+        /// Some of the members that answered only over TCP.
         peers: Vec<PeerId>,
         /// Whether this node receives no datagrams at all, or has the problem with several peers.
         is_local: bool,
@@ -26,7 +26,7 @@ pub enum Unreachable {
     Address,
 }
 
-/// The evidence collected so far.
+/// The evidence of network faults collected so far.
 pub(crate) struct Reachability {
     /// Consecutive probes that were answered over TCP while no ack arrived by datagram, and their targets.
     tcp_only: u32,
@@ -70,7 +70,7 @@ impl Reachability {
         self.without_datagram = self.without_datagram.saturating_add(1);
         self.tcp_only_peers.retain(|other| *other != peer);
         self.tcp_only_peers.insert(0, peer);
-        self.tcp_only_peers.truncate(MAX_NAMED);
+        self.tcp_only_peers.truncate(MAX_LISTED_PEERS);
     }
 
     pub(crate) fn on_accusation(&mut self) {
@@ -79,24 +79,26 @@ impl Reachability {
 }
 
 impl Swim {
-    /// The network fault that this node has evidence of, if any.
+    /// Returns the network fault that the local node has evidence of, if any.
     pub fn unreachable(&self) -> Option<Unreachable> {
         let evidence = &self.active.reachability;
         let peers: Vec<PeerId> = evidence.tcp_only_peers.iter().copied().filter(|peer| self.contains(*peer)).collect();
-        if evidence.tcp_only >= PROBES && !peers.is_empty() {
-            let is_local = evidence.without_datagram >= PROBES || peers.len() > 1;
+        if evidence.tcp_only >= MIN_PROBES && !peers.is_empty() {
+            let is_local = evidence.without_datagram >= MIN_PROBES || peers.len() > 1;
             return Some(Unreachable::Datagrams { peers, is_local });
         }
-        (evidence.accusations >= ACCUSATIONS && evidence.acks >= PROBES && !self.is_empty()).then_some(Unreachable::Address)
+        (evidence.accusations >= MIN_ACCUSATIONS && evidence.acks >= MIN_PROBES && !self.is_empty())
+            .then_some(Unreachable::Address)
     }
 
-    /// Whether the network demonstrably worked during the last failed probe: a helper answered, or the target's host accepted or
-    /// refused the connection. A node that has lost all its peers can tell by this whether they crashed or it was cut off.
+    /// Returns whether the network demonstrably worked during the last failed probe: a helper answered, or the target's host
+    /// accepted or refused the connection. For a node that has lost all peers, this distinguishes their crash from its own
+    /// isolation.
     pub fn last_failure_was_remote(&self) -> bool {
         self.active.reachability.got_response
     }
 
-    /// Records evidence. A node to which nothing has happened yet has none to update.
+    /// Records evidence. Does nothing if the active state is not allocated, since there is then no evidence to update.
     pub(crate) fn observe(&mut self, record: fn(&mut Reachability)) {
         if let Some(active) = self.active.get_mut() {
             record(&mut active.reachability);

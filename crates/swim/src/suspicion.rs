@@ -1,62 +1,63 @@
-use crate::member::{Status, beats, is_far_ahead};
+use crate::member::{Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
 use crate::suspicion_log::SuspicionLog;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::BTreeMap;
 
-/// Members under suspicion.
+/// The active suspicions, and the log of past ones.
 pub(crate) struct Suspicions {
-    of: BTreeMap<PeerId, Suspicion>,
-    pub(crate) cases: SuspicionLog,
+    by_peer: BTreeMap<PeerId, Suspicion>,
+    pub(crate) log: SuspicionLog,
 }
 
-bruit_kit::idle!(Suspicions { of: BTreeMap::new(), cases: SuspicionLog::NONE });
+bruit_kit::idle!(Suspicions { by_peer: BTreeMap::new(), log: SuspicionLog::NONE });
 
 struct Suspicion {
     incarnation: u64,
-    /// The initiator first, then each confirmation once.
+    /// The initiator, followed by each distinct confirming member.
     accusers: Vec<PeerId>,
     since: Time,
-    /// Last calls made so far.
-    calls: u32,
+    /// The number of last calls made so far.
+    last_calls: u32,
 }
 
-/// Last calls before a suspicion ends: one probe timeout before, and half of one.
+/// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before a suspicion expires.
 const LAST_CALLS: u32 = 2;
-/// Suspicions that end in one turn; the others in the next, at once. Each says three things of the 10,000 that a turn may.
-const ENDED_AT_ONCE: usize = 1_000;
+/// The maximum number of suspicions that expire in one turn; the rest follow immediately in the next. Each produces three of the
+/// 10,000 effects that a turn allows.
+const MAX_EXPIRED_PER_TURN: usize = 1_000;
 
 impl Suspicions {
     pub(crate) fn accusers(&self, peer: PeerId) -> &[PeerId] {
-        self.of.get(&peer).map_or(&[], |s| &s.accusers)
+        self.by_peer.get(&peer).map_or(&[], |s| &s.accusers)
     }
 
     pub(crate) fn as_update(&self, peer: PeerId) -> Option<Update> {
-        let s = self.of.get(&peer)?;
+        let s = self.by_peer.get(&peer)?;
         Some(Update::Suspect { peer, incarnation: s.incarnation, accusers: s.accusers.clone() })
     }
 
-    /// Ends a suspicion; whether there was one.
+    /// Removes the suspicion of `peer` and returns whether there was one.
     pub(crate) fn end(&mut self, peer: PeerId) -> bool {
-        if mutant("suspicion fires although refuted") && self.of.contains_key(&peer) {
+        if mutant("suspicion fires although refuted") && self.by_peer.contains_key(&peer) {
             return true;
         }
-        self.of.remove(&peer).is_some()
+        self.by_peer.remove(&peer).is_some()
     }
 
-    /// This node stood still for `lost`: every suspicion lasts that much longer.
+    /// Extends every suspicion by `lost`, the length of a local pause.
     pub(crate) fn shift(&mut self, lost: Duration) {
-        self.of.values_mut().for_each(|s| s.since = s.since + lost);
+        self.by_peer.values_mut().for_each(|s| s.since = s.since + lost);
     }
 
-    /// Replaces the time for which each suspicion has run.
+    /// Maps the elapsed time of each suspicion through `elapsed`.
     pub(crate) fn rescale(&mut self, now: Time, elapsed: impl Fn(Duration) -> Duration) {
-        self.of.values_mut().for_each(|s| s.since = now - elapsed(now.since(s.since)));
+        self.by_peer.values_mut().for_each(|s| s.since = now - elapsed(now.since(s.since)));
     }
 }
 
-/// How long a suspicion lasts among `n` members with `confirmations` beyond the initiator.
+/// Returns the suspicion timeout in a cluster of `n` members, given the number of `confirmations` after the initiator.
 ///
 /// Lifeguard section IV-B: min = alpha x max(1, log10 n) x period, max = beta x min,
 /// `max - (max - min) x ln(c + 1) / ln(k + 1)`, at least min, floored to a millisecond as memberlist does.
@@ -86,12 +87,12 @@ impl Swim {
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");
         }
-        if !self.insists_on_goodbye(cx, from, peer, incarnation) {
+        if !self.reply_if_left(cx, from, peer, incarnation) {
             self.accuse(cx, peer, incarnation, accusers, from.peer);
         }
     }
 
-    /// Begins a suspicion, or confirms one.
+    /// Starts a suspicion of `peer`, or adds confirmations to the current one.
     pub(crate) fn accuse(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -101,12 +102,12 @@ impl Swim {
         from: Option<PeerId>,
     ) {
         let Some(held) = self.members.get(peer) else { return };
-        let begins = beats((incarnation, Status::Suspect), (held.incarnation, held.status));
+        let begins = supersedes((incarnation, Status::Suspect), (held.incarnation, held.status));
         if !begins && (held.status, held.incarnation) != (Status::Suspect, incarnation) {
             return;
         }
         if begins {
-            // Who was believed to be gone has spoken since: it is a member again, if one that somebody does not hear.
+            // A dead or left member that is suspected at a higher incarnation has returned, although an accuser cannot reach it.
             let returned = (!held.is_live()).then(|| held.record.clone());
             self.members.update(peer, |m| {
                 m.status = Status::Suspect;
@@ -118,30 +119,33 @@ impl Swim {
                 cx.know(peer, Some(&record));
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
-            self.active.suspicions.of.insert(peer, Suspicion { incarnation, accusers: vec![], since: cx.now, calls: 0 });
-            self.active.suspicions.cases.open(peer, incarnation, cx.now, from, self.health.score());
+            self.active
+                .suspicions
+                .by_peer
+                .insert(peer, Suspicion { incarnation, accusers: vec![], since: cx.now, last_calls: 0 });
+            self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by: accusers[0] });
         }
         if self.add_accusers(cx.now, peer, accusers) {
-            self.wait_for_suspicions(cx);
-            let update = self.active.suspicions.as_update(peer).expect("it is suspected");
+            self.schedule_suspicion_timer(cx);
+            let update = self.active.suspicions.as_update(peer).expect("accusers were just added to this suspicion");
             self.broadcast(cx, update, from);
         } else {
-            self.heard_again(peer);
+            self.on_duplicate_update(peer);
         }
     }
 
-    /// Adds those who are new; the accused itself does not count. Whether any was.
+    /// Adds the new accusers, ignoring the suspect itself. Returns whether any was added.
     fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
-        let Suspicions { of, cases } = &mut self.active.suspicions;
-        let Some(suspicion) = of.get_mut(&peer) else { return false };
+        let Suspicions { by_peer, log } = &mut self.active.suspicions;
+        let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
         let before = suspicion.accusers.len();
         for accuser in accusers {
             let known = suspicion.accusers.contains(accuser) && !mutant("counter of confirmations counts one accuser twice");
             if suspicion.accusers.len() < MAX_ACCUSERS && *accuser != peer && !known {
                 suspicion.accusers.push(*accuser);
-                cases.accused(peer, *accuser, now);
+                log.accused(peer, *accuser, now);
             }
         }
         suspicion.accusers.len() > before
@@ -152,45 +156,45 @@ impl Swim {
         suspicion.since + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations))
     }
 
-    /// When this suspicion next asks for attention: a last call, or its end.
-    fn attention(&self, suspicion: &Suspicion) -> Time {
+    /// Returns the time of the suspicion's next last call, or else of its expiry.
+    fn next_deadline(&self, suspicion: &Suspicion) -> Time {
         let end = self.ends_at(suspicion);
-        if !self.has_last_call() || suspicion.calls >= LAST_CALLS {
+        if !self.has_last_call() || suspicion.last_calls >= LAST_CALLS {
             return end;
         }
-        end - self.probe_timeout() / (suspicion.calls + 1)
+        end - self.probe_timeout() / (suspicion.last_calls + 1)
     }
 
-    pub(crate) fn wait_for_suspicions(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn schedule_suspicion_timer(&mut self, cx: &mut Context<'_, Self>) {
         if mutant("suspicion timer never set") {
             return;
         }
-        let next = self.active.suspicions.of.values().fold(None, |next, s| earlier(next, Some(self.attention(s))));
+        let next = self.active.suspicions.by_peer.values().fold(None, |next, s| earlier(next, Some(self.next_deadline(s))));
         match next {
             Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
             None => cx.cancel(Timer::Suspicion),
         }
     }
 
-    /// Makes the last calls and ends the suspicions that are due (SWIM section 4.2).
+    /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM section 4.2).
     pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
-        let due = self.active.suspicions.of.iter().filter(|(_, s)| self.attention(s) <= cx.now).map(|(p, _)| *p);
-        let due: Vec<PeerId> = due.take(ENDED_AT_ONCE).collect();
+        let due = self.active.suspicions.by_peer.iter().filter(|(_, s)| self.next_deadline(s) <= cx.now).map(|(p, _)| *p);
+        let due: Vec<PeerId> = due.take(MAX_EXPIRED_PER_TURN).collect();
         for peer in due {
-            let suspicion = &self.active.suspicions.of[&peer];
-            if self.has_last_call() && suspicion.calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
-                self.active.suspicions.of.get_mut(&peer).expect("it is due").calls += 1;
+            let suspicion = &self.active.suspicions.by_peer[&peer];
+            if self.has_last_call() && suspicion.last_calls < LAST_CALLS && self.ends_at(suspicion) > cx.now {
+                self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists").last_calls += 1;
                 if self.admit_last_call(cx.now) {
                     let seq = self.next_seq();
                     self.send_ping(cx, peer, seq);
                 }
             } else {
                 let incarnation = suspicion.incarnation;
-                self.active.suspicions.of.remove(&peer);
+                self.active.suspicions.by_peer.remove(&peer);
                 self.declare_dead(cx, peer, incarnation);
             }
         }
-        self.wait_for_suspicions(cx);
+        self.schedule_suspicion_timer(cx);
     }
 
     fn declare_dead(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
@@ -200,8 +204,8 @@ impl Swim {
             incarnation
         };
         self.active.counters.declared_dead += 1;
-        self.bury(cx, peer, incarnation, Status::Dead, None);
-        self.remember_change(peer);
+        self.mark_gone(cx, peer, incarnation, Status::Dead, None);
+        self.note_recent_change(peer);
         let by = self.id();
         self.broadcast(cx, Update::Dead { peer, incarnation, by }, None);
     }
@@ -216,26 +220,25 @@ mod tests {
         [0, 1, 2, 3].map(|c| suspicion_timeout(config, n, c).as_millis())
     }
 
-    /// Lifeguard section IV-B with memberlist's values: n = 100 lasts 8 to 48 s, n = 1000 12
-    /// to 72 s, n = 3 exactly 4 s.
+    /// Lifeguard section IV-B with memberlist's values: 8 to 48 s for n = 100, 12 to 72 s for n = 1000, exactly 4 s for n = 3.
     #[test]
-    fn memberlists_timeouts() {
+    fn timeouts_match_memberlist() {
         let config = Config::memberlist(Profile::Lan);
         assert_eq!(ms(&config, 3)[0], 4000);
         assert_eq!((ms(&config, 100)[0], ms(&config, 100)[2]), (48_000, 8000));
         assert_eq!((ms(&config, 1000)[0], ms(&config, 1000)[2]), (72_000, 12_000));
     }
 
-    /// The library's own table for min 2 s, max 30 s, k = 3: 30, 16, 7.81, 2 s.
+    /// memberlist's own table for min = 2 s, max = 30 s and k = 3: 30, 16, 7.81 and 2 s.
     #[test]
-    fn table_of_four() {
+    fn timeouts_match_memberlists_table() {
         let mut config = Config::memberlist(Profile::Lan);
         (config.suspicion_tenths, config.suspicion_max, config.probe_every) = (50, 15, Duration::from_millis(400));
         assert_eq!(ms(&config, 10), [30_000, 16_000, 7_810, 2_000]);
     }
 
     #[test]
-    fn ours_is_short_once_four_agree() {
+    fn native_timeout_is_short_with_four_accusers() {
         let config = Config::of(Profile::Lan);
         assert_eq!(ms(&config, 8), [4800, 2800, 1630, 800]);
         assert_eq!(ms(&config, 64)[3], 1444);

@@ -1,146 +1,148 @@
-//! Why a member is believed to be what it is: the last suspicion or end of each, as this node lived through it.
+//! A log that explains each member's status: its last suspicion, death or leave, as observed by the local node.
 
 use crate::Swim;
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 
-/// Members whose last case is remembered. One that was only heard of takes 0.3 kB, one with a whole probe at most 1 kB:
-/// 64 kB, and nothing before the first suspicion. The oldest goes.
-const MAX_CASES: usize = 64;
-/// Steps of one probe: three pings, a stream and its end, seven helpers that are asked and seven nacks, the end.
+/// The maximum number of members in the log; the oldest entry is evicted. An entry takes 0.3 kB, or up to 1 kB with the steps of
+/// a local probe, so the log takes at most 64 kB, and nothing before the first suspicion.
+const MAX_RECORDS: usize = 64;
+/// The maximum number of steps per probe: three pings, a stream and its failure, seven ping requests, seven nacks, and the end.
 const MAX_STEPS: usize = 20;
 
-/// The last suspicion of a member, or how it ended without one.
+/// A member's last suspicion, or its death or leave if no suspicion preceded it, as observed by the local node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Case {
-    /// Of whom.
+pub struct SuspicionRecord {
+    /// The member concerned.
     pub peer: PeerId,
-    /// In which incarnation.
+    /// The member's incarnation at the time.
     pub incarnation: u64,
-    /// When it began here.
+    /// When the suspicion began on the local node.
     pub since: Time,
-    /// From whom this node heard of it; nobody if it found out by itself.
+    /// The peer that reported the suspicion, or `None` if the local node's own probe started it.
     pub from: Option<PeerId>,
-    /// Who accuses, the initiator first, and when that was known here; empty if it was never suspected.
+    /// The accusers, the initiator first, each with the time it was recorded. Empty if the member was never suspected.
     pub accusers: Vec<(PeerId, Time)>,
-    /// Local health when this node accused or heard of it, before its own failed probe counted: 0 is healthy.
+    /// The local health score when the suspicion was raised or received, before a failed local probe affected it. 0 is healthy.
     pub health: u8,
-    /// What this node's own probe tried, if it had one.
-    pub probe: Vec<Step>,
-    /// How it ended; nothing as long as it lasts.
-    pub end: Option<End>,
+    /// The steps of the local node's failed probe. Empty if it did not probe the member.
+    pub probe: Vec<ProbeStep>,
+    /// The end of the suspicion, or `None` while it is active.
+    pub end: Option<SuspicionEnd>,
 }
 
-/// One step of a probe that failed.
+/// One step of a failed probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Step {
-    /// When.
+pub struct ProbeStep {
+    /// The time of the step.
     pub at: Time,
-    /// What happened.
-    pub what: Tried,
+    /// The action taken or the result observed.
+    pub what: ProbeAction,
 }
 
-/// What a probe tries, and what becomes of that.
+/// An action or result within a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tried {
-    /// A direct ping left.
+pub enum ProbeAction {
+    /// A direct ping was sent.
     Ping,
-    /// This member was asked to ping it.
+    /// A ping request was sent to this helper.
     Helper(PeerId),
-    /// A ping by stream was begun.
+    /// A fallback ping over a stream was started.
     Stream,
-    /// The stream could not be opened, or closed without an answer.
+    /// The stream could not be opened, or closed without an ack.
     StreamFailed,
-    /// This helper had no answer either.
+    /// This helper reported that it got no ack either.
     Nack(PeerId),
-    /// Nobody reached it in this period.
+    /// The probe ended without any ack.
     Silence,
 }
 
-/// How a case ended.
+/// The end of a suspicion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct End {
-    /// When.
+pub struct SuspicionEnd {
+    /// When the suspicion ended.
     pub at: Time,
-    /// How.
-    pub how: Ended,
-    /// From whom this node heard of it; nobody if it found out by itself, or was told to by its user.
+    /// The outcome.
+    pub how: SuspicionOutcome,
+    /// The peer that reported the outcome, or `None` if the local node decided it, including by a local force-leave.
     pub from: Option<PeerId>,
 }
 
-/// What a member turned out to be.
+/// The outcome of a suspicion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// Alive: it said so, in a higher incarnation.
+pub enum SuspicionOutcome {
+    /// The member refuted the suspicion with a higher incarnation.
     Refuted,
-    /// Dead: nobody heard of it in time.
+    /// The member was declared dead because no refutation arrived in time.
     Dead,
-    /// Gone with a goodbye, its own or an operator's.
+    /// The member left, gracefully or by an operator's force-leave.
     Left,
 }
 
-/// The last case of each member that had one.
-pub(crate) struct SuspicionLog(VecDeque<Case>);
+/// The latest [`SuspicionRecord`] of each member, oldest first.
+pub(crate) struct SuspicionLog(VecDeque<SuspicionRecord>);
 
 impl SuspicionLog {
     pub(crate) const NONE: SuspicionLog = SuspicionLog(VecDeque::new());
 
-    pub(crate) fn get(&self, peer: PeerId) -> Option<&Case> {
-        self.0.iter().find(|case| case.peer == peer)
+    pub(crate) fn get(&self, peer: PeerId) -> Option<&SuspicionRecord> {
+        self.0.iter().find(|record| record.peer == peer)
     }
 
-    fn get_mut(&mut self, peer: PeerId) -> Option<&mut Case> {
-        self.0.iter_mut().find(|case| case.peer == peer)
+    fn get_mut(&mut self, peer: PeerId) -> Option<&mut SuspicionRecord> {
+        self.0.iter_mut().find(|record| record.peer == peer)
     }
 
-    /// A case begins; the member's last one is over.
+    /// Starts a new record for `peer`, replacing its previous one.
     pub(crate) fn open(&mut self, peer: PeerId, incarnation: u64, now: Time, from: Option<PeerId>, health: u8) {
-        self.0.retain(|case| case.peer != peer);
-        if self.0.len() == MAX_CASES {
+        self.0.retain(|record| record.peer != peer);
+        if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
         }
         let (accusers, probe, end) = (Vec::new(), Vec::new(), None);
-        self.0.push_back(Case { peer, incarnation, since: now, from, accusers, health, probe, end });
+        self.0.push_back(SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end });
     }
 
-    /// Somebody else accuses, too.
+    /// Adds an accuser to the record of `peer`.
     pub(crate) fn accused(&mut self, peer: PeerId, by: PeerId, now: Time) {
-        if let Some(case) = self.get_mut(peer) {
-            case.accusers.push((by, now));
+        if let Some(record) = self.get_mut(peer) {
+            record.accusers.push((by, now));
         }
     }
 
-    /// This node's own probe failed: what it tried, and how well it was then.
-    pub(crate) fn probed(&mut self, peer: PeerId, probe: Vec<Step>, health: u8) {
-        if let Some(case) = self.get_mut(peer).filter(|case| case.probe.is_empty()) {
-            (case.probe, case.health) = (probe, health);
+    /// Attaches the steps of a failed local probe, and the local health score before it, unless the record already has a probe.
+    pub(crate) fn probed(&mut self, peer: PeerId, probe: Vec<ProbeStep>, health: u8) {
+        if let Some(record) = self.get_mut(peer).filter(|record| record.probe.is_empty()) {
+            (record.probe, record.health) = (probe, health);
         }
     }
 
-    /// A case ends. One that was never suspected, or came back since, has one that is nothing but an end.
-    pub(crate) fn close(&mut self, peer: PeerId, incarnation: u64, end: End, health: u8) {
-        let goes = end.how != Ended::Refuted;
-        let over = |case: &Case| case.end.is_some_and(|e| e.how == Ended::Refuted) || goes && case.incarnation != incarnation;
-        if self.get(peer).is_none_or(over) {
+    /// Sets the outcome for `peer`. If it was never suspected, or has returned since, starts a record with only the outcome.
+    pub(crate) fn close(&mut self, peer: PeerId, incarnation: u64, end: SuspicionEnd, health: u8) {
+        let is_departure = end.how != SuspicionOutcome::Refuted;
+        let is_outdated = |record: &SuspicionRecord| {
+            record.end.is_some_and(|e| e.how == SuspicionOutcome::Refuted) || is_departure && record.incarnation != incarnation
+        };
+        if self.get(peer).is_none_or(is_outdated) {
             self.open(peer, incarnation, end.at, end.from, health);
         }
-        if let Some(case) = self.get_mut(peer) {
-            case.end = Some(end);
+        if let Some(record) = self.get_mut(peer) {
+            record.end = Some(end);
         }
     }
 }
 
-/// One more step, within the bound.
-pub(crate) fn step(steps: &mut Vec<Step>, at: Time, what: Tried) {
+/// Appends a step, unless there are already [`MAX_STEPS`].
+pub(crate) fn step(steps: &mut Vec<ProbeStep>, at: Time, what: ProbeAction) {
     if steps.len() < MAX_STEPS {
-        steps.push(Step { at, what });
+        steps.push(ProbeStep { at, what });
     }
 }
 
 impl Swim {
-    /// The last suspicion of a member, or how it ended without one; nothing if there was none among the last 64.
-    pub fn case(&self, peer: PeerId) -> Option<&Case> {
-        self.active.suspicions.cases.get(peer)
+    /// Returns the last suspicion of `peer`, or its death or leave if it was not suspected. Only the 64 latest are retained.
+    pub fn last_suspicion(&self, peer: PeerId) -> Option<&SuspicionRecord> {
+        self.active.suspicions.log.get(peer)
     }
 }
 
@@ -150,33 +152,33 @@ mod tests {
 
     const NOW: Time = Time(7);
 
-    fn end(how: Ended) -> End {
-        End { at: NOW, how, from: Some(PeerId(9)) }
+    fn end(how: SuspicionOutcome) -> SuspicionEnd {
+        SuspicionEnd { at: NOW, how, from: Some(PeerId(9)) }
     }
 
     #[test]
-    fn the_last_case_of_each_is_kept_within_a_bound() {
-        let mut cases = SuspicionLog::NONE;
-        (0..100).for_each(|peer| cases.open(PeerId(peer), 0, NOW, None, 0));
-        cases.open(PeerId(99), 1, NOW, None, 3);
-        assert_eq!((cases.0.len(), cases.get(PeerId(35)), cases.get(PeerId(99)).map(|c| c.health)), (MAX_CASES, None, Some(3)));
+    fn log_and_steps_are_bounded() {
+        let mut log = SuspicionLog::NONE;
+        (0..100).for_each(|peer| log.open(PeerId(peer), 0, NOW, None, 0));
+        log.open(PeerId(99), 1, NOW, None, 3);
+        assert_eq!((log.0.len(), log.get(PeerId(35)), log.get(PeerId(99)).map(|c| c.health)), (MAX_RECORDS, None, Some(3)));
         let mut steps = Vec::new();
-        (0..99).for_each(|_| step(&mut steps, NOW, Tried::Ping));
+        (0..99).for_each(|_| step(&mut steps, NOW, ProbeAction::Ping));
         assert_eq!(steps.len(), MAX_STEPS);
     }
 
     #[test]
-    fn an_end_closes_what_was_open_and_stands_alone_otherwise() {
-        let mut cases = SuspicionLog::NONE;
-        cases.open(PeerId(1), 0, Time(1), None, 0);
-        cases.accused(PeerId(1), PeerId(2), Time(1));
-        cases.close(PeerId(1), 0, end(Ended::Dead), 0);
-        let of = |cases: &SuspicionLog| {
-            cases.get(PeerId(1)).map(|c| (c.since, c.accusers.len(), c.end.map(|e| e.how))).expect("a case")
+    fn outcome_closes_the_open_record_or_starts_a_new_one() {
+        let mut log = SuspicionLog::NONE;
+        log.open(PeerId(1), 0, Time(1), None, 0);
+        log.accused(PeerId(1), PeerId(2), Time(1));
+        log.close(PeerId(1), 0, end(SuspicionOutcome::Dead), 0);
+        let summary = |log: &SuspicionLog| {
+            log.get(PeerId(1)).map(|c| (c.since, c.accusers.len(), c.end.map(|e| e.how))).expect("the peer has a record")
         };
-        assert_eq!(of(&cases), (Time(1), 1, Some(Ended::Dead)));
-        cases.close(PeerId(1), 1, end(Ended::Refuted), 0);
-        cases.close(PeerId(1), 1, end(Ended::Left), 0);
-        assert_eq!(of(&cases), (NOW, 0, Some(Ended::Left)), "it came back, and left");
+        assert_eq!(summary(&log), (Time(1), 1, Some(SuspicionOutcome::Dead)));
+        log.close(PeerId(1), 1, end(SuspicionOutcome::Refuted), 0);
+        log.close(PeerId(1), 1, end(SuspicionOutcome::Left), 0);
+        assert_eq!(summary(&log), (NOW, 0, Some(SuspicionOutcome::Left)), "the member returned and then left");
     }
 }

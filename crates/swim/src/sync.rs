@@ -1,25 +1,26 @@
-//! Delta sync: two views are made equal, and only what differs travels.
+//! Delta sync: reconciles two member tables over a stream, transferring only the differences.
 //!
 //! ```text
-//! asker                                   answerer
-//!   Recent{fingerprints of what changed last}  ->
-//!                                           <-  Recent{the same}, Want{what I lack of yours}
-//!   members wanted, Want{what I lack of yours} ->
-//!                                           <-  members wanted, Sent{my digest}
-//!   equal: Sent, close. Not equal:
-//!   Sums{of my fingerprints in 2^d buckets}    ->
-//!                                           <-  Buckets{fingerprints in those that differ}
-//!   members it lacks, Want{what I lack}        ->
-//!                                           <-  members wanted, Sent{my digest}
+//! initiator                                        responder
+//!   Recent{fingerprints of recent changes}     ->
+//!                                              <-  Recent{fingerprints of recent changes}, Want{missing ones}
+//!   requested members, Want{missing ones}      ->
+//!                                              <-  requested members, Sent{digest}
+//!   if the digests match: Sent, close. Otherwise:
+//!   Sums{fingerprint sums in 2^d buckets}      ->
+//!                                              <-  Buckets{fingerprints in the buckets that differ}
+//!   members the responder lacks, Want{missing} ->
+//!                                              <-  requested members, Sent{digest}
 //!   Sent, close                                ->  close
 //! ```
 //!
-//! A full sync, after a join, is the second half without a question: all members, then `Sent`; one that comes back is told who
-//! left, too. Whoever is handed a member that it knows to be gone answers with the epitaph. Nobody passes on a member that it
-//! has not heard of within half of the tombstone time, so nobody brings back what the others have just forgotten.
+//! In the full sync that follows a join, the responder sends all members without a `Want`, and then `Sent`. A returning node also
+//! receives the tombstones of members that left. A node that is sent a member that it lists as dead or left replies with the
+//! tombstone. Only members seen within half the tombstone time are sent, so a sync cannot resurrect a member whose tombstone has
+//! just expired elsewhere.
 //!
-//! What it costs: a fingerprint is four bytes, so sums cost 4 B x 2^d with about four members a bucket (n bytes), and
-//! a differing bucket costs 16 B; ten differing members of 1,000 about 1.3 kB beside their records.
+//! A fingerprint is four bytes. With about four members per bucket, the sums take 4 B x 2^d, or about n bytes, and each differing
+//! bucket takes 16 B. Ten differing members out of 1,000 cost about 1.3 kB, plus their records.
 
 use crate::member::fingerprint;
 use crate::message::{MAX_DEPTH, MAX_FINGERPRINTS};
@@ -27,62 +28,64 @@ use crate::{Member, Message, Swim, Timer};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, StreamNews, Time, mix, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Conversations held at once: a seed's, with a thousand joiners told to wait or to go on.
-const MAX_TALKS: usize = 1200;
-/// A dial that is not answered within this is hedged by another: above the round trip, below a lost SYN's second.
-pub(crate) const HEDGE: Duration = Duration::from_millis(250);
-/// The longest silence in one.
-pub(crate) const SILENCE: Duration = Duration::from_secs(5);
-/// What may wait to be said in one conversation beyond a whole table: more is asked by nobody who reads the answers.
-const MAX_WAITING: usize = 64;
-/// Changes that the recent-update list names.
-const RECENT: usize = 16;
-/// As many members learned in one conversation are news; more spread by conversation alone.
-const FEW: u32 = 8;
-/// As many random members must agree in a row before a joiner believes that it knows all.
-const AGREED: u32 = 4;
-/// Members a bucket of the digest search holds, about.
-const PER_BUCKET: u32 = 4;
+/// The maximum number of concurrent sessions. It allows a seed to queue or redirect a thousand joiners.
+const MAX_SESSIONS: usize = 1200;
+/// The time after which a pending connection attempt is hedged with another. It is above a round trip and below the second
+/// that TCP takes to retransmit a lost SYN.
+pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(250);
+/// The idle timeout of a sync or join stream.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of messages that a session may queue in addition to a full table. Only a peer that does not read the replies
+/// requests more.
+const MAX_QUEUED_MESSAGES: usize = 64;
+/// The length of the recent-update list.
+const RECENT_LIST_LEN: usize = 16;
+/// The number of updates from one session that are also gossiped. Further ones spread only by sync.
+const MAX_RELAYED_UPDATES: u32 = 8;
+/// The number of consecutive random members whose digest must match before a joiner considers its view complete.
+const REQUIRED_MATCHES: u32 = 4;
+/// The target number of members per bucket.
+const MEMBERS_PER_BUCKET: u32 = 4;
 
-/// Conversations, and what changed last.
+/// The open sync sessions and the recent-update list.
 pub(crate) struct SyncSessions {
     sessions: BTreeMap<StreamId, SyncSession>,
-    /// The conversation that this node began, if one is going on.
-    asking: Option<StreamId>,
-    /// When it was dialled, until it is answered.
-    dialled: Option<Time>,
+    /// The stream of the session that the local node initiated, if any.
+    initiated: Option<StreamId>,
+    /// When that stream's connection attempt began. `None` once it is connected.
+    connecting_since: Option<Time>,
     recent: VecDeque<PeerId>,
-    /// Until when to compare with random members without waiting to be told.
+    /// While a new node is settling, the deadline until which it compares digests with random members.
     settling: Option<Time>,
-    /// Random members in a row that held the same meanwhile, and the last ping to one.
-    agreed: u32,
+    /// The number of consecutive matching digests while settling. `settle_seq` is the sequence number of the last such ping.
+    matches: u32,
     settle_seq: u32,
-    /// When memberlist's next full exchange is due, if that is its dialect.
+    /// When the next push/pull is due, in the memberlist dialect.
     pub(crate) exchange_at: Option<Time>,
 }
 
 bruit_kit::idle!(SyncSessions {
     sessions: BTreeMap::new(),
-    asking: None,
-    dialled: None,
+    initiated: None,
+    connecting_since: None,
     recent: VecDeque::new(),
     settling: None,
-    agreed: 0,
+    matches: 0,
     settle_seq: 0,
     exchange_at: None,
 });
 
-/// One conversation.
+/// The state of one sync session.
 #[derive(Default)]
 pub(crate) struct SyncSession {
     out: VecDeque<Outgoing>,
-    /// Fingerprints in the other's recent list that this side lacks.
-    lacks: Vec<u32>,
-    searched: bool,
+    /// The fingerprints in the peer's recent-update list that the local node lacks.
+    missing: Vec<u32>,
+    compared_buckets: bool,
     learned: u32,
 }
 
-/// What waits to be said in a conversation.
+/// An item in a session's send queue.
 enum Outgoing {
     Message(Message),
     Member(PeerId),
@@ -95,9 +98,9 @@ impl SyncSessions {
 }
 
 impl Swim {
-    /// Opens a place for a conversation; whether there was one or is room for one.
-    pub(crate) fn talk_on(&mut self, stream: StreamId) -> bool {
-        if !self.active.sync.sessions.contains_key(&stream) && self.active.sync.sessions.len() >= MAX_TALKS {
+    /// Creates a session for `stream` unless it has one. Returns `false` if the session limit is reached.
+    pub(crate) fn open_session(&mut self, stream: StreamId) -> bool {
+        if !self.active.sync.sessions.contains_key(&stream) && self.active.sync.sessions.len() >= MAX_SESSIONS {
             self.active.counters.talks_refused += 1;
             return false;
         }
@@ -105,11 +108,11 @@ impl Swim {
         true
     }
 
-    /// Says something in a conversation, after what waits there.
-    pub(crate) fn say(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, message: Message) {
-        let most = self.members.len() + MAX_WAITING;
+    /// Appends a message to a session's send queue. Closes the session if the queue is full.
+    pub(crate) fn enqueue(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, message: Message) {
+        let limit = self.members.len() + MAX_QUEUED_MESSAGES;
         let Some(session) = self.active.sync.sessions.get_mut(&stream) else { return };
-        if session.out.len() >= most {
+        if session.out.len() >= limit {
             self.active.counters.talks_refused += 1;
             self.active.sync.sessions.remove(&stream);
             return cx.close(stream);
@@ -118,11 +121,11 @@ impl Swim {
         cx.wake(stream);
     }
 
-    /// A stream has credit: says what waits.
+    /// Writes a session's queued messages, as far as the stream's credit allows.
     pub(crate) fn fill_stream(&mut self, stream: StreamId, room: &mut Room<'_, Message>) {
         let Some(session) = self.active.sync.sessions.get_mut(&stream) else { return };
-        while let Some(saying) = session.out.pop_front() {
-            let message = match saying {
+        while let Some(item) = session.out.pop_front() {
+            let message = match item {
                 Outgoing::Message(message) => message,
                 Outgoing::Member(peer) => match self.members.get(peer) {
                     Some(m) => Message::Update(m.alive()),
@@ -136,35 +139,37 @@ impl Swim {
         }
     }
 
-    /// Whether this node may vouch for a member: half of the tombstone time bounds how old its word may be.
-    pub(crate) fn vouches(&self, member: &Member, now: Time) -> bool {
-        let heard = member.heard >= self.active.isolation.awake && now.since(member.heard) < self.config.tombstone / 2;
-        let fresh = member.id() == self.id() || heard;
+    /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the tombstone time and after any
+    /// long local pause.
+    pub(crate) fn may_sync(&self, member: &Member, now: Time) -> bool {
+        let seen_recently =
+            member.heard >= self.active.isolation.fresh_from && now.since(member.heard) < self.config.tombstone / 2;
+        let fresh = member.id() == self.id() || seen_recently;
         member.is_live() && (fresh || mutant("sync passes on an old alive"))
     }
 
-    /// Begins a delta with this peer, unless one is going on.
+    /// Starts a delta sync with `peer`, unless the local node is already running one.
     pub(crate) fn start_delta(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.is_leaving() || !self.give_up_slow_dial(cx) || !self.admit_delta(cx.now) {
+        if self.is_leaving() || !self.abandon_slow_connect(cx) || !self.admit_delta(cx.now) {
             return;
         }
-        let stream = cx.open(peer, Class::Bulk, SILENCE + self.excess(self.config.probe_every));
+        let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT + self.excess(self.config.probe_every));
         cx.label(stream, "membership sync");
-        if self.talk_on(stream) {
-            self.active.sync.asking = Some(stream);
-            self.active.sync.dialled = Some(cx.now);
+        if self.open_session(stream) {
+            self.active.sync.initiated = Some(stream);
+            self.active.sync.connecting_since = Some(cx.now);
             self.active.counters.deltas += 1;
             let fingerprints = self.recent_fingerprints();
-            self.say(cx, stream, Message::Recent { asks: true, fingerprints });
+            self.enqueue(cx, stream, Message::Recent { asks: true, fingerprints });
         }
     }
 
-    /// Whether this node asks nobody, or asked somebody who did not even answer the dial: another is asked then.
-    fn give_up_slow_dial(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let Some(stream) = self.active.sync.asking else { return true };
-        let slow = self.active.sync.dialled.is_some_and(|at| cx.now.since(at) > self.paced(HEDGE));
+    /// Abandons the locally initiated session if it is slow to connect. Returns whether a new session may be initiated.
+    fn abandon_slow_connect(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        let Some(stream) = self.active.sync.initiated else { return true };
+        let slow = self.active.sync.connecting_since.is_some_and(|at| cx.now.since(at) > self.paced(HEDGE_DELAY));
         if slow {
-            self.active.sync.asking = None;
+            self.active.sync.initiated = None;
             self.active.sync.sessions.remove(&stream);
             cx.close(stream);
         }
@@ -172,49 +177,56 @@ impl Swim {
     }
 
     fn recent_fingerprints(&self) -> Vec<u32> {
-        self.active.sync.recent.iter().filter_map(|p| self.members.get(*p)).filter(|m| m.is_live()).map(short).collect()
+        self.active
+            .sync
+            .recent
+            .iter()
+            .filter_map(|p| self.members.get(*p))
+            .filter(|m| m.is_live())
+            .map(short_fingerprint)
+            .collect()
     }
 
-    /// This member's state changed: it leads the recent-update list (Demers et al. 1987, section 1.3).
-    pub(crate) fn remember_change(&mut self, peer: PeerId) {
+    /// Moves `peer` to the front of the recent-update list (Demers et al. 1987, section 1.3).
+    pub(crate) fn note_recent_change(&mut self, peer: PeerId) {
         self.active.sync.recent.retain(|p| *p != peer);
         self.active.sync.recent.push_front(peer);
-        self.active.sync.recent.truncate(RECENT);
+        self.active.sync.recent.truncate(RECENT_LIST_LEN);
     }
 
-    /// What this conversation brings is no news for others.
-    pub(crate) fn mute(&mut self, stream: StreamId) {
+    /// Prevents the updates received in this session from being gossiped.
+    pub(crate) fn suppress_relaying(&mut self, stream: StreamId) {
         if let Some(session) = self.active.sync.session(stream) {
-            session.learned = FEW;
+            session.learned = MAX_RELAYED_UPDATES;
         }
     }
 
-    /// Whether what this conversation brings is little enough to be passed on as news.
+    /// Counts an update received in this session, and returns whether there have been few enough to gossip it.
     pub(crate) fn worth_relaying(&mut self, stream: StreamId) -> bool {
         let Some(session) = self.active.sync.session(stream) else { return true };
         session.learned += 1;
-        session.learned <= FEW
+        session.learned <= MAX_RELAYED_UPDATES
     }
 
     pub(crate) fn on_recent(&mut self, cx: &mut Context<'_, Self>, from: Origin, asks: bool, fingerprints: &[u32]) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
-        if asks && (self.is_leaving() || !self.talk_on(stream)) {
-            self.say_goodbye(cx, stream);
+        if asks && (self.is_leaving() || !self.open_session(stream)) {
+            self.write_leave_update(cx, stream);
             return cx.reply(from.path, Message::Busy { ask: None });
         }
-        let lacks = self.lacking(fingerprints, |_| true);
+        let missing = self.missing_fingerprints(fingerprints, |_| true);
         if asks {
             let mine = self.recent_fingerprints();
-            self.say(cx, stream, Message::Recent { asks: false, fingerprints: mine });
-            self.say(cx, stream, Message::Want { fingerprints: lacks });
+            self.enqueue(cx, stream, Message::Recent { asks: false, fingerprints: mine });
+            self.enqueue(cx, stream, Message::Want { fingerprints: missing });
         } else if let Some(session) = self.active.sync.session(stream) {
-            session.lacks = lacks;
+            session.missing = missing;
         }
     }
 
-    /// Those of the given fingerprints that no live member here has, among members in buckets that `within` names.
-    fn lacking(&self, fingerprints: &[u32], within: impl Fn(&Member) -> bool) -> Vec<u32> {
-        let mut mine: Vec<u32> = self.members.iter().filter(|m| m.is_live() && within(m)).map(short).collect();
+    /// Returns the `fingerprints` that match none of the live local members selected by `within`.
+    fn missing_fingerprints(&self, fingerprints: &[u32], within: impl Fn(&Member) -> bool) -> Vec<u32> {
+        let mut mine: Vec<u32> = self.members.iter().filter(|m| m.is_live() && within(m)).map(short_fingerprint).collect();
         mine.sort_unstable();
         fingerprints.iter().filter(|f| mine.binary_search(f).is_err()).copied().collect()
     }
@@ -224,50 +236,51 @@ impl Swim {
         let now = cx.now;
         let mut wanted: Vec<u32> = fingerprints.to_vec();
         wanted.sort_unstable();
-        let members = self.members.iter().filter(|m| wanted.binary_search(&short(m)).is_ok() && self.vouches(m, now));
+        let members =
+            self.members.iter().filter(|m| wanted.binary_search(&short_fingerprint(m)).is_ok() && self.may_sync(m, now));
         let ids: Vec<PeerId> = members.map(Member::id).collect();
-        let asking = self.active.sync.asking == Some(stream);
+        let initiated = self.active.sync.initiated == Some(stream);
         let (digest, clock) = (self.members.digest(), self.active.clock.now());
         let Some(session) = self.active.sync.session(stream) else { return };
-        if session.out.len() < MAX_WAITING {
+        if session.out.len() < MAX_QUEUED_MESSAGES {
             session.out.extend(ids.into_iter().map(Outgoing::Member));
         }
-        let next = if asking {
-            Message::Want { fingerprints: std::mem::take(&mut session.lacks) }
+        let next = if initiated {
+            Message::Want { fingerprints: std::mem::take(&mut session.missing) }
         } else {
             Message::Sent { digest, clock }
         };
-        self.say(cx, stream, next);
+        self.enqueue(cx, stream, next);
     }
 
-    /// The other side has sent all that was wanted.
+    /// Handles `Sent`: finishes the sync, or starts a bucket comparison if the digests differ and none has run yet.
     pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, clock: u64) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
         self.active.clock.approach(clock);
-        if self.active.sync.asking != Some(stream) {
-            return cx.close(stream); // the asker's last word
+        if self.active.sync.initiated != Some(stream) {
+            return cx.close(stream); // the initiator's final message
         }
         self.join_done(cx, stream);
         let equal = digest == self.members.digest();
         let Some(session) = self.active.sync.session(stream) else { return };
-        if !equal && !std::mem::replace(&mut session.searched, true) {
+        if !equal && !std::mem::replace(&mut session.compared_buckets, true) {
             let depth = depth_for(self.members.count());
             let sums = self.sums(depth);
-            return self.say(cx, stream, Message::Sums { depth, sums });
+            return self.enqueue(cx, stream, Message::Sums { depth, sums });
         }
         let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
         if cx.write(stream, last).is_ok() {
             cx.close(stream);
         }
-        self.active.sync.asking = None;
-        self.settle_later(cx);
+        self.active.sync.initiated = None;
+        self.schedule_settling(cx);
     }
 
     fn sums(&self, depth: u8) -> Vec<u32> {
         let mut sums = vec![0u32; 1 << depth];
         for member in self.members.iter().filter(|m| m.is_live()) {
             let sum = &mut sums[usize::from(bucket(member.id(), depth))];
-            *sum = sum.wrapping_add(short(member));
+            *sum = sum.wrapping_add(short_fingerprint(member));
         }
         sums
     }
@@ -280,8 +293,8 @@ impl Swim {
         let mine = self.sums(depth);
         let buckets: Vec<u16> = (0..1u16 << depth).filter(|b| mine[usize::from(*b)] != sums[usize::from(*b)]).collect();
         let within = |m: &&Member| m.is_live() && buckets.binary_search(&bucket(m.id(), depth)).is_ok();
-        let fingerprints = self.members.iter().filter(within).map(short).take(MAX_FINGERPRINTS).collect();
-        self.say(cx, stream, Message::Buckets { depth, buckets, fingerprints });
+        let fingerprints = self.members.iter().filter(within).map(short_fingerprint).take(MAX_FINGERPRINTS).collect();
+        self.enqueue(cx, stream, Message::Buckets { depth, buckets, fingerprints });
     }
 
     pub(crate) fn on_buckets(
@@ -296,87 +309,88 @@ impl Swim {
         let mut buckets = buckets.to_vec();
         buckets.sort_unstable();
         let within = |m: &Member| buckets.binary_search(&bucket(m.id(), depth)).is_ok();
-        let lacks = self.lacking(fingerprints, within);
+        let missing = self.missing_fingerprints(fingerprints, within);
         let mut theirs = fingerprints.to_vec();
         theirs.sort_unstable();
         let now = cx.now;
-        let surplus = |m: &&Member| within(m) && theirs.binary_search(&short(m)).is_err() && self.vouches(m, now);
+        let surplus = |m: &&Member| within(m) && theirs.binary_search(&short_fingerprint(m)).is_err() && self.may_sync(m, now);
         let ids: Vec<PeerId> = self.members.iter().filter(surplus).map(Member::id).collect();
-        let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_WAITING) else { return };
+        let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES) else { return };
         session.out.extend(ids.into_iter().map(Outgoing::Member));
-        self.say(cx, stream, Message::Want { fingerprints: lacks });
+        self.enqueue(cx, stream, Message::Want { fingerprints: missing });
     }
 
-    /// Says every member on a stream, then what this side holds: a full sync.
-    pub(crate) fn say_everything(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, but: PeerId) {
+    /// Queues a full sync for `joiner`: all other members, followed by `Sent`.
+    pub(crate) fn send_full_sync(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, joiner: PeerId) {
         let now = cx.now;
-        let ids: Vec<PeerId> = self.members.iter().filter(|m| m.id() != but && self.vouches(m, now)).map(Member::id).collect();
-        // One that comes back may remember them.
-        let back = self.members.get(but).is_some_and(|m| m.incarnation > 0);
-        let left = self.members.gone_ones().filter(|m| back && m.status == crate::Status::Left && m.id() != but);
+        let ids: Vec<PeerId> =
+            self.members.iter().filter(|m| m.id() != joiner && self.may_sync(m, now)).map(Member::id).collect();
+        // A returning node may have stored members that have left since, so it also gets their tombstones.
+        let is_returning = self.members.get(joiner).is_some_and(|m| m.incarnation > 0);
+        let left = self.members.tombstones().filter(|m| is_returning && m.status == crate::Status::Left && m.id() != joiner);
         let left: Vec<Outgoing> = left.map(|m| Outgoing::Message(Message::Update(self.tombstone(m)))).collect();
         let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
-        if let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_WAITING) {
+        if let Some(session) = self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES) {
             session.out.extend(left);
             session.out.extend(ids.into_iter().map(Outgoing::Member));
-            self.say(cx, stream, last);
+            self.enqueue(cx, stream, last);
         }
     }
 
-    /// The conversation that this node asked for from now on is this one.
-    pub(crate) fn asks_on(&mut self, stream: StreamId) {
-        self.active.sync.dialled = None;
-        self.active.sync.asking = Some(stream);
+    /// Makes the connected `stream` the locally initiated session.
+    pub(crate) fn set_initiated(&mut self, stream: StreamId) {
+        self.active.sync.connecting_since = None;
+        self.active.sync.initiated = Some(stream);
     }
 
-    pub(crate) fn is_asking_on(&self, stream: StreamId) -> bool {
-        self.active.sync.asking == Some(stream)
+    pub(crate) fn is_initiated(&self, stream: StreamId) -> bool {
+        self.active.sync.initiated == Some(stream)
     }
 
-    pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        if what == StreamNews::Opened && self.active.sync.asking == Some(stream) {
-            self.active.sync.dialled = None;
+    pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+        if event == StreamNews::Opened && self.active.sync.initiated == Some(stream) {
+            self.active.sync.connecting_since = None;
         }
-        if what != StreamNews::Opened {
+        if event != StreamNews::Opened {
             self.active.sync.sessions.remove(&stream);
-            if self.active.sync.asking == Some(stream) {
-                self.active.sync.asking = None;
-                self.settle_later(cx);
+            if self.active.sync.initiated == Some(stream) {
+                self.active.sync.initiated = None;
+                self.schedule_settling(cx);
             }
         }
     }
 }
 
-/// Freshly joined: views are compared with random members until one is equal.
+/// Settling: after a join, a node compares digests with random members until several in a row match.
 impl Swim {
-    /// Longest that a node compares by itself after a join.
-    const SETTLE: Duration = Duration::from_secs(30);
+    /// The maximum duration of settling.
+    const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
     pub(crate) fn is_settling(&self) -> bool {
         self.active.sync.settling.is_some()
     }
 
-    /// Joining, or not yet known to agree with anybody.
+    /// Returns whether the node has just begun to join or is still settling.
     pub(crate) fn is_new(&self, now: Time) -> bool {
-        self.is_settling() || self.active.join.is_young(now)
+        self.is_settling() || self.active.join.started_recently(now)
     }
 
     pub(crate) fn begin_settling(&mut self, cx: &mut Context<'_, Self>) {
-        self.active.sync.settling = Some(cx.now + Self::SETTLE);
-        self.active.sync.agreed = 0;
-        self.settle_later(cx);
+        self.active.sync.settling = Some(cx.now + Self::SETTLE_TIMEOUT);
+        self.active.sync.matches = 0;
+        self.schedule_settling(cx);
     }
 
-    fn settle_later(&mut self, cx: &mut Context<'_, Self>) {
+    fn schedule_settling(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_settling() {
-            // From a quarter of a gossip interval on, longer as more agree; nodes that joined together spread out.
-            let grain = self.paced(self.config.gossip_every) / 4 * 2u32.pow(self.active.sync.agreed);
-            let wait = cx.rng.between(grain, grain * 3);
+            // Start at a quarter of the gossip interval and double with each match. Jitter spreads out simultaneous joiners.
+            let base_delay = self.paced(self.config.gossip_every) / 4 * 2u32.pow(self.active.sync.matches);
+            let wait = cx.rng.between(base_delay, base_delay * 3);
             cx.set(Timer::Settle, wait);
         }
     }
 
-    /// Compares with a random member, by ping.
+    /// Pings a random member to compare digests.
     pub(crate) fn settle(&mut self, cx: &mut Context<'_, Self>) {
         if self.active.sync.settling.is_none_or(|until| cx.now >= until) {
             self.active.sync.settling = None;
@@ -389,42 +403,42 @@ impl Swim {
             let seq = self.next_seq();
             self.active.sync.settle_seq = seq;
             self.expect_late_ack(*peer, seq, cx.now);
-            cx.send(*peer, Message::Ping { seq, digest: self.digest_to_show() });
+            cx.send(*peer, Message::Ping { seq, digest: self.advertised_digest() });
         }
-        self.settle_later(cx);
+        self.schedule_settling(cx);
     }
 
-    /// A member holds something else.
-    pub(crate) fn disagreed(&mut self) {
+    /// Resets the count of matches after a digest mismatch.
+    pub(crate) fn on_digest_mismatch(&mut self) {
         if self.is_settling() {
-            self.active.sync.agreed = 0;
+            self.active.sync.matches = 0;
         }
     }
 
-    /// A random member that was asked holds the same.
-    pub(crate) fn agrees(&mut self, cx: &mut Context<'_, Self>, seq: u32) {
+    /// Counts an ack with a matching digest if it answers the settling ping, and ends settling after enough of them.
+    pub(crate) fn on_digest_match(&mut self, cx: &mut Context<'_, Self>, seq: u32) {
         if !self.is_settling() || seq != self.active.sync.settle_seq {
             return;
         }
-        self.active.sync.agreed += 1;
-        if self.active.sync.agreed >= AGREED {
+        self.active.sync.matches += 1;
+        if self.active.sync.matches >= REQUIRED_MATCHES {
             self.active.sync.settling = None;
             cx.cancel(Timer::Settle);
         }
     }
 }
 
-fn short(member: &Member) -> u32 {
+fn short_fingerprint(member: &Member) -> u32 {
     let f = fingerprint(member.id(), member.incarnation, member.record.digest());
     (f ^ f >> 32) as u32
 }
 
-/// Buckets by a hash of the id: ids may be dense.
+/// Returns the bucket of `id`. Ids may be dense, so they are hashed first.
 fn bucket(id: PeerId, depth: u8) -> u16 {
     (mix(id.0) >> 48) as u16 & ((1u16 << depth) - 1)
 }
 
-/// About four members a bucket.
+/// Returns the depth that gives about four of `n` members per bucket.
 fn depth_for(n: u32) -> u8 {
-    (n / PER_BUCKET).max(1).next_power_of_two().ilog2().min(u32::from(MAX_DEPTH)) as u8
+    (n / MEMBERS_PER_BUCKET).max(1).next_power_of_two().ilog2().min(u32::from(MAX_DEPTH)) as u8
 }

@@ -1,70 +1,73 @@
 use crate::{Event, Message, Refused, Swim, Timer, earlier};
 use bruit_proto::{Context, Duration, PeerId, Time};
 
-/// Pings under way at once: 256, so that a caller who wants to reach a thousand members asks in four goes.
+/// The maximum number of [`Swim::ping`] calls in flight. Pinging a thousand members takes four batches.
 pub const MAX_PINGS: usize = 256;
 
-/// A ping that the user asked for. It is no probe: nobody is accused and health stays what it is, whatever comes.
+/// A ping requested by the user. Unlike a probe, it never causes a suspicion or changes the local health.
 pub(crate) struct UserPing {
     peer: PeerId,
     seq: u32,
     sent: Time,
-    until: Time,
+    deadline: Time,
 }
 
 impl Swim {
-    /// Pings this member directly, whatever is believed of it; [`Event::Pinged`] tells of the answer or, a period later,
-    /// of its silence. The number tells which ping it was.
+    /// Pings the named member directly, whatever its status, and returns the ping's sequence number.
+    ///
+    /// [`Event::Pinged`] reports the ack, or a timeout after one period.
     ///
     /// # Errors
-    /// [`Refused::Unknown`] if no other member has this name, [`Refused::Busy`] if [`MAX_PINGS`] are under way.
+    /// [`Refused::Unknown`] if no other member has this name; [`Refused::Busy`] if [`MAX_PINGS`] pings are in flight.
     pub fn ping(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<u32, Refused> {
         let peer = PeerId::named(name);
         if self.member(peer).is_none_or(|m| m.record.name() != name) || peer == self.id() {
             return Err(Refused::Unknown(name.into()));
         }
-        if self.active.ping_relays.asked.len() >= MAX_PINGS {
+        if self.active.ping_relays.user_pings.len() >= MAX_PINGS {
             return Err(Refused::Busy);
         }
         let seq = self.next_seq();
-        cx.send(peer, Message::Ping { seq, digest: self.digest_to_show() });
-        self.active.ping_relays.asked.push(UserPing { peer, seq, sent: cx.now, until: cx.now + self.config.probe_every });
-        self.wait_for_pings(cx);
+        cx.send(peer, Message::Ping { seq, digest: self.advertised_digest() });
+        self.active.ping_relays.user_pings.push(UserPing { peer, seq, sent: cx.now, deadline: cx.now + self.config.probe_every });
+        self.schedule_user_ping_timer(cx);
         Ok(seq)
     }
 
-    /// An ack; whether it is one to such a ping.
-    pub(crate) fn answers_ping(&mut self, cx: &mut Context<'_, Self>, from: PeerId, seq: u32) -> bool {
-        let Some(i) = self.active.ping_relays.asked.iter().position(|w| (w.peer, w.seq) == (from, seq)) else { return false };
-        let UserPing { peer, seq, sent, .. } = self.active.ping_relays.asked.swap_remove(i);
+    /// Completes the user ping that this ack answers. Returns whether there was one.
+    pub(crate) fn complete_user_ping(&mut self, cx: &mut Context<'_, Self>, from: PeerId, seq: u32) -> bool {
+        let Some(i) = self.active.ping_relays.user_pings.iter().position(|ping| (ping.peer, ping.seq) == (from, seq)) else {
+            return false;
+        };
+        let UserPing { peer, seq, sent, .. } = self.active.ping_relays.user_pings.swap_remove(i);
         cx.notify(Event::Pinged { peer, seq, rtt: Some(cx.now.since(sent)) });
-        self.wait_for_pings(cx);
+        self.schedule_user_ping_timer(cx);
         true
     }
 
-    /// Whoever has not answered by now is silent.
-    pub(crate) fn end_pings(&mut self, cx: &mut Context<'_, Self>) {
+    /// Reports the user pings that have timed out.
+    pub(crate) fn expire_user_pings(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        for UserPing { peer, seq, .. } in self.active.ping_relays.asked.extract_if(.., |w| w.until <= now) {
+        for UserPing { peer, seq, .. } in self.active.ping_relays.user_pings.extract_if(.., |ping| ping.deadline <= now) {
             cx.notify(Event::Pinged { peer, seq, rtt: None });
         }
-        self.wait_for_pings(cx);
+        self.schedule_user_ping_timer(cx);
     }
 
-    /// This node stood still for so long: that is no part of a round trip, and silence in it means nothing.
-    pub(crate) fn shift_pings(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        if self.active.ping_relays.asked.is_empty() {
+    /// Excludes a local pause of length `lost` from the round-trip times and timeouts of user pings.
+    pub(crate) fn shift_user_pings(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
+        if self.active.ping_relays.user_pings.is_empty() {
             return;
         }
-        for asked in &mut self.active.ping_relays.asked {
-            asked.sent = asked.sent + lost;
-            asked.until = asked.until + lost;
+        for ping in &mut self.active.ping_relays.user_pings {
+            ping.sent = ping.sent + lost;
+            ping.deadline = ping.deadline + lost;
         }
-        self.wait_for_pings(cx);
+        self.schedule_user_ping_timer(cx);
     }
 
-    fn wait_for_pings(&mut self, cx: &mut Context<'_, Self>) {
-        match self.active.ping_relays.asked.iter().fold(None, |next, w| earlier(next, Some(w.until))) {
+    fn schedule_user_ping_timer(&mut self, cx: &mut Context<'_, Self>) {
+        match self.active.ping_relays.user_pings.iter().fold(None, |next, ping| earlier(next, Some(ping.deadline))) {
             Some(at) => cx.set(Timer::Ping, at.since(cx.now)),
             None => cx.cancel(Timer::Ping),
         }

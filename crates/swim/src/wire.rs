@@ -1,4 +1,4 @@
-//! The native layout of SWIM's messages: one tag, then the fields in order. Numbers are varints unless a width is said.
+//! The wire format of SWIM messages: a tag byte, then the fields in order. Numbers are varints unless they have a fixed width.
 
 use crate::message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 use bruit_proto::{Malformed, PeerId, Reader, Record, Wire, put_varint, varint_size};
@@ -28,37 +28,39 @@ const BUCKETS: u8 = 20;
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Ping { seq, digest } => contact(out, PING, *seq, *digest),
-            Message::Ack { seq, digest } => contact(out, ACK, *seq, *digest),
+            Message::Ping { seq, digest } => put_ping(out, PING, *seq, *digest),
+            Message::Ack { seq, digest } => put_ping(out, ACK, *seq, *digest),
             Message::PingReq { seq, target } => {
-                number(out, PING_REQ, u64::from(*seq));
-                id(out, *target);
+                put_tagged(out, PING_REQ, u64::from(*seq));
+                put_id(out, *target);
             }
-            Message::Nack { seq } => number(out, NACK, u64::from(*seq)),
+            Message::Nack { seq } => put_tagged(out, NACK, u64::from(*seq)),
             Message::Update(update) => update.encode(out),
             Message::Who => out.push(WHO),
             Message::Check { seq, session } => {
-                number(out, CHECK, u64::from(*seq));
+                put_tagged(out, CHECK, u64::from(*seq));
                 out.extend_from_slice(&session.to_be_bytes());
             }
-            Message::Here { seq } => number(out, HERE, u64::from(*seq)),
+            Message::Here { seq } => put_tagged(out, HERE, u64::from(*seq)),
             Message::Join { incarnation, record } => {
-                number(out, JOIN, *incarnation);
+                put_tagged(out, JOIN, *incarnation);
                 record.encode(out);
             }
-            Message::Above { incarnation } => number(out, ABOVE, *incarnation),
+            Message::Above { incarnation } => put_tagged(out, ABOVE, *incarnation),
             Message::Taken => out.push(TAKEN),
             Message::Busy { ask } => {
                 out.extend_from_slice(&[BUSY, u8::from(ask.is_some())]);
-                ask.iter().for_each(|record| record.encode(out));
+                if let Some(record) = ask {
+                    record.encode(out);
+                }
             }
             Message::Recent { asks, fingerprints } => {
                 out.extend_from_slice(&[RECENT, u8::from(*asks)]);
-                words(out, fingerprints);
+                put_words(out, fingerprints);
             }
             Message::Want { fingerprints } => {
                 out.push(WANT);
-                words(out, fingerprints);
+                put_words(out, fingerprints);
             }
             Message::Sent { digest, clock } => {
                 out.push(SENT);
@@ -73,7 +75,7 @@ impl Wire for Message {
                 out.extend_from_slice(&[BUCKETS, *depth]);
                 put_varint(out, buckets.len() as u64);
                 buckets.iter().for_each(|b| put_varint(out, u64::from(*b)));
-                words(out, fingerprints);
+                put_words(out, fingerprints);
             }
         }
     }
@@ -85,18 +87,18 @@ impl Wire for Message {
         }
         input.u8()?;
         Ok(match tag {
-            PING => Message::Ping { seq: short(input)?, digest: input.u32()? },
-            ACK => Message::Ack { seq: short(input)?, digest: input.u32()? },
-            PING_REQ => Message::PingReq { seq: short(input)?, target: peer(input)? },
-            NACK => Message::Nack { seq: short(input)? },
+            PING => Message::Ping { seq: read_seq(input)?, digest: input.u32()? },
+            ACK => Message::Ack { seq: read_seq(input)?, digest: input.u32()? },
+            PING_REQ => Message::PingReq { seq: read_seq(input)?, target: read_peer(input)? },
+            NACK => Message::Nack { seq: read_seq(input)? },
             WHO => Message::Who,
-            CHECK => Message::Check { seq: short(input)?, session: input.u64()? },
-            HERE => Message::Here { seq: short(input)? },
+            CHECK => Message::Check { seq: read_seq(input)?, session: input.u64()? },
+            HERE => Message::Here { seq: read_seq(input)? },
             JOIN => Message::Join { incarnation: input.varint()?, record: Arc::new(Record::decode(input)?) },
             ABOVE => Message::Above { incarnation: input.varint()? },
             TAKEN => Message::Taken,
-            BUSY => Message::Busy { ask: flag(input)?.then(|| Record::decode(input).map(Arc::new)).transpose()? },
-            RECENT => Message::Recent { asks: flag(input)?, fingerprints: read_words(input)? },
+            BUSY => Message::Busy { ask: read_flag(input)?.then(|| Record::decode(input).map(Arc::new)).transpose()? },
+            RECENT => Message::Recent { asks: read_flag(input)?, fingerprints: read_words(input)? },
             WANT => Message::Want { fingerprints: read_words(input)? },
             SENT => Message::Sent { digest: input.u32()?, clock: input.varint()? },
             SUMS => {
@@ -135,23 +137,23 @@ impl Wire for Update {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Update::Alive { incarnation, record } => {
-                number(out, ALIVE, *incarnation);
+                put_tagged(out, ALIVE, *incarnation);
                 record.encode(out);
             }
             Update::Suspect { peer, incarnation, accusers } => {
-                number(out, SUSPECT, *incarnation);
-                id(out, *peer);
+                put_tagged(out, SUSPECT, *incarnation);
+                put_id(out, *peer);
                 out.push(accusers.len() as u8);
-                accusers.iter().for_each(|a| id(out, *a));
+                accusers.iter().for_each(|a| put_id(out, *a));
             }
             Update::Dead { peer, incarnation, by } => {
-                number(out, DEAD, *incarnation);
-                id(out, *peer);
-                id(out, *by);
+                put_tagged(out, DEAD, *incarnation);
+                put_id(out, *peer);
+                put_id(out, *by);
             }
             Update::Left { peer, incarnation, clock, prune } => {
-                number(out, LEFT, *incarnation);
-                id(out, *peer);
+                put_tagged(out, LEFT, *incarnation);
+                put_id(out, *peer);
                 put_varint(out, *clock);
                 out.push(u8::from(*prune));
             }
@@ -164,49 +166,49 @@ impl Wire for Update {
         Ok(match tag {
             ALIVE => Update::Alive { incarnation, record: Arc::new(Record::decode(input)?) },
             SUSPECT => {
-                let peer = peer(input)?;
+                let peer = read_peer(input)?;
                 let count = input.u8()?;
                 if !(1..=MAX_ACCUSERS).contains(&usize::from(count)) {
                     return Err(Malformed("a suspicion has one to four accusers"));
                 }
-                Update::Suspect { peer, incarnation, accusers: (0..count).map(|_| self::peer(input)).collect::<Result<_, _>>()? }
+                Update::Suspect { peer, incarnation, accusers: (0..count).map(|_| read_peer(input)).collect::<Result<_, _>>()? }
             }
-            DEAD => Update::Dead { peer: peer(input)?, incarnation, by: peer(input)? },
-            LEFT => Update::Left { peer: peer(input)?, incarnation, clock: input.varint()?, prune: flag(input)? },
+            DEAD => Update::Dead { peer: read_peer(input)?, incarnation, by: read_peer(input)? },
+            LEFT => Update::Left { peer: read_peer(input)?, incarnation, clock: input.varint()?, prune: read_flag(input)? },
             _ => return Err(Malformed("unknown tag")),
         })
     }
 }
 
-fn number(out: &mut Vec<u8>, tag: u8, value: u64) {
+fn put_tagged(out: &mut Vec<u8>, tag: u8, value: u64) {
     out.push(tag);
     put_varint(out, value);
 }
 
-fn contact(out: &mut Vec<u8>, tag: u8, seq: u32, digest: u32) {
-    number(out, tag, u64::from(seq));
+fn put_ping(out: &mut Vec<u8>, tag: u8, seq: u32, digest: u32) {
+    put_tagged(out, tag, u64::from(seq));
     out.extend_from_slice(&digest.to_be_bytes());
 }
 
-fn id(out: &mut Vec<u8>, peer: PeerId) {
+fn put_id(out: &mut Vec<u8>, peer: PeerId) {
     out.extend_from_slice(&peer.0.to_be_bytes());
 }
 
-fn words(out: &mut Vec<u8>, words: &[u32]) {
+fn put_words(out: &mut Vec<u8>, words: &[u32]) {
     put_varint(out, words.len() as u64);
     words.iter().for_each(|w| out.extend_from_slice(&w.to_be_bytes()));
 }
 
-fn short(input: &mut Reader<'_>) -> Result<u32, Malformed> {
+fn read_seq(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("sequence number too large"))
 }
 
-fn peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
+fn read_peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
     if peer.is_contact() || peer == PeerId::NONE { Err(Malformed("not a member's id")) } else { Ok(peer) }
 }
 
-fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
+fn read_flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
@@ -267,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn round_trips_and_refuses_every_cut() {
+    fn messages_round_trip_and_truncations_are_rejected() {
         for message in all() {
             let mut out = Vec::new();
             message.encode(&mut out);
@@ -281,7 +283,7 @@ mod tests {
         }
     }
 
-    /// The native figure: ten updates with names of eight bytes, IPv4 and no tags fit 400 bytes with their envelope.
+    /// Ten updates with eight-byte names, IPv4 addresses and no tags fit in 400 bytes, including the envelope.
     #[test]
     fn ten_updates_fit_400_bytes() {
         let ten: usize = all().iter().filter(|m| matches!(m, Message::Update(Update::Alive { .. }))).map(|m| m.size() * 10).sum();

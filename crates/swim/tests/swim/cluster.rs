@@ -1,4 +1,4 @@
-//! SWIM alone in the harness: no node, no codec.
+//! Whole-cluster behaviour of SWIM in the protocol harness, without a node or the wire codec.
 
 use crate::common::{Cluster, secs};
 use bruit_proto::harness::Links;
@@ -7,37 +7,37 @@ use bruit_swim::{Event, Message, Status, Update};
 use std::sync::Arc;
 
 #[test]
-fn all_know_all_after_a_join() {
+fn views_converge_after_joins() {
     let mut c = Cluster::new(16, 1);
     c.join_all();
-    let took = c.until(secs(5), Cluster::agree).expect("views become equal");
+    let took = c.until(secs(5), Cluster::agree).expect("views converge");
     assert!(took < secs(1), "{took:?}");
 }
 
 #[test]
-fn a_crash_is_known_to_all_and_only_it() {
+fn only_the_crashed_member_is_declared_dead() {
     let mut c = Cluster::joined(16, 2);
     c.h.kill(5);
-    let took = c.until(secs(8), |c| c.all_see(5, Status::Dead)).expect("the crash is known");
+    let took = c.until(secs(8), |c| c.all_see(5, Status::Dead)).expect("the crash is detected");
     assert!(took < secs(6), "{took:?}");
     c.h.run(secs(20));
     assert!((1..=16).filter(|i| *i != 5).all(|i| c.all_see(i, Status::Alive)));
 }
 
-/// Half a large cluster is behind a cut: all are accused at once, and their time is up at once.
+/// Half of a large cluster is partitioned away, so thousands of suspicions start and expire at the same time.
 #[test]
-fn thousands_who_die_at_the_same_moment_end_no_node() {
+fn node_survives_thousands_of_simultaneous_deaths() {
     const MANY: u64 = 5_050;
     let mut c = Cluster::joined(2, 4);
     let by = c.id(2);
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
-    let mut say = |update| c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
+    let mut deliver = |update| c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
     for i in 0..MANY {
         let record = Record::new(&format!("far-{i}"), i, vec![([10, 9, (i >> 8) as u8, i as u8], 7946).into()], Tags::default());
-        let record = Arc::new(record.expect("within the bounds"));
+        let record = Arc::new(record.expect("the record is valid"));
         let peer = record.id();
-        say(Update::Alive { incarnation: 1, record });
-        say(Update::Suspect { peer, incarnation: 1, accusers: vec![by] });
+        deliver(Update::Alive { incarnation: 1, record });
+        deliver(Update::Suspect { peer, incarnation: 1, accusers: vec![by] });
     }
     let gone = |c: &Cluster| c.h.site(1).members().filter(|m| m.is_live()).count() == 2;
     c.until(secs(120), gone).expect("all are declared dead");
@@ -50,21 +50,21 @@ fn a_restart_replaces_its_predecessor_at_once() {
     c.h.kill(3);
     c.restart(3);
     c.join(3);
-    let took = c.until(secs(2), Cluster::agree).expect("it is back");
+    let took = c.until(secs(2), Cluster::agree).expect("the restarted node rejoins");
     assert!(took < secs(1), "{took:?}");
     assert!(c.h.site(1).members().all(|m| m.status == Status::Alive));
 }
 
-/// Whoever was probing the predecessor hears nothing, and that is no evidence against the one in its place.
+/// A probe of the previous process times out, which must not cause a suspicion of the restarted one.
 #[test]
-fn a_restart_is_not_accused_for_its_predecessors_silence() {
+fn restarted_node_is_not_suspected_for_earlier_probes() {
     for tenths in 0..30 {
         let mut c = Cluster::joined(6, 40 + tenths);
         c.h.kill(3);
         c.h.run(Duration::from_millis(100 * tenths));
         c.restart(3);
         c.join(3);
-        c.until(secs(2), Cluster::agree).expect("it is back");
+        c.until(secs(2), Cluster::agree).expect("the restarted node rejoins");
         (1..=6).for_each(|i| drop(c.h.events(i)));
         c.h.run(secs(4));
         let accused: Vec<_> = (1..=6).flat_map(|i| c.h.events(i)).filter(|e| matches!(e, Event::Suspected { .. })).collect();
@@ -76,27 +76,27 @@ fn a_restart_is_not_accused_for_its_predecessors_silence() {
 fn a_leave_is_seen_as_left() {
     let mut c = Cluster::joined(8, 4);
     c.h.turn(2, |s, cx| s.leave(cx));
-    c.until(secs(2), |c| c.all_see(2, Status::Left)).expect("it is seen as left");
+    c.until(secs(2), |c| c.all_see(2, Status::Left)).expect("all nodes see the leave");
     assert!(c.h.events(2).contains(&Event::Gone));
     c.h.kill(2);
     c.h.run(secs(20));
     assert!(c.all_see(2, Status::Left));
 }
 
-/// The goodbye is said again before the first answer can be back.
+/// The leave is sent again before the first ack can arrive.
 #[test]
 fn a_leave_takes_one_round_trip_on_long_links() {
-    let way = Duration::from_millis(70);
-    let mut c = Cluster::linked(3, 4, Links { delay: (way, way), ..Links::default() });
+    let one_way = Duration::from_millis(70);
+    let mut c = Cluster::linked(3, 4, Links { delay: (one_way, one_way), ..Links::default() });
     c.join_all();
-    c.until(secs(10), Cluster::agree).expect("all join");
+    c.until(secs(10), Cluster::agree).expect("all nodes join");
     c.h.turn(2, |s, cx| s.leave(cx));
-    c.h.run(3 * way);
+    c.h.run(3 * one_way);
     assert!(c.h.events(2).contains(&Event::Gone));
 }
 
 #[test]
-fn a_partition_heals_by_itself() {
+fn partition_heals_automatically() {
     let mut c = Cluster::joined(8, 5);
     for a in 1..=3 {
         for b in 4..=8 {
@@ -107,37 +107,37 @@ fn a_partition_heals_by_itself() {
     c.h.run(secs(60));
     assert!((4..=8).all(|b| c.sees(1, b) == Some(Status::Dead)));
     c.h.heal();
-    let took = c.until(secs(20), |c| (1..=8).all(|i| c.all_see(i, Status::Alive))).expect("halves meet again");
+    let took = c.until(secs(20), |c| (1..=8).all(|i| c.all_see(i, Status::Alive))).expect("the partition heals");
     assert!(took < secs(10), "{took:?}");
 }
 
 #[test]
-fn tags_reach_everyone() {
+fn tags_reach_all_members() {
     let mut c = Cluster::joined(8, 6);
     let tags: Tags = [("role", "web")].into_iter().collect();
     c.h.turn(4, |s, cx| s.set_tags(cx, tags)).unwrap();
-    c.until(secs(1), Cluster::agree).expect("all have them");
+    c.until(secs(1), Cluster::agree).expect("all nodes receive the tags");
     let seen = c.h.site(1).member(PeerId::named("n4")).unwrap();
     assert_eq!(seen.record.tags().get("role"), Some("web"));
 }
 
 #[test]
-fn a_forced_leave_sticks_to_the_dead_and_is_refuted_by_the_living() {
+fn force_leave_removes_dead_members_and_live_ones_refute() {
     let mut c = Cluster::joined(6, 7);
     c.h.kill(6);
     c.until(secs(10), |c| c.all_see(6, Status::Dead)).unwrap();
     c.h.turn(1, |s, cx| s.force_leave(cx, "n6", true)).unwrap();
     c.until(secs(3), |c| (1..=5).all(|i| c.sees(i, 6).is_none())).expect("pruned everywhere");
     c.h.turn(1, |s, cx| s.force_leave(cx, "n5", false)).unwrap();
-    c.until(secs(5), |c| c.all_see(5, Status::Alive) && c.agree()).expect("it refutes");
+    c.until(secs(5), |c| c.all_see(5, Status::Alive) && c.agree()).expect("the member refutes");
     assert!(c.h.turn(1, |s, cx| s.force_leave(cx, "nobody", false)).is_err());
 }
 
 #[test]
-fn loss_accuses_nobody_for_good() {
+fn packet_loss_causes_no_lasting_false_deaths() {
     let mut c = Cluster::lossy(24, 9, 50_000);
     c.join_all();
-    c.until(secs(10), Cluster::agree).expect("views become equal");
+    c.until(secs(10), Cluster::agree).expect("views converge");
     for _ in 0..60 {
         c.h.run(secs(10));
         assert!((1..=24).all(|i| !c.all_see(i, Status::Dead)));
@@ -145,27 +145,27 @@ fn loss_accuses_nobody_for_good() {
     assert!((1..=24).all(|i| c.h.site(i).members().all(|m| m.status != Status::Dead)));
 }
 
-/// A restart that met nobody who knew of its first life stands at the same incarnation as that.
+/// A restarted node that has not learned its previous incarnation starts at the same one.
 #[test]
-fn a_second_life_at_the_incarnation_of_the_first_is_told_of_it() {
+fn restart_at_the_same_incarnation_raises_it() {
     let mut c = Cluster::joined(6, 8);
     let (id, held) = (c.id(4), c.h.site(1).member(c.id(4)).unwrap().clone());
     c.h.kill(4);
     c.restart(4);
     assert_eq!(c.h.site(4).me().incarnation, held.incarnation);
-    // Its own word reaches somebody before it joins anywhere.
+    // The new record reaches a member before the node has joined.
     let mine = Update::Alive { incarnation: held.incarnation, record: c.h.site(4).me().record.clone() };
     let origin = Origin { peer: Some(c.id(2)), path: Path::new(c.id(2).0, None) };
     c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(mine)));
-    c.until(secs(2), |c| c.h.site(4).me().incarnation > held.incarnation).expect("it announces itself above its first life");
+    c.until(secs(2), |c| c.h.site(4).me().incarnation > held.incarnation).expect("the restarted node raises its incarnation");
     c.join(4);
-    c.until(secs(3), Cluster::agree).expect("views are equal");
+    c.until(secs(3), Cluster::agree).expect("views converge");
     assert_ne!(c.h.site(1).member(id).unwrap().record.session(), held.record.session());
 }
 
-/// One side hears the goodbye, the other finds the member silent; who was dead to each other tells the other after healing.
+/// One side receives the leave and the other declares the member dead. After healing, returning members are sent the leave.
 #[test]
-fn a_goodbye_during_a_partition_is_believed_by_all_in_the_end() {
+fn leave_during_a_partition_reaches_all_after_healing() {
     for seed in 0..10 {
         let mut c = Cluster::joined(8, 30 + seed);
         for (a, b) in (1..=3).flat_map(|a| (4..=8).map(move |b| (a, b))) {
@@ -179,14 +179,14 @@ fn a_goodbye_during_a_partition_is_believed_by_all_in_the_end() {
         c.h.run(secs(60));
         assert_eq!((c.sees(1, 8), c.sees(4, 8)), (Some(Status::Dead), Some(Status::Left)));
         c.h.heal();
-        c.until(secs(30), |c| c.all_see(8, Status::Left)).unwrap_or_else(|| panic!("seed {seed}: some say that it is dead"));
+        c.until(secs(30), |c| c.all_see(8, Status::Left)).unwrap_or_else(|| panic!("seed {seed}: some nodes list it as dead"));
     }
 }
 
-/// Whoever slept through a goodbye vouches for nobody of before, so no comparison corrects it: it finds the member silent,
-/// and is told when it says so (the cause of the lab's seed 12184).
+/// After a long pause a node does not send old members in a sync, so no sync corrects a leave that it missed. It suspects the
+/// member instead, and gets the tombstone in reply (simulator seed 12184).
 #[test]
-fn who_slept_through_a_goodbye_is_told_when_it_accuses() {
+fn leave_missed_during_a_pause_is_learned_on_accusing() {
     for seed in 0..10 {
         let mut c = Cluster::joined(6, 50 + seed);
         (2..=6).for_each(|i| c.h.cut(i, 1));
@@ -201,11 +201,11 @@ fn who_slept_through_a_goodbye_is_told_when_it_accuses() {
     }
 }
 
-/// A stream waits for one that sleeps as datagrams do: who asked to join may be long gone, and forgotten by all others
-/// (the lab's seed 7823803). A living one is known to all nevertheless.
+/// Streams are buffered during a pause, like datagrams. The joiner may have stopped long ago and been removed by all other nodes
+/// (simulator seed 7823803). A joiner that is still running must become known to all.
 #[test]
-fn who_asked_a_sleeper_to_join_is_told_of_once_it_lives() {
-    for lives in [false, true] {
+fn join_buffered_during_a_pause_spreads_only_if_the_joiner_runs() {
+    for keeps_running in [false, true] {
         let mut c = Cluster::joined(7, 70);
         c.h.turn(7, |s, cx| s.leave(cx));
         c.until(secs(3), |c| c.all_see(7, Status::Left)).unwrap();
@@ -217,21 +217,21 @@ fn who_asked_a_sleeper_to_join_is_told_of_once_it_lives() {
         c.h.turn(1, |s, cx| s.on_pause(cx, secs(4 * 3600)));
         c.join(7);
         c.h.run(Duration::from_millis(100));
-        if lives {
+        if keeps_running {
             c.h.heal();
-            c.until(secs(5), Cluster::agree).expect("all know it");
+            c.until(secs(5), Cluster::agree).expect("all nodes see the joiner");
         } else {
             c.h.kill(7);
             c.h.heal();
             c.h.run(secs(1));
-            assert!(c.all_see(7, Status::Left), "told of one that is gone");
+            assert!(c.all_see(7, Status::Left), "a stale join was gossiped");
         }
     }
 }
 
-/// One that left and still runs tells whoever has not heard of it.
+/// A node that has left but still runs informs the members that missed its leave.
 #[test]
-fn a_ping_to_one_that_left_is_answered_with_its_goodbye() {
+fn left_node_answers_pings_with_its_leave() {
     let mut c = Cluster::joined(6, 9);
     for other in 1..=5 {
         c.h.cut(6, other);
@@ -239,12 +239,12 @@ fn a_ping_to_one_that_left_is_answered_with_its_goodbye() {
     c.h.turn(6, |s, cx| s.leave(cx));
     c.h.run(secs(4));
     c.h.heal();
-    c.until(secs(8), |c| c.all_see(6, Status::Left)).expect("it is seen as left");
+    c.until(secs(8), |c| c.all_see(6, Status::Left)).expect("all nodes see the leave");
 }
 
-/// An answer of one that left is word of a living one to whoever has not heard of it, so each comes with the goodbye.
+/// A member that missed the leave would take any reply as a sign of life, so every reply carries the leave.
 #[test]
-fn whatever_one_that_left_still_says_comes_with_its_goodbye() {
+fn every_reply_of_a_left_node_carries_its_leave() {
     let mut c = Cluster::joined(6, 9);
     (2..=6).for_each(|i| c.h.cut(i, 1));
     c.h.turn(4, |s, cx| s.leave(cx));
@@ -253,24 +253,24 @@ fn whatever_one_that_left_still_says_comes_with_its_goodbye() {
     assert_eq!(c.sees(1, 4), Some(Status::Alive));
     let (origin, target) = (Origin { peer: Some(c.id(1)), path: Path::new(c.id(1).0, None) }, c.id(4));
     c.h.turn(4, |s, cx| s.on_message(cx, origin, Message::PingReq { seq: 1, target }));
-    c.until(Duration::from_millis(20), |c| c.sees(1, 4) == Some(Status::Left)).expect("1 hears it with the first word");
+    c.until(Duration::from_millis(20), |c| c.sees(1, 4) == Some(Status::Left)).expect("the first reply carries the leave");
 }
 
-/// A node whose last peer died goes back to its seeds, one of which may be there again.
+/// A node whose last peer has died retries its seeds, since one may have restarted.
 #[test]
-fn one_that_is_left_alone_joins_through_its_seeds_again() {
+fn node_without_peers_rejoins_through_its_seeds() {
     let mut c = Cluster::joined(2, 10);
     c.h.kill(1);
     c.until(secs(10), |c| c.sees(2, 1) == Some(Status::Dead)).unwrap();
     c.h.run(secs(20));
     c.restart(1);
-    let took = c.until(secs(10), Cluster::agree).expect("they find each other");
+    let took = c.until(secs(10), Cluster::agree).expect("the nodes reconnect");
     assert!(took < secs(6), "{took:?}");
 }
 
-/// Nodes that start while a seed cannot be reached find each other; the other half is found as soon as it is there.
+/// Nodes that start during a partition form two clusters, which merge as soon as it heals.
 #[test]
-fn islands_of_a_start_meet_through_the_other_seeds() {
+fn clusters_formed_at_startup_merge_through_other_seeds() {
     let mut c = Cluster::new(4, 13);
     for (a, b) in [(1, 2), (1, 3), (4, 2), (4, 3)] {
         c.h.cut(a, b);
@@ -280,35 +280,35 @@ fn islands_of_a_start_meet_through_the_other_seeds() {
         let seeds: Vec<PeerId> = [1, 2, 3].into_iter().filter(|s| *s != i).map(|s| PeerId::contact(s.into())).collect();
         c.h.turn(i, |s, cx| s.join(cx, &seeds));
     }
-    c.until(secs(3), |c| c.sees(3, 2).is_some() && c.sees(4, 1).is_some()).expect("two islands");
+    c.until(secs(3), |c| c.sees(3, 2).is_some() && c.sees(4, 1).is_some()).expect("two separate clusters form");
     c.h.heal();
-    let took = c.until(secs(60), Cluster::agree).expect("they meet");
+    let took = c.until(secs(60), Cluster::agree).expect("the clusters merge");
     assert!(took < secs(8), "{took:?}");
 }
 
-/// An unknown member may come at any incarnation, the last one too: what is said of it afterwards must not overflow.
+/// An unknown member may arrive at any incarnation, including `u64::MAX`. Later updates about it must not overflow.
 #[test]
-fn the_last_incarnation_overflows_nothing() {
+fn maximum_incarnation_does_not_overflow() {
     let mut c = Cluster::joined(3, 11);
     let record =
         std::sync::Arc::new(bruit_proto::Record::new("far", 9, vec!["10.9.9.9:1".parse().unwrap()], Tags::default()).unwrap());
     let (peer, by) = (record.id(), c.id(2));
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let last = u64::MAX;
-    let mut said = |update| {
+    let mut deliver = |update| {
         c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
         c.h.site(1).member(peer).unwrap().status
     };
-    said(Update::Alive { incarnation: last, record: record.clone() });
-    assert_eq!(said(Update::Alive { incarnation: last, record }), Status::Alive);
-    assert_eq!(said(Update::Suspect { peer, incarnation: last, accusers: vec![by] }), Status::Suspect);
-    assert_eq!(said(Update::Dead { peer, incarnation: last, by }), Status::Dead);
-    assert_eq!(said(Update::Left { peer, incarnation: last, clock: 1, prune: false }), Status::Left);
+    deliver(Update::Alive { incarnation: last, record: record.clone() });
+    assert_eq!(deliver(Update::Alive { incarnation: last, record }), Status::Alive);
+    assert_eq!(deliver(Update::Suspect { peer, incarnation: last, accusers: vec![by] }), Status::Suspect);
+    assert_eq!(deliver(Update::Dead { peer, incarnation: last, by }), Status::Dead);
+    assert_eq!(deliver(Update::Left { peer, incarnation: last, clock: 1, prune: false }), Status::Left);
 }
 
-/// A node that was told to announce itself above the last incarnation but one stands at the last and does not fall off it.
+/// A joiner that must exceed incarnation `u64::MAX - 1` reaches `u64::MAX`, and later increments saturate.
 #[test]
-fn a_node_at_the_last_incarnation_survives_an_accusation() {
+fn node_at_the_maximum_incarnation_survives_an_accusation() {
     let mut c = Cluster::new(2, 12);
     c.join(2);
     c.h.run(bruit_proto::Duration::from_micros(4500));
@@ -318,19 +318,19 @@ fn a_node_at_the_last_incarnation_survives_an_accusation() {
         let origin = Origin { peer: Some(by), path: Path::new(by.0, Some(stream)) };
         c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Above { incarnation: u64::MAX - 1 }));
     }
-    assert_eq!(c.h.site(2).me().incarnation, u64::MAX, "the join is under way");
+    assert_eq!(c.h.site(2).me().incarnation, u64::MAX, "the join in progress raised the incarnation");
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let accused = Update::Suspect { peer: me, incarnation: u64::MAX, accusers: vec![by] };
     c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Update(accused)));
     c.h.turn(2, |s, cx| s.set_tags(cx, [("a", "b")].into_iter().collect())).unwrap();
 }
 
-/// Whoever keeps a list by what it is told must have the same as the table (the lab's M10).
+/// A member list maintained from events must match the table (simulator invariant M10).
 #[test]
-fn one_that_is_suspected_after_its_death_is_told_to_be_back() {
+fn suspicion_of_a_dead_member_emits_up_first() {
     let mut c = Cluster::joined(3, 24);
     c.h.kill(3);
-    c.until(secs(60), |c| c.sees(1, 3) == Some(Status::Dead)).expect("it is dead");
+    c.until(secs(60), |c| c.sees(1, 3) == Some(Status::Dead)).expect("the member is declared dead");
     c.h.events(1);
     let (peer, by) = (c.id(3), c.id(2));
     let incarnation = c.h.site(1).member(peer).unwrap().incarnation + 1;

@@ -1,11 +1,11 @@
 //! Integration tests of `bruit-swim`.
 
-mod alone;
-mod cases;
 mod cluster;
 mod common;
+mod conformance;
+mod isolation;
 mod join;
-mod keep;
-mod laws;
 mod papers;
+mod persistence;
 mod pings;
+mod suspicion_log;

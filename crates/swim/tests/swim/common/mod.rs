@@ -1,5 +1,4 @@
-//! A cluster of SWIM nodes in a few verbs. Sites are numbers; ids are hashes of names, so the harness is told the
-//! names.
+//! A test cluster of SWIM nodes. Sites are numbered from 1. Peer ids are hashes of names, so they are passed to the harness.
 
 #![allow(dead_code)]
 
@@ -17,7 +16,7 @@ pub(crate) struct Cluster {
     pub(crate) h: Harness<Swim>,
     names: Vec<String>,
     config: Arc<Config>,
-    lives: u64,
+    generation: u64,
 }
 
 impl Cluster {
@@ -46,13 +45,13 @@ impl Cluster {
             Swim::new(config.clone(), record(&names, site, 1))
         };
         let h = Harness::with_ids(ids, seed, links, make);
-        Cluster { h, names, config, lives: 1 }
+        Cluster { h, names, config, generation: 1 }
     }
 
     pub(crate) fn joined(n: u32, seed: u64) -> Cluster {
         let mut c = Cluster::new(n, seed);
         c.join_all();
-        c.until(secs(10), Cluster::agree).expect("all join");
+        c.until(secs(10), Cluster::agree).expect("all nodes join");
         for i in 1..=n {
             c.h.events(i);
         }
@@ -63,26 +62,26 @@ impl Cluster {
         (2..=self.names.len() as u32).for_each(|i| self.join(i));
     }
 
-    /// Through site 1.
+    /// Joins site `i` through site 1.
     pub(crate) fn join(&mut self, i: u32) {
         self.h.turn(i, |s, cx| s.join(cx, &[PeerId::contact(1)]));
     }
 
-    /// A node that keeps what it knows, at its start or after an earlier process: with what its disk holds.
+    /// Restarts site `i` with persistence enabled, from the current contents of its disk.
     pub(crate) fn restart_from_disk(&mut self, i: u32) {
         self.restart_with(i, self.h.disk(i).clone());
     }
 
     pub(crate) fn restart_with(&mut self, i: u32, disk: BTreeMap<Vec<u8>, Vec<u8>>) {
-        self.lives += 1;
+        self.generation += 1;
         let restored = Restored::new(disk);
-        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.lives)).keep(&restored);
+        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation)).with_persistence(&restored);
         self.h.restart(i, swim);
     }
 
     pub(crate) fn restart(&mut self, i: u32) {
-        self.lives += 1;
-        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.lives));
+        self.generation += 1;
+        let swim = Swim::new(self.config.clone(), record(&self.names, u64::from(i), self.generation));
         self.h.restart(i, swim);
     }
 
@@ -90,20 +89,20 @@ impl Cluster {
         PeerId::named(&self.names[i as usize - 1])
     }
 
-    pub(crate) fn sees(&self, who: u32, whom: u32) -> Option<Status> {
-        self.h.site(who).member(self.id(whom)).map(|m| m.status)
+    pub(crate) fn sees(&self, observer: u32, subject: u32) -> Option<Status> {
+        self.h.site(observer).member(self.id(subject)).map(|m| m.status)
     }
 
     fn up(&self) -> impl Iterator<Item = u32> {
         (1..=self.names.len() as u32).filter(|i| self.h.is_up(*i))
     }
 
-    /// Everyone else who is up believes this of it.
-    pub(crate) fn all_see(&self, whom: u32, status: Status) -> bool {
-        self.up().filter(|i| *i != whom && !self.h.site(*i).is_leaving()).all(|i| self.sees(i, whom) == Some(status))
+    /// Returns whether all other running nodes that are not leaving list `subject` with `status`.
+    pub(crate) fn all_see(&self, subject: u32, status: Status) -> bool {
+        self.up().filter(|i| *i != subject && !self.h.site(*i).is_leaving()).all(|i| self.sees(i, subject) == Some(status))
     }
 
-    /// Everyone who is up knows everyone, and all views are equal.
+    /// Returns whether all running nodes list exactly the running nodes as live and have the same digest.
     pub(crate) fn agree(&self) -> bool {
         let n = self.up().count();
         let live = |i: u32| self.h.site(i).members().filter(|m| m.is_live()).count();
@@ -124,8 +123,8 @@ impl Cluster {
     }
 }
 
-fn record(names: &[String], site: u64, life: u64) -> Arc<Record> {
+fn record(names: &[String], site: u64, generation: u64) -> Arc<Record> {
     let at = format!("10.0.0.{site}:7946").parse().unwrap();
-    let session = site * 1000 + life;
+    let session = site * 1000 + generation;
     Arc::new(Record::new(&names[site as usize - 1], session, vec![at], Tags::default()).unwrap())
 }

@@ -1,4 +1,4 @@
-//! SWIM under the laws that every protocol must pass.
+//! Runs the protocol conformance tests on SWIM.
 
 use bruit_proto::laws::{Subject, corrupted};
 use bruit_proto::{PeerId, Record, Tags};
@@ -48,7 +48,7 @@ fn samples() -> Vec<Message> {
 }
 
 #[test]
-fn swim_passes_the_laws() {
+fn swim_passes_the_conformance_tests() {
     let config = Arc::new(Config::of(Profile::Lan));
     let samples = samples();
     Subject {
