@@ -3,66 +3,67 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The most contacts kept: 1,024 addresses of 40 bytes are 40 KiB. Naming one again keeps it; the least recently named
-/// goes first.
+/// The maximum number of contacts retained; 1,024 entries of 40 bytes take 40 KiB. The least recently used one is evicted.
 pub const MAX_CONTACTS: usize = 1_024;
 
-/// The most recent senders kept that wrote from an address where the book would not send to: 256 of 48 bytes are 12 KiB,
-/// and an answer that is owed for half a second holds against 500 strangers a second.
-pub const MAX_STRANGERS: usize = 256;
+/// The maximum number of reply addresses retained, for senders whose source address differs from the address book's.
+///
+/// 256 entries of 48 bytes take 12 KiB. A reply can be delayed by half a second even with 500 such senders per second.
+pub const MAX_REPLY_ADDRESSES: usize = 256;
 
-/// The most addresses kept whose packets must be smaller than the settings say: 64 of 40 bytes; the oldest goes first.
-pub const MAX_NARROW: usize = 64;
+/// The maximum number of addresses with a reduced packet size limit, at 40 bytes each. The oldest is evicted.
+pub const MAX_PACKET_LIMITS: usize = 64;
 
-/// A route with this bit names a stranger; without it, it is a peer's id.
-const STRANGER: u64 = 1 << 63;
+/// Set in a route that is the number of a reply address. Any other route is a peer id.
+const REPLY_ADDRESS_BIT: u64 = 1 << 63;
 
-/// Where a packet goes and for whom it is closed.
+/// The address that a packet is sent to, and the peer that its checksum or encryption is bound to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Destination {
     pub(crate) peer: PeerId,
     pub(crate) address: SocketAddr,
 }
 
-/// Knows where peers are without a record for each in every book: how thousands of nodes in one process share one view.
+/// A fallback source of peer addresses. It lets thousands of nodes in one process share one view instead of each storing every
+/// record.
 pub trait Directory: Send + Sync {
-    /// Where this peer is.
+    /// Returns the address of `peer`, if known.
     fn address(&self, peer: PeerId) -> Option<SocketAddr>;
 }
 
-/// Who is where. A member is where its record says, never where its packets come from.
+/// Maps peers to addresses. A member's address always comes from its record, never from the source of its packets.
 #[derive(Default)]
 pub(crate) struct AddressBook {
     members: BTreeMap<PeerId, Arc<Record>>,
-    base: Option<Arc<dyn Directory>>,
-    /// Which of IPv4 and IPv6 this node is not bound to.
+    directory: Option<Arc<dyn Directory>>,
+    /// Whether the node lacks an IPv4 socket, and whether it lacks an IPv6 socket.
     unbound: (bool, bool),
-    margin: Option<Box<Margin>>,
+    extra: Option<Box<ExtraEntries>>,
 }
 
-/// Empty in most nodes once they have joined, so behind a box.
+/// Entries other than members. Most nodes have none once they have joined, so they are boxed.
 #[derive(Debug, Default)]
-struct Margin {
+struct ExtraEntries {
     contacts: VecDeque<(PeerId, SocketAddr)>,
-    named: u64,
-    strangers: VecDeque<Destination>,
-    /// How many strangers were forgotten: the number of the oldest one kept.
-    forgotten: u64,
-    narrow: VecDeque<(SocketAddr, usize)>,
+    last_contact: u64,
+    reply_addresses: VecDeque<Destination>,
+    /// The number of reply addresses evicted so far, which is also the number of the oldest one retained.
+    evicted: u64,
+    packet_limits: VecDeque<(SocketAddr, usize)>,
 }
 
 impl AddressBook {
-    /// Whom to ask for those that were not told of.
-    pub(crate) fn directory(&mut self, directory: Arc<dyn Directory>) {
-        self.base = Some(directory);
+    /// Sets the fallback for peers without a record.
+    pub(crate) fn set_directory(&mut self, directory: Arc<dyn Directory>) {
+        self.directory = Some(directory);
     }
 
-    /// Which families of addresses this node can send from; both, until told.
-    pub(crate) fn bound(&mut self, v4: bool, v6: bool) {
+    /// Sets the address families that the node can send from. The default is both.
+    pub(crate) fn set_address_families(&mut self, v4: bool, v6: bool) {
         self.unbound = (!v4, !v6);
     }
 
-    pub(crate) fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
+    pub(crate) fn set_record(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
         match record {
             Some(record) => self.members.insert(peer, record.clone()),
             None => self.members.remove(&peer),
@@ -73,90 +74,90 @@ impl AddressBook {
         self.members.get(&peer)
     }
 
-    /// All records.
+    /// Returns all member records.
     pub(crate) fn records(&self) -> impl Iterator<Item = (PeerId, &Arc<Record>)> {
         self.members.iter().map(|(peer, record)| (*peer, record))
     }
 
-    /// The contact that stands for this address, and whether another had to go for it.
+    /// Returns the contact id for `address`, and whether another contact was evicted to make room.
     pub(crate) fn contact(&mut self, address: SocketAddr) -> (PeerId, bool) {
-        let margin = self.margin.get_or_insert_default();
-        let known = margin.contacts.iter().position(|x| x.1 == address);
-        let peer = match known.and_then(|i| margin.contacts.remove(i)) {
+        let extra = self.extra.get_or_insert_default();
+        let known = extra.contacts.iter().position(|x| x.1 == address);
+        let peer = match known.and_then(|i| extra.contacts.remove(i)) {
             Some((peer, _)) => peer,
             None => {
-                margin.named += 1;
-                PeerId::contact(margin.named)
+                extra.last_contact += 1;
+                PeerId::contact(extra.last_contact)
             }
         };
-        margin.contacts.push_back((peer, address));
-        let full = margin.contacts.len() > MAX_CONTACTS;
+        extra.contacts.push_back((peer, address));
+        let full = extra.contacts.len() > MAX_CONTACTS;
         if full {
-            margin.contacts.pop_front();
+            extra.contacts.pop_front();
         }
         (peer, full)
     }
 
-    /// Where to reach a member or a contact: the first of its addresses that this node can send to.
+    /// Returns the address of a contact, or the first address of a member in a family that the node can send to.
     pub(crate) fn find(&self, peer: PeerId) -> Option<SocketAddr> {
         if peer.is_contact() {
-            return self.margin.as_ref()?.contacts.iter().find(|x| x.0 == peer).map(|x| x.1);
+            return self.extra.as_ref()?.contacts.iter().find(|x| x.0 == peer).map(|x| x.1);
         }
         let usable = |a: &&SocketAddr| if a.is_ipv4() { !self.unbound.0 } else { !self.unbound.1 };
-        match (self.members.get(&peer), &self.base) {
+        match (self.members.get(&peer), &self.directory) {
             (Some(record), _) => record.addresses().iter().find(usable).copied(),
-            (None, base) => base.as_ref()?.address(peer),
+            (None, directory) => directory.as_ref()?.address(peer),
         }
     }
 
-    /// How to answer a datagram: by id if that leads to where it came from, else by a number for the address.
+    /// Returns the reply path for a datagram: the sender's id if that resolves to `from`, or else a numbered reply address.
     pub(crate) fn path(&mut self, sender: PeerId, from: SocketAddr) -> Path {
         if self.find(sender) == Some(from) {
             return Path::new(sender.0, None);
         }
-        let stranger = Destination { peer: sender, address: from };
-        let margin = self.margin.get_or_insert_default();
-        // Only in the younger half: what is found there lasts for a while yet.
-        let young = margin.strangers.iter().rev().take(MAX_STRANGERS / 2).position(|x| *x == stranger);
-        let place = match young {
-            Some(from_back) => margin.strangers.len() - 1 - from_back,
+        let reply_address = Destination { peer: sender, address: from };
+        let extra = self.extra.get_or_insert_default();
+        // Reuse an entry only from the newer half, so that it is not evicted before the reply is sent.
+        let recent = extra.reply_addresses.iter().rev().take(MAX_REPLY_ADDRESSES / 2).position(|x| *x == reply_address);
+        let index = match recent {
+            Some(from_back) => extra.reply_addresses.len() - 1 - from_back,
             None => {
-                if margin.strangers.len() == MAX_STRANGERS {
-                    margin.strangers.pop_front();
-                    margin.forgotten += 1;
+                if extra.reply_addresses.len() == MAX_REPLY_ADDRESSES {
+                    extra.reply_addresses.pop_front();
+                    extra.evicted += 1;
                 }
-                margin.strangers.push_back(stranger);
-                margin.strangers.len() - 1
+                extra.reply_addresses.push_back(reply_address);
+                extra.reply_addresses.len() - 1
             }
         };
-        Path::new(STRANGER | (margin.forgotten + place as u64), None)
+        Path::new(REPLY_ADDRESS_BIT | (extra.evicted + index as u64), None)
     }
 
-    /// Where the answer on a path goes; `None` if that was forgotten.
-    pub(crate) fn answer(&self, path: Path) -> Option<Destination> {
+    /// Returns the destination of a reply on `path`, or `None` if its entry has been removed.
+    pub(crate) fn reply_destination(&self, path: Path) -> Option<Destination> {
         let route = path.route();
-        if route & STRANGER == 0 {
+        if route & REPLY_ADDRESS_BIT == 0 {
             let peer = PeerId(route);
             return Some(Destination { peer, address: self.find(peer)? });
         }
-        let margin = self.margin.as_ref()?;
-        let place = (route & !STRANGER).checked_sub(margin.forgotten)?;
-        margin.strangers.get(usize::try_from(place).ok()?).copied()
+        let extra = self.extra.as_ref()?;
+        let index = (route & !REPLY_ADDRESS_BIT).checked_sub(extra.evicted)?;
+        extra.reply_addresses.get(usize::try_from(index).ok()?).copied()
     }
 
-    /// The largest packet to this address: `packet` as the settings say, or smaller.
+    /// Returns the packet size limit for `to`: the configured `packet` size, unless it was reduced for this address.
     pub(crate) fn limit(&self, to: SocketAddr, packet: usize) -> usize {
-        let narrow = self.margin.iter().flat_map(|margin| &margin.narrow).find(|x| x.0 == to);
-        narrow.map_or(packet, |x| x.1.min(packet))
+        let packet_limits = self.extra.iter().flat_map(|extra| &extra.packet_limits).find(|x| x.0 == to);
+        packet_limits.map_or(packet, |x| x.1.min(packet))
     }
 
-    pub(crate) fn set_narrow(&mut self, to: SocketAddr, limit: usize) {
-        let narrow = &mut self.margin.get_or_insert_default().narrow;
-        narrow.retain(|x| x.0 != to);
-        if narrow.len() == MAX_NARROW {
-            narrow.pop_front();
+    pub(crate) fn set_packet_limit(&mut self, to: SocketAddr, limit: usize) {
+        let packet_limits = &mut self.extra.get_or_insert_default().packet_limits;
+        packet_limits.retain(|x| x.0 != to);
+        if packet_limits.len() == MAX_PACKET_LIMITS {
+            packet_limits.pop_front();
         }
-        narrow.push_back((to, limit));
+        packet_limits.push_back((to, limit));
     }
 }
 
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_contact_is_one_per_address_and_the_least_recently_named_goes_first() {
+    fn contacts_are_unique_per_address_and_evicted_lru() {
         let mut book = AddressBook::default();
         let first = book.contact(at(1)).0;
         for port in 2..=MAX_CONTACTS as u16 {
@@ -184,54 +185,54 @@ mod tests {
         assert_eq!(book.contact(at(1)), (first, false));
         assert!(book.contact(at(2000)).1);
         assert_eq!(book.find(first), Some(at(1)));
-        assert_eq!(book.find(PeerId::contact(2)), None, "the second is the oldest now");
+        assert_eq!(book.find(PeerId::contact(2)), None, "the second contact was the least recently used");
     }
 
     #[test]
-    fn a_member_is_at_the_first_address_of_a_family_that_we_are_bound_to() {
+    fn first_address_of_a_bound_family_is_used() {
         let mut book = AddressBook::default();
-        book.know(PeerId(7), Some(&record(&["[::1]:1", "10.0.0.1:1"])));
+        book.set_record(PeerId(7), Some(&record(&["[::1]:1", "10.0.0.1:1"])));
         assert_eq!(book.find(PeerId(7)), Some("[::1]:1".parse().unwrap()));
-        book.bound(true, false);
+        book.set_address_families(true, false);
         assert_eq!(book.find(PeerId(7)), Some(at(1)));
-        book.know(PeerId(7), None);
+        book.set_record(PeerId(7), None);
         assert_eq!(book.find(PeerId(7)), None);
     }
 
     #[test]
-    fn an_answer_goes_where_the_packet_came_from() {
+    fn reply_goes_to_the_source_address() {
         let mut book = AddressBook::default();
-        book.know(PeerId(7), Some(&record(&["10.0.0.1:1"])));
+        book.set_record(PeerId(7), Some(&record(&["10.0.0.1:1"])));
         let (home, away) = (book.path(PeerId(7), at(1)), book.path(PeerId(7), at(2)));
-        assert_eq!(book.answer(home).unwrap().address, at(1));
-        assert_eq!(book.answer(away), Some(Destination { peer: PeerId(7), address: at(2) }));
-        assert_eq!(book.find(PeerId(7)), Some(at(1)), "the source of a packet moves nobody");
+        assert_eq!(book.reply_destination(home).unwrap().address, at(1));
+        assert_eq!(book.reply_destination(away), Some(Destination { peer: PeerId(7), address: at(2) }));
+        assert_eq!(book.find(PeerId(7)), Some(at(1)), "a packet's source does not change the member's address");
     }
 
     #[test]
-    fn whoever_was_not_told_of_is_looked_up_in_the_directory() {
-        struct Street;
-        impl Directory for Street {
+    fn peers_without_a_record_are_looked_up_in_the_directory() {
+        struct FixedDirectory;
+        impl Directory for FixedDirectory {
             fn address(&self, peer: PeerId) -> Option<SocketAddr> {
                 (peer.0 < 100).then(|| at(peer.0 as u16))
             }
         }
         let mut book = AddressBook::default();
-        book.directory(Arc::new(Street));
-        book.know(PeerId(7), Some(&record(&["10.0.0.1:1"])));
+        book.set_directory(Arc::new(FixedDirectory));
+        book.set_record(PeerId(7), Some(&record(&["10.0.0.1:1"])));
         assert_eq!([7, 8, 100].map(|i| book.find(PeerId(i))), [Some(at(1)), Some(at(8)), None]);
     }
 
     #[test]
-    fn strangers_are_bounded_and_a_forgotten_one_is_nobody_else() {
+    fn reply_addresses_are_bounded_and_evicted_paths_are_not_reused() {
         let mut book = AddressBook::default();
         let first = book.path(PeerId(9), at(1));
-        assert_eq!(book.path(PeerId(9), at(1)), first, "the same one takes no second place");
-        for port in 2..=MAX_STRANGERS as u16 {
+        assert_eq!(book.path(PeerId(9), at(1)), first, "a repeated sender reuses its entry");
+        for port in 2..=MAX_REPLY_ADDRESSES as u16 {
             book.path(PeerId(9), at(port));
         }
-        assert_eq!(book.answer(first).unwrap().address, at(1));
+        assert_eq!(book.reply_destination(first).unwrap().address, at(1));
         book.path(PeerId(9), at(2000));
-        assert_eq!(book.answer(first), None);
+        assert_eq!(book.reply_destination(first), None);
     }
 }

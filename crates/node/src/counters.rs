@@ -1,59 +1,60 @@
 use std::net::SocketAddr;
 
-/// The most reasons for rejecting that are counted apart: protocols name theirs in literals, a dozen each in the largest.
-/// Further ones are counted as `other`.
+/// The maximum number of rejection reasons counted separately; further ones are counted as `other`. Reasons are string literals,
+/// and the largest protocols have about a dozen each.
 pub const MAX_REASONS: usize = 64;
 
-/// What came and went on one lane. Bytes are UDP or TCP payload.
+/// Traffic counters for one transport: datagrams or streams. Byte counts are UDP or TCP payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lane {
-    /// Datagrams, or frames: received, good ones and bad.
+pub struct Traffic {
+    /// Datagrams or frames received, including invalid ones.
     pub received: u64,
     /// Bytes received.
     pub bytes_received: u64,
-    /// Datagrams, or frames: handed to the driver.
+    /// Datagrams or frames passed to the driver for sending.
     pub sent: u64,
-    /// Bytes handed to the driver.
+    /// Bytes passed to the driver for sending.
     pub bytes_sent: u64,
-    /// The most bytes of one datagram handed to the driver.
+    /// The size of the largest datagram passed to the driver, in bytes.
     pub largest_sent: u64,
 }
 
-/// What this node did not send or do, by reason.
+/// Counts of dropped messages, streams and contacts, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Dropped {
-    /// Messages to a peer that the book does not know.
+    /// Outgoing messages to a peer that is not in the address book.
     pub unknown_peer: u64,
-    /// Messages received of a kind that this node does not know, skipped: of another version, or of a part that it lacks.
+    /// Received messages of an unknown kind, which were skipped. They belong to another version or to a disabled protocol.
     pub unknown_message: u64,
-    /// Messages that fit into no packet, even alone.
+    /// Outgoing messages too large for any packet.
     pub too_large: u64,
-    /// Answers to an address that was forgotten since: more than [`MAX_STRANGERS`](crate::MAX_STRANGERS) wrote meanwhile.
+    /// Replies whose address had been evicted, because more than
+    /// [`MAX_REPLY_ADDRESSES`](crate::MAX_REPLY_ADDRESSES) other senders needed an entry in the meantime.
     pub forgotten_path: u64,
-    /// Answers on a stream that is over.
+    /// Replies on a stream that was already closed.
     pub stream_over: u64,
-    /// Streams ended because more answers waited than one frame holds.
+    /// Streams reset because their queued replies exceeded one frame.
     pub stream_overflow: u64,
-    /// Streams not opened: [`MAX_OUTBOUND`](crate::MAX_OUTBOUND) are open already.
+    /// Streams not opened because [`MAX_OUTBOUND`](crate::MAX_OUTBOUND) were already open.
     pub outbound_full: u64,
-    /// Streams not accepted: [`MAX_INBOUND`](crate::MAX_INBOUND) are open already.
+    /// Streams not accepted because [`MAX_INBOUND`](crate::MAX_INBOUND) were already open.
     pub inbound_full: u64,
-    /// Streams that somebody opened to us and that ended without a whole frame: half-open ones, probes, replays, a wrong key.
+    /// Inbound streams that ended before a complete frame arrived: half-open connections, probes, replays or a wrong key.
     pub unspoken: u64,
-    /// Streams ended because all streams together held more than [`MAX_HELD`](crate::MAX_HELD) of frames not yet whole.
+    /// Streams reset because the incomplete frames of all streams exceeded [`MAX_PARTIAL_BYTES`](crate::MAX_PARTIAL_BYTES).
     pub held_full: u64,
-    /// Contacts forgotten: more than [`MAX_CONTACTS`](crate::MAX_CONTACTS) were named since.
+    /// Contacts evicted because more than [`MAX_CONTACTS`](crate::MAX_CONTACTS) were added.
     pub contacts: u64,
 }
 
-/// A group of IP multicast, and what went by it; its datagrams are counted on their [lane](Counters::datagrams), too.
+/// An IP multicast group and its traffic. Its datagrams are also included in [`Counters::datagrams`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Its address.
+    /// The group address.
     pub address: SocketAddr,
-    /// Datagrams said to it.
+    /// Datagrams sent to the group.
     pub sent: u64,
-    /// Datagrams of others that came by it and verified.
+    /// Datagrams received from other nodes through the group that passed verification.
     pub received: u64,
     pub(crate) refused: Reasons,
 }
@@ -63,13 +64,13 @@ impl Group {
         Group { address, sent: 0, received: 0, refused: Reasons::default() }
     }
 
-    /// What came by it and was not taken, by reason; one's own that came back is not among it.
+    /// Returns the counts of rejected group datagrams, by reason. The node's own looped-back datagrams are not counted.
     pub fn refused(&self) -> &[(&'static str, u64)] {
         &self.refused.0
     }
 }
 
-/// Each reason with how often it was given, in the order of their first time.
+/// A count for each reason, in order of first occurrence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reasons(Vec<(&'static str, u64)>);
 
@@ -87,17 +88,17 @@ impl Reasons {
     }
 }
 
-/// Plain sums since the node was made.
+/// Transport counters, cumulative since the node was created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// The datagram lane.
-    pub datagrams: Lane,
-    /// The stream lane.
-    pub streams: Lane,
-    trouble: Option<Box<ErrorCounters>>,
+    /// Datagram (UDP) traffic.
+    pub datagrams: Traffic,
+    /// Stream (TCP) traffic.
+    pub streams: Traffic,
+    errors: Option<Box<ErrorCounters>>,
 }
 
-/// Absent in a node that has none, so behind a box.
+/// Counters that stay zero in most nodes, so they are boxed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ErrorCounters {
     dropped: Dropped,
@@ -105,26 +106,26 @@ struct ErrorCounters {
 }
 
 impl Counters {
-    /// What was dropped.
+    /// Returns the counts of dropped messages, streams and contacts.
     pub fn dropped(&self) -> Dropped {
-        self.trouble.as_ref().map(|t| t.dropped).unwrap_or_default()
+        self.errors.as_ref().map(|t| t.dropped).unwrap_or_default()
     }
 
-    /// Peers' mistakes: each reason with how often it was given, in the order of their first time.
+    /// Returns the counts of invalid input from peers, by reason, in order of first occurrence.
     pub fn rejected(&self) -> &[(&'static str, u64)] {
-        self.trouble.as_ref().map(|t| t.rejected.0.as_slice()).unwrap_or_default()
+        self.errors.as_ref().map(|t| t.rejected.0.as_slice()).unwrap_or_default()
     }
 
-    /// All mistakes of peers together.
+    /// Returns the total count of invalid input from peers.
     pub fn rejections(&self) -> u64 {
         self.rejected().iter().map(|x| x.1).sum()
     }
 
     pub(crate) fn drop(&mut self) -> &mut Dropped {
-        &mut self.trouble.get_or_insert_default().dropped
+        &mut self.errors.get_or_insert_default().dropped
     }
 
     pub(crate) fn reject(&mut self, why: &'static str) {
-        self.trouble.get_or_insert_default().rejected.add(why);
+        self.errors.get_or_insert_default().rejected.add(why);
     }
 }

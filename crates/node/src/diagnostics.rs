@@ -1,12 +1,12 @@
-use crate::blocked_dials::BlockedDials;
+use crate::blocked_tcp::BlockedTcp;
 use crate::failures::Failures;
 use crate::mismatches::Mismatches;
 
-/// What a node knows about failed contact with peers. Most simulated nodes have none of it, so it is boxed.
+/// Evidence of failed communication with peers. Most simulated nodes have none, so it is boxed.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
     pub(crate) mismatches: Mismatches,
-    pub(crate) blocked_dials: BlockedDials,
-    /// `None` unless the driver logs them.
+    pub(crate) blocked_tcp: BlockedTcp,
+    /// Failed exchanges to be logged. `None` unless the driver has enabled them.
     pub(crate) failures: Option<Failures>,
 }

@@ -15,14 +15,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after its open a stream ends that could not even be dialled: never in the same entry, so that whoever tries
-/// again at once does not do so for ever.
-const UNDIALLED: Duration = Duration::from_millis(1);
+/// The delay before a stream fails for which no connection could be attempted. It must not fail in the same call, or a protocol
+/// that retries immediately would loop forever.
+const UNCONNECTED_FAILURE_DELAY: Duration = Duration::from_millis(1);
 
-/// Two timers set for the same moment by each other would never let it pass.
-const SOONEST: Duration = Duration::from_micros(1);
+/// The minimum timer delay. With a delay of zero, two timers that set each other would stop time from advancing.
+const MIN_TIMER_DELAY: Duration = Duration::from_micros(1);
 
-/// The sink of a node: what the turns of an entry did, until it is settled.
+/// Collects the effects of the protocol's turns during one call into the node, until the call is settled.
 pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) me: PeerId,
     pub(crate) envelope: Envelope,
@@ -32,13 +32,13 @@ pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) streams: Streams,
     pub(crate) scratch: Option<Box<Scratch<P::Event>>>,
     pub(crate) counters: Counters,
-    /// None unless somebody watches.
+    /// The packet tap. `None` unless it is enabled.
     pub(crate) tap: Option<Box<Tap>>,
     pub(crate) diagnostics: Option<Box<Diagnostics>>,
     packet: usize,
     pub(crate) group: Option<Box<Group>>,
     receipts: u64,
-    said: u32,
+    effect_count: u32,
 }
 
 impl<P: Protocol> EffectSink<P> {
@@ -57,16 +57,16 @@ impl<P: Protocol> EffectSink<P> {
             packet,
             group: group.map(|address| Box::new(Group::new(address))),
             receipts: 0,
-            said: 0,
+            effect_count: 0,
         }
     }
 
-    /// A turn begins.
-    pub(crate) fn begin(&mut self) {
-        self.said = 0;
+    /// Resets the effect count at the start of a turn.
+    pub(crate) fn begin_turn(&mut self) {
+        self.effect_count = 0;
     }
 
-    /// What was packed is closed, and leaves at once or when its receiver has said which session it is.
+    /// Finishes a packet and sends it. An encrypted packet is held back until the receiver's session is known.
     pub(crate) fn dispatch(&mut self, to: Destination, packer: Packer) {
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
@@ -74,26 +74,26 @@ impl<P: Protocol> EffectSink<P> {
         if let ([Some(bytes), _], Some(body)) = (&closed, body) {
             self.tap(Direction::Out, to, bytes, body);
         }
-        closed.into_iter().flatten().for_each(|bytes| self.post(to.address, bytes));
+        closed.into_iter().flatten().for_each(|bytes| self.emit_packet(to.address, bytes));
     }
 
-    /// Whether somebody watches, and this packet is one of those.
+    /// Returns whether the tap is enabled and samples the next packet.
     pub(crate) fn samples(&mut self) -> bool {
         let now = self.now;
         self.tap.as_mut().is_some_and(|tap| tap.samples(now))
     }
 
-    /// Keeps what this packet says, for whoever watches.
+    /// Stores a packet's plaintext `body` in the tap.
     pub(crate) fn tap(&mut self, direction: Direction, peer: Destination, packet: &[u8], body: Vec<u8>) {
         let Destination { peer, address } = peer;
         let (number, at, bytes, sealed) = (0, self.now, packet.len(), is_sealed(packet));
         if let Some(tap) = &mut self.tap {
-            tap.keep(Tapped { number, at, direction, peer, address, bytes, sealed, body });
+            tap.push(Tapped { number, at, direction, peer, address, bytes, sealed, body });
         }
     }
 
-    /// The packet leaves.
-    pub(crate) fn post(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+    /// Counts a finished datagram and queues it for the driver.
+    pub(crate) fn emit_packet(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.counters.datagrams.sent += 1;
         self.counters.datagrams.bytes_sent += bytes.len() as u64;
         self.counters.datagrams.largest_sent = self.counters.datagrams.largest_sent.max(bytes.len() as u64);
@@ -104,7 +104,7 @@ impl<P: Protocol> EffectSink<P> {
         self.scratch.get_or_insert_default().outputs.push_back(output);
     }
 
-    /// Something was done to this stream: it is looked after when the turns are over.
+    /// Marks a stream for processing once the turns of this call have ended.
     pub(crate) fn touch(&mut self, stream: StreamId) {
         self.scratch.get_or_insert_default().touch(stream);
     }
@@ -116,16 +116,16 @@ impl<P: Protocol> EffectSink<P> {
     }
 
     /// Reports a failed exchange and its reason, if the driver logs them.
-    pub(crate) fn fail(&mut self, what: (&'static str, &'static str), peer: Option<PeerId>, address: Option<SocketAddr>) {
+    pub(crate) fn fail(&mut self, cause: (&'static str, &'static str), peer: Option<PeerId>, address: Option<SocketAddr>) {
         if let Some(failures) = self.diagnostics.as_mut().and_then(|diagnostics| diagnostics.failures.as_mut()) {
             let address = address.or_else(|| self.book.find(peer?));
-            failures.add(self.now, what, peer.filter(|peer| *peer != PeerId::NONE), address);
+            failures.add(self.now, cause, peer.filter(|peer| *peer != PeerId::NONE), address);
         }
     }
 
-    fn count(&mut self) {
-        self.said += 1;
-        assert!(self.said <= MAX_PER_TURN, "more than {MAX_PER_TURN} things in one turn");
+    fn count_effect(&mut self) {
+        self.effect_count += 1;
+        assert!(self.effect_count <= MAX_PER_TURN, "protocol produced more than {MAX_PER_TURN} effects in one turn");
     }
 }
 
@@ -133,21 +133,26 @@ impl<P: Protocol> EffectSink<P>
 where
     P::Message: Wire,
 {
-    fn mail(&mut self, to: Destination, message: &P::Message) {
-        assert!(to.peer != self.me, "said to oneself: {message:?}");
+    fn enqueue(&mut self, to: Destination, message: &P::Message) {
+        assert!(to.peer != self.me, "message addressed to the local node: {message:?}");
         let EffectSink { scratch, book, envelope, packet, .. } = self;
         let new = || Packer::new(envelope, book.limit(to.address, *packet));
         let draft = scratch.get_or_insert_default().draft(to, new);
         match draft.packer.append(envelope, message) {
             Ok(None) => {}
             Ok(Some(full)) => self.dispatch(to, full),
-            Err(_) => self.alone(to.address, message).into_iter().for_each(|packer| self.dispatch(to, packer)),
+            Err(_) => {
+                if let Some(packer) = self.pack_alone(to.address, message) {
+                    self.dispatch(to, packer);
+                }
+            }
         }
     }
 
-    /// A packet of one message. Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would say a dropped message
-    /// again for ever, so it may exceed a limit below the default: IP cuts it into fragments.
-    fn alone(&mut self, to: SocketAddr, message: &P::Message) -> Option<Packer> {
+    /// Packs one message into a packet of its own, which may exceed a configured limit below the default; IP then fragments it.
+    ///
+    /// Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would resend a dropped message forever.
+    fn pack_alone(&mut self, to: SocketAddr, message: &P::Message) -> Option<Packer> {
         let mut packer = Packer::new(&self.envelope, self.book.limit(to, self.packet.max(DEFAULT_PACKET)));
         if packer.push(message) {
             return Some(packer);
@@ -156,12 +161,12 @@ where
         None
     }
 
-    fn answer(&mut self, id: StreamId, message: &P::Message) {
+    fn reply_on_stream(&mut self, id: StreamId, message: &P::Message) {
         let Some(stream) = self.streams.get(id).filter(|s| s.is_writable()) else {
             return self.counters.drop().stream_over += 1;
         };
-        // A conversation with a gap is worse than none.
-        if !stream.answer(message) {
+        // Reset the stream rather than drop a message from the middle of it.
+        if !stream.write_reply(message) {
             stream.end(Why::Reset);
             self.counters.drop().stream_overflow += 1;
         }
@@ -174,56 +179,60 @@ where
     P::Message: Wire,
 {
     fn send(&mut self, to: PeerId, message: P::Message) {
-        self.count();
-        assert!(to != self.me, "said to oneself: {message:?}");
+        self.count_effect();
+        assert!(to != self.me, "message addressed to the local node: {message:?}");
         match self.book.find(to) {
-            Some(address) => self.mail(Destination { peer: to, address }, &message),
+            Some(address) => self.enqueue(Destination { peer: to, address }, &message),
             None => self.counters.drop().unknown_peer += 1,
         }
     }
 
-    /// A packet of its own: nobody's digest is beside it, for all would answer at once.
+    /// Sends the message in a packet of its own. A piggybacked digest would make all receivers reply at once.
     fn send_group(&mut self, message: P::Message) {
-        self.count();
-        assert!(message.for_group(), "said to a group: {message:?}");
+        self.count_effect();
+        assert!(message.for_group(), "message is not allowed in a multicast group: {message:?}");
         let Some(group) = self.group.as_ref().map(|group| group.address) else { return };
-        let Some(packer) = self.alone(group, &message) else { return };
+        let Some(packer) = self.pack_alone(group, &message) else { return };
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
         let bytes = self.envelope.close_group(draft);
         if let Some(body) = body {
             self.tap(Direction::Out, Destination { peer: PeerId::NONE, address: group }, &bytes, body);
         }
-        self.group.iter_mut().for_each(|group| group.sent += 1);
-        self.post(group, bytes);
+        if let Some(group) = &mut self.group {
+            group.sent += 1;
+        }
+        self.emit_packet(group, bytes);
     }
 
     fn reply(&mut self, path: Path, message: P::Message) {
-        self.count();
+        self.count_effect();
         if let Some(stream) = path.stream() {
-            return self.answer(stream, &message);
+            return self.reply_on_stream(stream, &message);
         }
-        match self.book.answer(path) {
-            Some(to) => self.mail(to, &message),
+        match self.book.reply_destination(path) {
+            Some(to) => self.enqueue(to, &message),
             None => self.counters.drop().forgotten_path += 1,
         }
     }
 
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
-        self.count();
-        assert!(to != self.me, "a stream to oneself");
-        let id = self.streams.number();
+        self.count_effect();
+        assert!(to != self.me, "stream opened to the local node");
+        let id = self.streams.next_id();
         let full = self.streams.outbound() >= MAX_OUTBOUND;
         let address = self.book.find(to).filter(|_| !full);
-        let mut stream = Stream::dialled(id, to, address, class, (self.now, deadline));
+        let mut stream = Stream::outbound(id, to, address, class, (self.now, deadline));
         match address {
             Some(address) => {
                 stream.connected = true;
                 let hello = self.envelope.knock(self.now, to, address);
-                hello.into_iter().for_each(|hello| self.post(address, hello));
+                if let Some(hello) = hello {
+                    self.emit_packet(address, hello);
+                }
                 self.output(Output::Dial { stream: id, to: address });
             }
-            None => stream.deadline = (self.now + UNDIALLED, Why::Refused),
+            None => stream.deadline = (self.now + UNCONNECTED_FAILURE_DELAY, Why::Refused),
         }
         if full {
             self.counters.drop().outbound_full += 1;
@@ -233,10 +242,10 @@ where
     }
 
     fn write(&mut self, stream: StreamId, message: P::Message) -> Result<(), P::Message> {
-        self.count();
+        self.count_effect();
         let Some(s) = self.streams.get(stream).filter(|s| s.is_writable()) else { return Err(message) };
         if !s.write(&message) {
-            s.hungry = true;
+            s.wants_write = true;
             return Err(message);
         }
         self.touch(stream);
@@ -244,15 +253,15 @@ where
     }
 
     fn wake(&mut self, stream: StreamId) {
-        self.count();
+        self.count_effect();
         if let Some(s) = self.streams.get(stream) {
-            s.hungry = true;
+            s.wants_write = true;
             self.touch(stream);
         }
     }
 
     fn close(&mut self, stream: StreamId) {
-        self.count();
+        self.count_effect();
         if let Some(s) = self.streams.get(stream) {
             s.close();
             self.touch(stream);
@@ -260,17 +269,17 @@ where
     }
 
     fn set(&mut self, timer: P::Timer, after: Duration) {
-        self.count();
-        self.timers.set(timer, self.now + after.max(SOONEST));
+        self.count_effect();
+        self.timers.set(timer, self.now + after.max(MIN_TIMER_DELAY));
     }
 
     fn cancel(&mut self, timer: P::Timer) {
-        self.count();
+        self.count_effect();
         self.timers.cancel(timer);
     }
 
     fn persist(&mut self, batch: Batch) -> Receipt {
-        self.count();
+        self.count_effect();
         self.receipts += 1;
         let receipt = Receipt(self.receipts);
         self.output(Output::Persist { receipt, batch });
@@ -278,7 +287,7 @@ where
     }
 
     fn write_ahead(&mut self, key: Vec<u8>) {
-        self.count();
+        self.count_effect();
         self.output(Output::WriteAhead(key));
     }
 
@@ -286,9 +295,9 @@ where
         if let Some(diagnostics) = &mut self.diagnostics
             && self.book.record(peer).map(|old| old.session()) != record.map(|new| new.session())
         {
-            diagnostics.blocked_dials.forget(peer);
+            diagnostics.blocked_tcp.forget(peer);
         }
-        self.book.know(peer, record);
+        self.book.set_record(peer, record);
         self.envelope.know(peer, record.map(|r| r.session()), self.book.find(peer));
     }
 
@@ -307,7 +316,7 @@ where
     }
 
     fn notify(&mut self, event: P::Event) {
-        self.count();
+        self.count_effect();
         self.output(Output::Event(event));
     }
 }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The same failure with the same host is reported once in this time.
-const INTERVAL: Duration = Duration::from_secs(30);
-/// Distinct failures that are reported within one interval. Strangers can therefore cause about two log lines a second.
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// The maximum number of distinct failures reported per interval. Unknown senders can cause about two log lines per second.
 const MAX_TRACKED: usize = 64;
 
 /// A failed exchange with a peer.
@@ -15,11 +15,11 @@ const MAX_TRACKED: usize = 64;
 pub struct Failure {
     /// What was attempted, such as `probe`, `membership sync` or [`Failure::RECEIVE`].
     pub exchange: &'static str,
-    /// Why it failed.
+    /// The reason for the failure.
     pub reason: &'static str,
     /// The peer, if it is known.
     pub peer: Option<PeerId>,
-    /// Its address, if it is known.
+    /// The peer's address, if it is known.
     pub address: Option<SocketAddr>,
     /// How many failures of any kind the rate limit has suppressed since the previous report.
     pub suppressed: u64,
@@ -30,7 +30,7 @@ impl Failure {
     pub const RECEIVE: &'static str = "receive";
 
     /// Ports are ignored unless the peer is known, because every connection has another source port.
-    fn is_like(&self, other: &Failure) -> bool {
+    fn is_duplicate_of(&self, other: &Failure) -> bool {
         let key = |failure: &Failure| (failure.exchange, failure.reason, failure.peer, failure.address.map(|at| at.ip()));
         key(self) == key(other)
     }
@@ -39,9 +39,9 @@ impl Failure {
 /// The failures of the last interval.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
-    /// Oldest first.
+    /// The reported failures, oldest first.
     recent: Vec<(Time, Failure)>,
-    /// How many at the end of `recent` the driver has not taken yet.
+    /// The number of entries at the end of `recent` that the driver has not taken yet.
     unread: usize,
     suppressed: u64,
 }
@@ -54,11 +54,11 @@ impl Failures {
         peer: Option<PeerId>,
         address: Option<SocketAddr>,
     ) {
-        let expired = self.recent.partition_point(|(at, _)| now.since(*at) >= INTERVAL);
+        let expired = self.recent.partition_point(|(at, _)| now.since(*at) >= REPORT_INTERVAL);
         self.recent.drain(..expired);
         self.unread = self.unread.min(self.recent.len());
         let failure = Failure { exchange, reason, peer, address, suppressed: self.suppressed };
-        if self.recent.len() == MAX_TRACKED || self.recent.iter().any(|(_, other)| other.is_like(&failure)) {
+        if self.recent.len() == MAX_TRACKED || self.recent.iter().any(|(_, other)| other.is_duplicate_of(&failure)) {
             self.suppressed += 1;
         } else {
             self.recent.push((now, failure));
@@ -72,10 +72,10 @@ impl Failures {
         Some(failure.clone())
     }
 
-    /// The latest rejection of an unauthenticated sender within the last two intervals. It may still be going on.
+    /// Returns the latest rejection of an unauthenticated sender within the last two intervals. Its cause may persist.
     pub(crate) fn last_rejection(&self, now: Time) -> Option<&Failure> {
         let is_current = |(at, failure): &&(Time, Failure)| {
-            failure.exchange == Failure::RECEIVE && failure.peer.is_none() && now.since(*at) < 2 * INTERVAL
+            failure.exchange == Failure::RECEIVE && failure.peer.is_none() && now.since(*at) < 2 * REPORT_INTERVAL
         };
         self.recent.iter().rfind(is_current).map(|(_, failure)| failure)
     }

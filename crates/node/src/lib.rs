@@ -1,30 +1,33 @@
-//! `Node<P>`: any protocol over packets and streams, without doing I/O itself.
+//! `Node<P>` runs any protocol over packets and streams, without doing I/O.
 //!
-//! A driver owns sockets, clocks and a disk and knows no protocol. This is all of its loop:
+//! A driver owns the sockets, clocks and disk, and is independent of the protocol. Its loop is:
 //!
-//! 1. Make a [`Node`], call [`start`](Node::start).
-//! 2. Call [`poll`](Node::poll) until it gives `None`, and do each [`Output`], in order.
-//! 3. Ask [`deadline`](Node::deadline), and wait for whatever comes first of it, a datagram, bytes or news of a
-//!    connection, a finished write to the disk, a command of the user.
-//! 4. Tell the node: [`receive`](Node::receive), `stream_*`, [`stored`](Node::stored), [`command`](Node::command), each
-//!    with [`Now`]; when the deadline has passed and the sockets are drained, [`tick`](Node::tick).
+//! 1. Create a [`Node`] and call [`start`](Node::start).
+//! 2. Call [`poll`](Node::poll) until it returns `None`, and execute each [`Output`] in order.
+//! 3. Wait for the [`deadline`](Node::deadline), a datagram, data or an event on a connection, a completed disk write, or a user
+//!    command, whichever comes first.
+//! 4. Pass the input to the node with the current [`Now`]: [`receive`](Node::receive), `stream_*`, [`stored`](Node::stored) or
+//!    [`command`](Node::command). Once the deadline has passed and the sockets are drained, call [`tick`](Node::tick).
 //! 5. Go to 2.
 //!
-//! Each of these calls is an *entry*: one turn of the protocol or several, all of whose words to one peer leave as one
-//! packet, which first offers its spare room to [`fill`](bruit_proto::Protocol::fill). Within a node, by file:
+//! Each call in step 4 runs one or more *turns*, that is, callbacks of the protocol. All messages that they send to one peer are
+//! coalesced into one packet, and its spare room is offered to [`fill`](bruit_proto::Protocol::fill) for piggybacking.
 //!
-//! * `effect_sink`: what a turn writes into: timers, mail, outputs; `scratch`: what of it only a running entry needs;
-//! * `address_book`: who is where;
-//! * `stream`: one conversation, and `streams`: all of them;
-//! * `settle`: what happens after the turns of an entry: streams filled and flushed, packets closed;
-//! * `counters`: what came, went and was dropped;
-//! * `mismatches`: with whom this node cannot talk, and why;
-//! * `failures`: failed exchanges, for the log; `blocked_dials`: whether TCP is blocked;
-//! * `tap`: what packets say, for whoever watches.
+//! | modules | purpose |
+//! |---|---|
+//! | `effect_sink`, `scratch` | the effects of a turn (timers, messages, outputs), and the buffers needed only during a call |
+//! | `address_book` | the addresses of members and contacts |
+//! | `stream`, `streams` | the state of one stream, and the table of all streams |
+//! | `settle` | the end of a call: streams are filled and flushed, and packets are finished |
+//! | `counters` | traffic, drop and rejection counters |
+//! | `mismatches` | peers with an incompatible label, key or name |
+//! | `failures`, `blocked_tcp` | failed exchanges for the log, and detection of blocked TCP |
+//! | `tap` | sampling of packets for inspection |
 
 mod address_book;
-mod blocked_dials;
+mod blocked_tcp;
 mod counters;
+mod deprecated;
 mod diagnostics;
 mod effect_sink;
 mod failures;
@@ -38,20 +41,22 @@ mod stream;
 mod streams;
 mod tap;
 
-pub use address_book::{Directory, MAX_CONTACTS, MAX_NARROW, MAX_STRANGERS};
-/// Why two nodes cannot talk.
+pub use address_book::{Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADDRESSES};
+/// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
-/// What a node is sealed with.
+/// Encryption settings, keys and statistics.
 pub use bruit_wire::{BadKeys, Fresh, KeyId, KeyRing, Mode, Seal, Tally};
-/// What is read of packets that were captured elsewhere.
+/// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
-pub use counters::{Counters, Dropped, Group, Lane, MAX_REASONS};
+pub use counters::{Counters, Dropped, Group, MAX_REASONS, Traffic};
+#[allow(deprecated)]
+pub use deprecated::*;
 pub use failures::Failure;
 pub use mismatches::MAX_MISMATCHES;
-pub use node::{Node, PAUSE};
+pub use node::{Node, PAUSE_THRESHOLD};
 pub use output::{Output, Wake};
 pub use scratch::Scratch;
 pub use settings::{Now, Settings};
-pub use stream::{BUFFER, SILENCE};
-pub use streams::{MAX_HELD, MAX_INBOUND, MAX_OUTBOUND};
-pub use tap::{Direction, TAPPED, Tapped};
+pub use stream::{INBOUND_IDLE_TIMEOUT, STREAM_BUFFER_SIZE};
+pub use streams::{MAX_INBOUND, MAX_OUTBOUND, MAX_PARTIAL_BYTES};
+pub use tap::{Direction, TAP_CAPACITY, Tapped};

@@ -1,5 +1,5 @@
 use crate::address_book::{Destination, Directory};
-use crate::blocked_dials::BlockedDials;
+use crate::blocked_tcp::BlockedTcp;
 use crate::counters::{Counters, Group};
 use crate::effect_sink::EffectSink;
 use crate::failures::Failure;
@@ -20,73 +20,75 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A deadline met later than this is a pause: the process or its machine stood still. Half a second is far above any
-/// scheduler's delay and below the shortest timeout of the slowest probe.
-pub const PAUSE: Duration = Duration::from_millis(500);
+/// A deadline missed by more than this means that the process or machine was paused. Half a second is far above any scheduler
+/// delay, and below the shortest timeout of the slowest probe.
+pub const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
 
-/// A protocol, its effect sink and its address book.
+/// Runs one protocol over packets and streams. The [crate documentation](crate) describes how to drive it.
 pub struct Node<P: Protocol> {
     pub(crate) protocol: P,
     pub(crate) effects: EffectSink<P>,
     pub(crate) rng: Rng,
     pub(crate) outer: Box<dyn Peers + Send>,
     pub(crate) wall: Wall,
-    /// When the protocol was last told of a pause: what was due before is overdue by that one only until then.
-    told_pause: Time,
+    /// When the protocol was last notified of a pause. Lateness is measured from this time at the earliest, so that one pause
+    /// is not reported twice.
+    pause_reported_at: Time,
 }
 
 impl<P: Protocol> Node<P> {
-    /// The protocol, to look at.
+    /// Returns the protocol.
     pub fn protocol(&self) -> &P {
         &self.protocol
     }
 
-    /// Sums of what came, went and was dropped.
+    /// Returns the traffic, drop and rejection counters.
     pub fn counters(&self) -> &Counters {
         &self.effects.counters
     }
 
-    /// The group of IP multicast, if there is one, and what went by it.
+    /// Returns the IP multicast group and its counters, if one is configured.
     pub fn group(&self) -> Option<&Group> {
         self.effects.group.as_deref()
     }
 
-    /// What sealing did; `None` in the open.
-    pub fn sealing(&self) -> Option<Tally> {
+    /// Returns the encryption counters, or `None` if encryption is off.
+    pub fn encryption_stats(&self) -> Option<Tally> {
         self.effects.envelope.tally()
     }
 
-    /// The ids of the keys that are used now, the one that seals first; none in the open.
+    /// Returns the ids of the keys in use, the primary key first. Empty if encryption is off.
     pub fn key_ids(&self) -> Vec<KeyId> {
         self.effects.envelope.key_ids()
     }
 
-    /// Seals with other keys, in another mode or not at all, from now on. The first key seals, all open. A node that sealed
-    /// before goes on with its session, whatever `seal` says. Streams that are open stay as they are.
+    /// Replaces the encryption keys and mode, or turns encryption off with `None`. The first key encrypts; any key can decrypt.
+    ///
+    /// A node that has used encryption before keeps its session, regardless of the one in `seal`. Open streams are unaffected.
     ///
     /// # Panics
-    /// If the label is not this node's.
-    pub fn reseal(&mut self, label: &str, seal: Option<Seal>) {
+    /// If `label` is not the node's cluster label.
+    pub fn set_encryption(&mut self, label: &str, seal: Option<Seal>) {
         let EffectSink { envelope, book, .. } = &mut self.effects;
-        let new = envelope.tally().is_none();
+        let was_plaintext = envelope.tally().is_none();
         envelope.reseal(label, seal);
-        if new {
+        if was_plaintext {
             book.records().for_each(|(peer, record)| envelope.know(peer, Some(record.session()), book.find(peer)));
         }
     }
 
-    /// Self.
+    /// Returns the local node's id.
     pub fn id(&self) -> PeerId {
         self.effects.me
     }
 
-    /// Streams open at this moment, both ways.
+    /// Returns the number of open streams, inbound and outbound.
     pub fn streams(&self) -> usize {
         self.effects.streams.inbound() + self.effects.streams.outbound()
     }
 
-    /// The contact that stands for this address, to join through: always the same one, as long as it is among the last
-    /// [`MAX_CONTACTS`](crate::MAX_CONTACTS) that were named.
+    /// Returns the contact id for `address`, to join through. The id is stable as long as the address is among the
+    /// [`MAX_CONTACTS`](crate::MAX_CONTACTS) most recently used.
     pub fn contact(&mut self, address: SocketAddr) -> PeerId {
         let (peer, full) = self.effects.book.contact(address);
         if full {
@@ -95,19 +97,20 @@ impl<P: Protocol> Node<P> {
         peer
     }
 
-    /// Where this member or contact is.
+    /// Returns the address of a member or contact.
     pub fn address(&self, peer: PeerId) -> Option<SocketAddr> {
         self.effects.book.find(peer)
     }
 
-    /// Why the last stream to this contact led nowhere, if it is known that the two do not fit.
+    /// Returns the incompatibility that made the last stream to `contact` fail, if one is known.
     pub fn mismatch(&self, contact: PeerId) -> Option<Mismatch> {
-        self.effects.diagnostics.as_ref()?.mismatches.of(self.address(contact)?)
+        self.effects.diagnostics.as_ref()?.mismatches.get(self.address(contact)?)
     }
 
-    /// The next address with whose node this one cannot talk, and why; of a node that dialled this one the port is the
-    /// connection's. Of each once a minute at most, and of no more than [`MAX_MISMATCHES`](crate::MAX_MISMATCHES) each way.
-    /// Call until `None` after each entry.
+    /// Takes the next address with which the node cannot communicate, and the reason. Call until `None` after each input.
+    ///
+    /// For an inbound connection the port is ephemeral. Each mismatch is reported at most once per minute, and at most
+    /// [`MAX_MISMATCHES`](crate::MAX_MISMATCHES) are tracked per direction.
     pub fn next_mismatch(&mut self) -> Option<(SocketAddr, Mismatch)> {
         self.effects.diagnostics.as_mut()?.mismatches.next()
     }
@@ -117,90 +120,92 @@ impl<P: Protocol> Node<P> {
         self.effects.diagnostics.get_or_insert_default().failures.get_or_insert_default();
     }
 
-    /// The next failed exchange to log. They are rate-limited. Call until `None` after each entry.
+    /// Takes the next failed exchange to log. Failures are rate-limited. Call until `None` after each input.
     pub fn next_failure(&mut self) -> Option<Failure> {
         self.effects.diagnostics.as_mut()?.failures.as_mut()?.next()
     }
 
-    /// The latest rejection of input whose sender could not be verified, if there was one in the last minute.
+    /// Returns the latest rejection of input whose sender could not be verified, if there was one in the last minute.
     pub fn last_rejection(&self, now: Now) -> Option<&Failure> {
         self.effects.diagnostics.as_ref()?.failures.as_ref()?.last_rejection(now.mono)
     }
 
-    /// The peers that send datagrams but cannot be dialled, if every recent dial has failed.
-    pub fn undialable(&self, now: Now) -> &[PeerId] {
-        self.effects.diagnostics.as_ref().map_or(&[], |diagnostics| diagnostics.blocked_dials.peers(now.mono))
+    /// Returns the peers that send datagrams but cannot be reached over TCP, if every recent connection attempt has failed.
+    pub fn tcp_blocked_peers(&self, now: Now) -> &[PeerId] {
+        self.effects.diagnostics.as_ref().map_or(&[], |diagnostics| diagnostics.blocked_tcp.peers(now.mono))
     }
 
-    /// The name of a member.
+    /// Returns the name of a member.
     pub fn name(&self, peer: PeerId) -> Option<&str> {
         self.effects.book.record(peer).map(|record| record.name())
     }
 
-    /// Which families of addresses the driver can send from; both, unless told. Of a member's several addresses the
-    /// first of these is used.
-    pub fn bound(&mut self, v4: bool, v6: bool) {
-        self.effects.book.bound(v4, v6);
+    /// Sets the address families that the driver can send from. The default is both. A member is contacted at its first address
+    /// in one of these families.
+    pub fn set_address_families(&mut self, v4: bool, v6: bool) {
+        self.effects.book.set_address_families(v4, v6);
     }
 
-    /// Whom to ask for the address of a peer that the protocol named no record of.
-    pub fn directory(&mut self, directory: Arc<dyn Directory>) {
-        self.effects.book.directory(directory);
+    /// Sets the fallback source of addresses for peers whose record the protocol has not supplied.
+    pub fn set_directory(&mut self, directory: Arc<dyn Directory>) {
+        self.effects.book.set_directory(directory);
     }
 
-    /// Lends this node what it needs while an entry runs. A driver of thousands lends one to each before its entry and
-    /// takes it back when it has polled: then nodes at rest share it and no entry allocates lists of its own.
-    pub fn lend(&mut self, scratch: Box<Scratch<P::Event>>) {
+    /// Supplies the buffers that the node uses during a call.
+    ///
+    /// A driver of thousands of nodes sets one [`Scratch`] before each call and takes it back after polling. Idle nodes then hold
+    /// no buffers, and calls do not allocate new ones.
+    pub fn set_scratch(&mut self, scratch: Box<Scratch<P::Event>>) {
         self.effects.scratch = Some(scratch);
     }
 
-    /// Takes back what was lent, or the node's own.
+    /// Removes and returns the node's buffers, whether they were supplied or the node allocated them.
     ///
     /// # Panics
-    /// If outputs are left to poll.
-    pub fn take_back(&mut self) -> Option<Box<Scratch<P::Event>>> {
+    /// If there are outputs that have not been polled.
+    pub fn take_scratch(&mut self) -> Option<Box<Scratch<P::Event>>> {
         let scratch = self.effects.scratch.take()?;
-        assert!(scratch.outputs.is_empty(), "outputs are left to poll");
+        assert!(scratch.outputs.is_empty(), "outputs must be polled before the scratch buffers are taken");
         Some(scratch)
     }
 
-    /// A datagram of this size to this address was refused as too large (EMSGSIZE): the next ones are a quarter smaller,
-    /// down to [`MIN_PACKET`].
+    /// Reports that a datagram of `size` bytes to `to` failed with EMSGSIZE. Later packets to that address are a quarter
+    /// smaller, down to [`MIN_PACKET`].
     pub fn packet_too_large(&mut self, to: SocketAddr, size: usize) {
-        self.effects.book.set_narrow(to, (size - size / 4).max(MIN_PACKET));
+        self.effects.book.set_packet_limit(to, (size - size / 4).max(MIN_PACKET));
     }
 
-    /// The next thing to do; call until `None` after each entry.
+    /// Takes the next output for the driver to execute. Call until `None` after each input.
     pub fn poll(&mut self) -> Option<Output<P::Event>> {
         self.effects.scratch.as_mut()?.outputs.pop_front()
     }
 
-    /// Somebody watches: keeps what so many packets a second say, sent and received; zero ends it, and forgets them. A node
-    /// that nobody watches pays nothing.
+    /// Samples up to `per_second` sent and received packets per second. Zero disables the tap and discards its packets. A
+    /// disabled tap costs nothing.
     pub fn tap(&mut self, now: Now, per_second: u32) {
         match &mut self.effects.tap {
             _ if per_second == 0 => self.effects.tap = None,
-            Some(tap) => tap.rate(per_second),
+            Some(tap) => tap.set_rate(per_second),
             None => self.effects.tap = Some(Box::new(Tap::new(per_second, now.mono))),
         }
     }
 
-    /// Of the last [`TAPPED`](crate::TAPPED) packets that were kept those with a higher number, oldest first.
+    /// Returns the sampled packets numbered above `after`, oldest first. The last [`TAP_CAPACITY`](crate::TAP_CAPACITY) are kept.
     pub fn tapped(&self, after: u64) -> impl Iterator<Item = &Tapped> {
         self.effects.tap.iter().flat_map(move |tap| tap.after(after))
     }
 
-    /// How many packets were kept since somebody began to watch, and how many were not.
+    /// Returns the numbers of packets sampled and skipped since the tap was enabled.
     pub fn tap_counts(&self) -> (u64, u64) {
-        self.effects.tap.as_ref().map_or((0, 0), |tap| (tap.sampled, tap.passed))
+        self.effects.tap.as_ref().map_or((0, 0), |tap| (tap.sampled, tap.skipped))
     }
 
-    /// The protocol's timers that are set, earliest first.
+    /// Returns the protocol's pending timers, earliest first.
     pub fn timers(&self) -> impl Iterator<Item = (Time, P::Timer)> {
         self.effects.timers.iter()
     }
 
-    /// When to `tick` next, and why.
+    /// Returns when [`tick`](Node::tick) is next due, and the cause.
     pub fn deadline(&self) -> Option<(Time, Wake<P::Timer>)> {
         let timer = self.effects.timers.next().map(|(at, timer)| (at, Wake::Timer(timer)));
         let stream = self.effects.streams.next().map(|(at, stream)| (at, Wake::Stream(stream)));
@@ -215,7 +220,8 @@ impl<P: Protocol> Node<P>
 where
     P::Message: Wire,
 {
-    /// A node that has not started. `outer` is the protocol's table of peers; [`bruit_proto::Nobody`] when it brings its own.
+    /// Creates a node without starting it. `outer` is the protocol's peer table; pass [`bruit_proto::Nobody`] if the protocol
+    /// maintains its own.
     pub fn new(settings: Settings, protocol: P, outer: Box<dyn Peers + Send>) -> Self {
         let envelope = match settings.seal {
             Some(seal) => Envelope::sealed(&settings.label, settings.id, seal),
@@ -227,16 +233,16 @@ where
             rng: Rng::named(settings.seed, settings.id, "node"),
             outer,
             wall: Wall(0),
-            told_pause: Time::ZERO,
+            pause_reported_at: Time::ZERO,
         }
     }
 
-    /// First call, once.
+    /// Starts the protocol. Call once, before any other input.
     pub fn start(&mut self, now: Now) {
         self.command(now, |p, cx| p.on_start(cx));
     }
 
-    /// Runs one turn of the protocol: `node.command(now, |core, cx| core.say(cx, ..))`.
+    /// Runs `f` as one turn of the protocol and returns its result, as in `node.command(now, |swim, cx| swim.leave(cx))`.
     pub fn command<R>(&mut self, now: Now, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.enter(now);
         let result = self.turn(f);
@@ -244,7 +250,7 @@ where
         result
     }
 
-    /// A datagram came.
+    /// Handles a received datagram.
     pub fn receive(&mut self, now: Now, from: SocketAddr, bytes: &[u8]) {
         self.enter(now);
         self.effects.counters.datagrams.received += 1;
@@ -258,18 +264,21 @@ where
                     let from = Destination { peer: opened.sender, address: from };
                     self.effects.tap(Direction::In, from, bytes, opened.body.to_vec());
                 }
-                self.opened(from, &opened);
+                self.on_packet(from, &opened);
             }
             Ok(Arrival::Answer(bytes, why)) => {
-                why.into_iter().for_each(|why| self.effects.reject_from(None, Some(from), why.0));
-                self.effects.post(from, bytes);
+                if let Some(why) = why {
+                    self.effects.reject_from(None, Some(from), why.0);
+                }
+                self.effects.emit_packet(from, bytes);
             }
             Ok(Arrival::Nothing) => {}
             Err(why) => self.effects.reject_from(None, Some(from), why.0),
         }
     }
 
-    /// A datagram came by the group. It says something only if it is a member's, and only what is [for a group](Wire::for_group).
+    /// Handles a datagram received through the multicast group. It is accepted only if it comes from a member and all its
+    /// messages are [allowed in a group](Wire::for_group).
     pub fn receive_group(&mut self, now: Now, from: SocketAddr, bytes: &[u8]) {
         self.enter(now);
         self.effects.counters.datagrams.received += 1;
@@ -284,14 +293,20 @@ where
                 self.settle();
             }
             Ok(None) => {}
-            Err(why) => self.effects.group.iter_mut().for_each(|group| group.refused.add(why.0)),
+            Err(why) => {
+                if let Some(group) = &mut self.effects.group {
+                    group.refused.add(why.0);
+                }
+            }
         }
     }
 
-    /// What a group datagram says; `None`: it is one's own.
+    /// Verifies and opens a group datagram. Returns `None` for the node's own looped-back datagram.
     fn group_body<'a>(&mut self, from: SocketAddr, bytes: &'a [u8]) -> Result<Option<Opened<'a>>, Malformed> {
         let Some(opened) = self.effects.envelope.open_group(bytes)? else { return Ok(None) };
-        self.effects.group.iter_mut().for_each(|group| group.received += 1);
+        if let Some(group) = &mut self.effects.group {
+            group.received += 1;
+        }
         if self.effects.book.find(opened.sender).is_none() {
             return Err(Malformed("group packet of no member"));
         }
@@ -308,12 +323,12 @@ where
         Ok(Some(opened))
     }
 
-    fn opened(&mut self, from: SocketAddr, opened: &Opened<'_>) {
+    fn on_packet(&mut self, from: SocketAddr, opened: &Opened<'_>) {
         if let Some(diagnostics) = &mut self.effects.diagnostics {
-            diagnostics.blocked_dials.on_datagram(self.effects.now, opened.sender);
+            diagnostics.blocked_tcp.on_datagram(self.effects.now, opened.sender);
         }
-        while let Some((to, waited)) = self.effects.envelope.release(self.effects.now, opened.sender, from) {
-            self.effects.post(to, waited);
+        while let Some((to, pending)) = self.effects.envelope.release(self.effects.now, opened.sender, from) {
+            self.effects.emit_packet(to, pending);
         }
         if !opened.body.is_empty() {
             let path = self.effects.book.path(opened.sender, from);
@@ -322,83 +337,85 @@ where
         self.settle();
     }
 
-    /// Somebody connected. `None`: too many already, drop the connection. Who it is says its hello, not its address.
+    /// Registers an inbound connection. Returns `None` if there are too many, in which case the driver must drop it.
+    ///
+    /// The peer is identified by its hello, not by `from`.
     pub fn stream_accepted(&mut self, now: Now, from: SocketAddr) -> Option<StreamId> {
         self.enter(now);
         if self.effects.streams.inbound() >= MAX_INBOUND {
             self.effects.counters.drop().inbound_full += 1;
             return None;
         }
-        let id = self.effects.streams.number();
-        self.effects.streams.add(Box::new(Stream::accepted(id, from, now.mono)));
+        let id = self.effects.streams.next_id();
+        self.effects.streams.add(Box::new(Stream::inbound(id, from, now.mono)));
         Some(id)
     }
 
-    /// A dial was answered.
+    /// Reports that an outbound connection was established.
     pub fn stream_opened(&mut self, now: Now, stream: StreamId) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream).filter(|s| !s.open) else { return };
-        (s.open, s.hungry) = (true, true);
-        s.touch(now.mono);
+        (s.open, s.wants_write) = (true, true);
+        s.extend_deadline(now.mono);
         if let Some(diagnostics) = &mut self.effects.diagnostics {
-            diagnostics.blocked_dials = BlockedDials::default();
+            diagnostics.blocked_tcp = BlockedTcp::default();
         }
         self.effects.touch(stream);
         self.turn(|p, cx| p.on_stream(cx, stream, StreamNews::Opened));
         self.settle();
     }
 
-    /// Bytes came on a stream, in order, cut anywhere.
+    /// Handles bytes received on a stream. They must be in order but may be split anywhere.
     pub fn stream_receive(&mut self, now: Now, stream: StreamId, bytes: &[u8]) {
         self.enter(now);
         self.effects.counters.streams.bytes_received += bytes.len() as u64;
-        if self.effects.streams.get(stream).is_some_and(|s| !s.hears()) {
+        if self.effects.streams.get(stream).is_some_and(|s| !s.accepts_input()) {
             return;
         }
-        let Some(mut channel) = self.effects.streams.lend(stream) else { return };
+        let Some(mut channel) = self.effects.streams.take_channel(stream) else { return };
         channel.push(bytes);
-        self.hear(stream, &mut channel);
-        if !self.effects.streams.put(stream, channel) {
+        self.read_frames(stream, &mut channel);
+        if !self.effects.streams.restore_channel(stream, channel) {
             self.effects.counters.drop().held_full += 1;
             self.effects.touch(stream);
         }
         self.settle();
     }
 
-    /// The connection took this many bytes of what was to be written: credit.
+    /// Reports that the connection accepted `bytes` more bytes of output, which frees space in the stream's buffer.
     pub fn stream_sent(&mut self, now: Now, stream: StreamId, bytes: usize) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
-        s.taken(bytes);
-        s.touch(now.mono);
+        s.on_sent(bytes);
+        s.extend_deadline(now.mono);
         self.effects.touch(stream);
         self.settle();
     }
 
-    /// The other side half-closed (FIN).
+    /// Reports that the peer half-closed the connection (FIN).
     pub fn stream_ended(&mut self, now: Now, stream: StreamId) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
-        s.ended();
+        s.on_half_close();
         self.effects.touch(stream);
         self.settle();
     }
 
-    /// The dial failed or the connection broke.
+    /// Reports that a connection attempt failed or an established connection broke.
     pub fn stream_failed(&mut self, now: Now, stream: StreamId, why: Why) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
-        s.broke(why);
+        s.on_failure(why);
         self.effects.touch(stream);
         self.settle();
     }
 
-    /// What `Persist` asked for is done, or lost.
+    /// Reports the result of an [`Output::Persist`].
     pub fn stored(&mut self, now: Now, receipt: Receipt, outcome: Result<(), Lost>) {
         self.command(now, |p, cx| p.on_stored(cx, receipt, outcome));
     }
 
-    /// Time passed: runs every timer and stream deadline that is due.
+    /// Runs every timer and stream deadline that is due.
     pub fn tick(&mut self, now: Now) {
         self.enter(now);
         while let Some(timer) = self.effects.timers.take_due(now.mono) {
@@ -411,39 +428,40 @@ where
     }
 
     fn enter(&mut self, now: Now) {
-        let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.told_pause)));
+        let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
         self.effects.now = now.mono;
         self.wall = now.wall;
-        let parted = self.effects.envelope.clocks(now.mono, now.wall);
-        // Told in whatever entry comes first: a packet read before it would be judged by timers that ran on without us.
-        if late > PAUSE {
-            self.told_pause = now.mono;
+        let clocks_diverged = self.effects.envelope.clocks(now.mono, now.wall);
+        // Report a pause on the first call after it. Otherwise a packet could be handled against timers that ran on during it.
+        if late > PAUSE_THRESHOLD {
+            self.pause_reported_at = now.mono;
             self.turn(|p, cx| p.on_pause(cx, late));
             self.settle();
         }
-        if parted {
-            self.effects.streams.ids().into_iter().for_each(|stream| self.broken(stream));
+        if clocks_diverged {
+            self.effects.streams.ids().into_iter().for_each(|stream| self.reset_stream(stream));
             self.settle();
         }
     }
 
     pub(crate) fn turn<R>(&mut self, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        self.effects.begin();
+        self.effects.begin_turn();
         let Node { protocol, effects, rng, outer, wall, .. } = self;
         f(protocol, &mut Context::new(effects.now, *wall, rng, &**outer, effects))
     }
 
-    /// Each message is a turn. What is not known is skipped; what cannot be read makes the rest unreadable: it is dropped.
-    /// Whether all was heard.
+    /// Delivers each message in `body` as one turn, and returns whether all were delivered.
+    ///
+    /// Unknown messages are skipped. A malformed message makes the rest unreadable, so the rest is dropped.
     fn deliver(&mut self, origin: Origin, body: &[u8]) -> bool {
         let mut input = Reader::new(body);
-        let mut all = true;
+        let mut all_delivered = true;
         while !input.is_empty() {
             match take_message(&mut input) {
                 Ok(Some(message)) => self.turn(|p, cx| p.on_message(cx, origin, message)),
                 Ok(None) => {
                     self.effects.counters.drop().unknown_message += 1;
-                    all = false;
+                    all_delivered = false;
                 }
                 Err(why) => {
                     self.effects.reject_from(origin.peer, None, why.0);
@@ -451,68 +469,69 @@ where
                 }
             }
         }
-        all
+        all_delivered
     }
 
-    fn hear(&mut self, stream: StreamId, channel: &mut Channel) {
-        while let Some(s) = self.effects.streams.get(stream).filter(|s| s.hears()) {
+    fn read_frames(&mut self, stream: StreamId, channel: &mut Channel) {
+        while let Some(s) = self.effects.streams.get(stream).filter(|s| s.accepts_input()) {
             match channel.next(&self.effects.envelope) {
                 Ok(None) => return,
-                Ok(Some(Piece::Hello(hello))) => self.greeted(stream, hello),
+                Ok(Some(Piece::Hello(hello))) => self.on_hello(stream, hello),
                 Ok(Some(Piece::Body(body))) => {
-                    s.touch(self.effects.now);
+                    s.extend_deadline(self.effects.now);
                     s.known = true;
                     let origin = Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };
                     self.effects.counters.streams.received += 1;
                     if !self.deliver(origin, body) {
-                        self.broken(stream);
+                        self.reset_stream(stream);
                     }
                 }
                 Err(why) => {
                     s.mismatch = Mismatch::of(why);
                     let address = s.address;
                     self.effects.reject_from(None, address, why.0);
-                    self.broken(stream);
+                    self.reset_stream(stream);
                 }
             }
         }
     }
 
-    /// No reason to wait longer: a hello may be a recorded one.
-    fn greeted(&mut self, stream: StreamId, hello: Hello) {
+    /// Handles a stream's hello. It does not extend the stream's deadline, because a hello may be replayed.
+    fn on_hello(&mut self, stream: StreamId, hello: Hello) {
         let Some(s) = self.effects.streams.get(stream) else { return };
-        let stranger = !s.inbound && !s.peer.is_contact() && s.peer != hello.sender;
+        let is_wrong_peer = !s.inbound && !s.peer.is_contact() && s.peer != hello.sender;
         s.peer = hello.sender;
         if hello.sender == self.effects.me {
-            self.namesake(stream);
-        } else if stranger {
+            self.on_hello_with_own_id(stream);
+        } else if is_wrong_peer {
             let address = s.address;
             self.effects.reject_from(None, address, "stream answered by another node");
-            self.broken(stream);
+            self.reset_stream(stream);
         } else {
-            // A sealed stream now has something to say: its side of the handshake, or what waited for it.
+            // An encrypted stream now has output: its side of the handshake, or messages that waited for the handshake.
             self.effects.touch(stream);
         }
     }
 
-    /// This node itself, by an address of its own, or another of its name. The first has both ends here.
-    fn namesake(&mut self, stream: StreamId) {
+    /// Handles a hello with the local node's id. Either the node has connected to its own address, in which case it holds both
+    /// ends of the connection, or another node has the same name.
+    fn on_hello_with_own_id(&mut self, stream: StreamId) {
         self.effects.counters.reject("stream from myself");
-        let calling = self.effects.streams.is_calling();
-        let echo = &mut self.effects.diagnostics.get_or_insert_default().mismatches.echo;
+        let awaits_hello = self.effects.streams.has_unanswered_outbound();
+        let own_id_stream = &mut self.effects.diagnostics.get_or_insert_default().mismatches.own_id_stream;
         let Some(s) = self.effects.streams.get(stream) else { return };
         if s.inbound {
-            *echo = Some(stream);
-            s.mismatch = (!calling).then_some(Mismatch::Name);
-            s.turn_away();
+            *own_id_stream = Some(stream);
+            s.mismatch = (!awaits_hello).then_some(Mismatch::Name);
+            s.reject();
             self.effects.touch(stream);
         } else {
-            s.mismatch = Some(if *echo > Some(stream) { Mismatch::Itself } else { Mismatch::Name });
-            self.broken(stream);
+            s.mismatch = Some(if *own_id_stream > Some(stream) { Mismatch::Itself } else { Mismatch::Name });
+            self.reset_stream(stream);
         }
     }
 
-    fn broken(&mut self, stream: StreamId) {
+    fn reset_stream(&mut self, stream: StreamId) {
         if let Some(s) = self.effects.streams.get(stream) {
             s.end(Why::Reset);
             self.effects.touch(stream);

@@ -1,58 +1,58 @@
 use bruit_proto::{Batch, Receipt, StreamId};
 use std::net::SocketAddr;
 
-/// What the driver must do, in order.
+/// An action for the driver to execute. Outputs must be executed in order.
 ///
-/// A stream that was dialled or accepted ends in exactly one `Drop`, also after its connection failed: the place to
-/// forget it.
+/// Every stream for which a connection was requested or accepted ends with exactly one `Drop`, even if the connection failed.
+/// The driver releases the stream's resources then.
 #[derive(Debug)]
 pub enum Output<E> {
     /// Send this datagram.
     Packet {
-        /// Where to: a node, or [`Settings::group`](crate::Settings::group).
+        /// The destination: a node, or [`Settings::group`](crate::Settings::group).
         to: SocketAddr,
-        /// At most [`Settings::packet`](crate::Settings::packet) of them.
+        /// The payload, at most [`Settings::packet`](crate::Settings::packet) bytes.
         bytes: Vec<u8>,
     },
-    /// Connect; then `stream_opened` or `stream_failed`.
+    /// Open a connection, then call `stream_opened` or `stream_failed`.
     Dial {
-        /// The conversation that wants the connection.
+        /// The stream that the connection is for.
         stream: StreamId,
-        /// Where to.
+        /// The address to connect to.
         to: SocketAddr,
     },
-    /// Write these bytes to the stream's connection; then `stream_sent`.
+    /// Write bytes to the stream's connection, then call `stream_sent`.
     Write {
-        /// Whose connection.
+        /// The stream to write to.
         stream: StreamId,
-        /// Never empty.
+        /// The bytes to write. Never empty.
         bytes: Vec<u8>,
     },
-    /// Half-close after all writes. The node goes on reading.
+    /// Half-close the connection after all pending writes. The node continues to read.
     Shut {
-        /// Whose connection.
+        /// The stream to half-close.
         stream: StreamId,
     },
-    /// Drop the connection at once; the stream means nothing any more. After a conversation that ended well all writes
-    /// were taken and `Shut` was asked for.
+    /// Drop the connection immediately; the stream id is no longer valid. If the stream ended cleanly, all writes have been
+    /// accepted and the half-close has been requested before this.
     Drop {
-        /// Whose connection.
+        /// The stream to drop.
         stream: StreamId,
     },
-    /// Keep this; then `stored`.
+    /// Persist a batch, then call `stored`.
     Persist {
-        /// Names it in [`stored`](crate::Node::stored).
+        /// The identifier to pass to [`stored`](crate::Node::stored).
         receipt: Receipt,
-        /// All of it or nothing.
+        /// The changes, which must be written atomically.
         batch: Batch,
     },
     /// Write this key to the disk, without syncing, before passing any later `Event` to the user.
     WriteAhead(Vec<u8>),
-    /// Tell the user.
+    /// Deliver an event to the user.
     Event(E),
 }
 
-/// Why to wake.
+/// The cause of a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wake<T> {
     /// A timer of the protocol.

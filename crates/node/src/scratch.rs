@@ -4,15 +4,17 @@ use bruit_proto::StreamId;
 use bruit_wire::Packer;
 use std::collections::VecDeque;
 
-/// A packet that this entry has begun.
+/// A packet being assembled during the current call.
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub(crate) to: Destination,
     pub(crate) packer: Packer,
 }
 
-/// What an entry needs while it runs and a node at rest does not: packets begun, streams to look after, outputs not yet
-/// polled. A node makes its own; a driver of thousands [lends](crate::Node::lend) one to each in turn.
+/// Buffers that a node needs only during a call: unfinished packets, streams to process, and outputs not yet polled.
+///
+/// A node allocates its own by default. A driver of many nodes can share one, with
+/// [`Node::set_scratch`](crate::Node::set_scratch).
 #[derive(Debug)]
 pub struct Scratch<E> {
     pub(crate) drafts: Vec<Draft>,
@@ -27,7 +29,7 @@ impl<E> Default for Scratch<E> {
 }
 
 impl<E> Scratch<E> {
-    /// The packet for this destination, begun if it is not yet.
+    /// Returns the packet being assembled for `to`, starting one with `new` if necessary.
     pub(crate) fn draft(&mut self, to: Destination, new: impl FnOnce() -> Packer) -> &mut Draft {
         let i = self.drafts.iter().rposition(|d| d.to == to).unwrap_or_else(|| {
             self.drafts.push(Draft { to, packer: new() });
@@ -36,14 +38,14 @@ impl<E> Scratch<E> {
         &mut self.drafts[i]
     }
 
-    /// The protocol or the driver did something to this stream.
+    /// Marks a stream for processing after the protocol or the driver has changed it.
     pub(crate) fn touch(&mut self, stream: StreamId) {
         if !self.touched.contains(&stream) {
             self.touched.push(stream);
         }
     }
 
-    /// The next stream to look after, in the order in which they were touched.
+    /// Takes the next stream to process, in the order in which they were marked.
     pub(crate) fn next_touched(&mut self) -> Option<StreamId> {
         (!self.touched.is_empty()).then(|| self.touched.remove(0))
     }

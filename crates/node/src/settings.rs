@@ -2,58 +2,58 @@ use bruit_proto::{PeerId, Time, Wall};
 use bruit_wire::Seal;
 use std::net::SocketAddr;
 
-/// What a driver's clocks say, at each call.
+/// The driver's clock readings, passed with each call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
-    /// Monotonic.
+    /// The monotonic time.
     pub mono: Time,
-    /// Wall clock.
+    /// The wall-clock time.
     pub wall: Wall,
 }
 
-/// What a node is made with.
+/// The configuration of a [`Node`](crate::Node).
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Self: [`PeerId::named`] of the node's name.
+    /// The local node's id: [`PeerId::named`] of its name.
     pub id: PeerId,
-    /// Seed of all dice of this node; the operating system's entropy in production.
+    /// The seed of all the node's RNGs. In production it comes from the operating system's entropy.
     pub seed: u64,
-    /// Cluster label: packets of other labels are not ours.
+    /// The cluster label. Packets with another label are rejected.
     pub label: String,
-    /// The largest datagram, in bytes; taken between [`bruit_wire::MIN_PACKET`] and [`bruit_wire::MAX_PACKET`]. A message
-    /// that it does not hold travels alone, in up to [`bruit_wire::DEFAULT_PACKET`] bytes.
+    /// The maximum datagram size in bytes, clamped between [`bruit_wire::MIN_PACKET`] and [`bruit_wire::MAX_PACKET`]. A message
+    /// that does not fit is sent alone, in a packet of up to [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub packet: usize,
-    /// How packets and streams are sealed; `None`: they travel in the open.
+    /// The encryption settings for packets and streams, or `None` for plaintext.
     pub seal: Option<Seal>,
-    /// Where what is said to all on this node's link goes, the address of an IP multicast group; `None`: nowhere.
+    /// The address of the IP multicast group for messages to all nodes on the local link, or `None` to disable multicast.
     pub group: Option<SocketAddr>,
 }
 
 impl Settings {
-    /// A node of this id and seed in the cluster without a label, with packets of [`bruit_wire::DEFAULT_PACKET`] bytes.
+    /// Returns settings with an empty cluster label, no encryption, and packets of [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub fn new(id: PeerId, seed: u64) -> Settings {
         Settings { id, seed, label: String::new(), packet: bruit_wire::DEFAULT_PACKET, seal: None, group: None }
     }
 
-    /// In the cluster of this label.
+    /// Sets the cluster label.
     pub fn label(mut self, label: impl Into<String>) -> Settings {
         self.label = label.into();
         self
     }
 
-    /// Sealed. The session must be the one in this node's record, drawn at this process start.
+    /// Enables encryption. The session must match the one in the node's record, which is drawn at each process start.
     pub fn seal(mut self, seal: Seal) -> Settings {
         self.seal = Some(seal);
         self
     }
 
-    /// With a group of IP multicast.
+    /// Sets the IP multicast group.
     pub fn group(mut self, group: SocketAddr) -> Settings {
         self.group = Some(group);
         self
     }
 
-    /// With datagrams of at most this many bytes.
+    /// Sets the maximum datagram size, in bytes.
     pub fn packet(mut self, bytes: usize) -> Settings {
         self.packet = bytes;
         self

@@ -1,4 +1,4 @@
-use crate::blocked_dials::CONCLUSIVE_TIMEOUT;
+use crate::blocked_tcp::CONCLUSIVE_TIMEOUT;
 use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
@@ -6,33 +6,33 @@ use crate::stream::{Flushed, Stream};
 use bruit_proto::{Context, FillSink, Offer, Outlet, Protocol, Room, StreamId, StreamNews, Why, Wire};
 use bruit_wire::Mismatch;
 
-/// A list longer than this is not kept for the next entry: a node that once wrote to all of a large cluster stays lean.
-const KEEP: usize = 16;
+/// The largest capacity of the draft list that is reused, so that sending to a whole large cluster once does not pin memory.
+const MAX_REUSED_DRAFTS: usize = 16;
 
-/// After the turns of an entry: what they did to streams and packets is done.
+/// The end of a call: applies the effects of its turns to streams and packets.
 impl<P: Protocol> Node<P>
 where
     P::Message: Wire,
 {
     pub(crate) fn settle(&mut self) {
-        // Told of an end, the protocol may touch other streams; each is told once, so this ends.
+        // A close notification may make the protocol mark other streams. Each stream closes only once, so the loop ends.
         while let Some(id) = self.effects.next_touched() {
-            self.attend(id);
+            self.process_stream(id);
         }
-        self.post();
+        self.send_drafts();
     }
 
-    fn attend(&mut self, id: StreamId) {
+    fn process_stream(&mut self, id: StreamId) {
         let Some(stream) = self.effects.streams.get(id) else { return };
         if stream.wants_fill() {
             self.fill_stream(id);
         }
         self.effects.flush(id);
-        if let Some((stream, why)) = self.effects.take_over(id) {
+        if let Some((stream, why)) = self.effects.take_finished(id) {
             if stream.connected {
                 self.effects.output(Output::Drop { stream: id });
             }
-            self.note(&stream);
+            self.note_mismatch(&stream);
             self.note_failure(&stream, why);
             if stream.known {
                 self.turn(|p, cx| p.on_stream(cx, id, StreamNews::Closed(why)));
@@ -42,9 +42,9 @@ where
         }
     }
 
-    /// Reports a stream that this node dialled, if it failed.
+    /// Reports an outbound stream if it failed.
     fn note_failure(&mut self, stream: &Stream, why: Why) {
-        let (Some((exchange, dialled)), now) = (stream.purpose, self.effects.now) else { return };
+        let (Some((exchange, opened_at)), now) = (stream.purpose, self.effects.now) else { return };
         let reason = match (why, stream.open) {
             (Why::Done, _) => return,
             _ if !stream.connected => "the address is unknown, or too many streams are open",
@@ -55,27 +55,29 @@ where
             (_, true) => "the connection broke",
         };
         self.effects.fail((exchange, reason), Some(stream.peer), stream.address);
-        let is_conclusive = why != Why::Late || now.since(dialled) >= CONCLUSIVE_TIMEOUT;
+        let is_conclusive = why != Why::Late || now.since(opened_at) >= CONCLUSIVE_TIMEOUT;
         if stream.connected && !stream.open && is_conclusive {
-            self.effects.diagnostics.get_or_insert_default().blocked_dials.on_dial_failed(now, stream.peer);
+            self.effects.diagnostics.get_or_insert_default().blocked_tcp.on_connect_failed(now, stream.peer);
         }
     }
 
-    /// With whom this node cannot talk, or can again.
-    fn note(&mut self, stream: &Stream) {
+    /// Records the mismatch of a closed stream, or clears an earlier one for its address.
+    fn note_mismatch(&mut self, stream: &Stream) {
         let (Some(address), now) = (stream.address, self.effects.now) else { return };
-        // Asked meanwhile whether it seals, it said yes: the next stream is sealed, too.
-        let settled = |what| {
-            what == Mismatch::HungUp && stream.channel.is_open() && self.effects.envelope.seals(now, stream.peer, stream.address)
+        // Ignore a hang-up on a plaintext stream if the peer has since been found to encrypt: the next stream is encrypted.
+        let is_resolved = |mismatch| {
+            mismatch == Mismatch::HungUp
+                && stream.channel.is_open()
+                && self.effects.envelope.seals(now, stream.peer, stream.address)
         };
-        let what = stream.mismatch.filter(|what| !settled(*what));
-        if what.is_none() && (stream.inbound || self.effects.diagnostics.is_none()) {
+        let mismatch = stream.mismatch.filter(|mismatch| !is_resolved(*mismatch));
+        if mismatch.is_none() && (stream.inbound || self.effects.diagnostics.is_none()) {
             return;
         }
-        let all = &mut self.effects.diagnostics.get_or_insert_default().mismatches;
-        match what.filter(|_| stream.inbound) {
-            Some(what) => all.caller(now, address, what),
-            None => all.called(now, address, what),
+        let mismatches = &mut self.effects.diagnostics.get_or_insert_default().mismatches;
+        match mismatch.filter(|_| stream.inbound) {
+            Some(mismatch) => mismatches.on_inbound(now, address, mismatch),
+            None => mismatches.on_outbound(now, address, mismatch),
         }
     }
 
@@ -83,12 +85,12 @@ where
         let Some(stream) = self.effects.streams.remove(id) else { return };
         let mut credit = Credit { stream, refused: false };
         self.fill(Outlet::Stream(id), &mut credit);
-        credit.stream.hungry = credit.refused;
+        credit.stream.wants_write = credit.refused;
         self.effects.streams.add(credit.stream);
     }
 
-    /// Closes the packets of this entry, their spare room offered.
-    fn post(&mut self) {
+    /// Offers the spare room of this call's packets for piggybacking, then sends them.
+    fn send_drafts(&mut self) {
         let Some(scratch) = &mut self.effects.scratch else { return };
         let mut drafts = std::mem::take(&mut scratch.drafts);
         for mut draft in drafts.drain(..) {
@@ -97,13 +99,13 @@ where
                 self.effects.dispatch(draft.to, draft.packer);
             }
         }
-        if drafts.capacity() <= KEEP {
+        if drafts.capacity() <= MAX_REUSED_DRAFTS {
             self.effects.scratch.get_or_insert_default().drafts = drafts;
         }
     }
 
     fn fill(&mut self, to: Outlet, offer: &mut dyn Offer<P::Message>) {
-        self.effects.begin();
+        self.effects.begin_turn();
         let Node { protocol, effects, rng, outer, wall, .. } = self;
         let now = effects.now;
         let mut sink = FillSink(effects);
@@ -129,13 +131,13 @@ impl<P: Protocol> EffectSink<P> {
         }
     }
 
-    fn take_over(&mut self, id: StreamId) -> Option<(Box<Stream>, Why)> {
-        let why = self.streams.get(id)?.reached()?;
+    fn take_finished(&mut self, id: StreamId) -> Option<(Box<Stream>, Why)> {
+        let why = self.streams.get(id)?.end_reason()?;
         Some((self.streams.remove(id)?, why))
     }
 }
 
-/// The room that a stream offers: what its buffer has left.
+/// Offers the free space in a stream's buffer to the protocol's `fill`.
 struct Credit {
     stream: Box<Stream>,
     refused: bool,

@@ -3,99 +3,101 @@ use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The most bytes that wait in a stream for its connection to take them: 64 KiB. The kernel has a buffer of its own to keep
-/// the link busy; what waits here only makes the last word said later. A single larger message passes when nothing else
-/// waits.
-pub const BUFFER: usize = 64 * 1024;
+/// The maximum number of bytes buffered per stream until its connection accepts them.
+///
+/// The kernel's buffer keeps the link busy, so more buffering here would only delay later messages. A single larger message is
+/// accepted when the buffer is empty.
+pub const STREAM_BUFFER_SIZE: usize = 64 * 1024;
 
-/// The longest silence on a stream that somebody opened to us, and the longest wait for its first frame: what TCP repeats three
-/// times, after 1, 2 and 4 s (RFC 6298, section 2 and 5.5), still comes in time.
-pub const SILENCE: Duration = Duration::from_secs(10);
+/// The idle timeout of an inbound stream, and the timeout for its first frame.
+///
+/// It allows for three TCP retransmissions, after 1, 2 and 4 s (RFC 6298, sections 2 and 5.5).
+pub const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Room in a frame for its length and checksum.
+/// The bytes reserved in a frame for its length and checksum.
 const FRAME_HEADER: usize = 7;
 
-/// Which sides have said all they will.
+/// The close state of each direction of a stream.
 #[derive(Clone, Copy, Debug, Default)]
-struct Ends {
-    /// The protocol closed: nothing more is written.
+struct CloseState {
+    /// The protocol has closed its side, so it writes nothing more.
     closing: bool,
-    /// The half-close was asked of the driver.
+    /// The half-close has been requested from the driver.
     shut: bool,
-    /// The other side half-closed.
-    ended: bool,
+    /// The peer has half-closed.
+    peer_closed: bool,
 }
 
-/// What a stream has for the driver.
+/// A stream's pending output for the driver.
 #[derive(Debug, Default)]
 pub(crate) struct Flushed {
-    /// To be written first, if there are any.
+    /// The bytes to write. May be empty.
     pub(crate) bytes: Vec<u8>,
-    /// Frames in them.
+    /// The number of frames in `bytes`.
     pub(crate) frames: u64,
-    /// Then the half-close is to be asked of the driver. Says yes once.
+    /// Whether to half-close after writing `bytes`. Set only once per stream.
     pub(crate) shut: bool,
 }
 
-/// One conversation, from its open or accept until its end was told.
+/// The state of one stream, from its open or accept until its close has been reported.
 #[derive(Debug)]
 pub(crate) struct Stream {
     pub(crate) id: StreamId,
-    /// The peer: dialled, or learned from the hello; [`PeerId::NONE`] before it.
+    /// The peer: the target of an outbound stream, or the sender of the hello. [`PeerId::NONE`] until it is known.
     pub(crate) peer: PeerId,
-    /// Somebody else opened it.
+    /// Whether the peer opened the stream.
     pub(crate) inbound: bool,
-    /// A connection was asked for or accepted: its end must be told to the driver.
+    /// Whether a connection was requested or accepted, so that the driver must be sent a `Drop`.
     pub(crate) connected: bool,
-    /// The dial was answered.
+    /// Whether the connection is established.
     pub(crate) open: bool,
-    /// The protocol has heard of it: its end must be told.
+    /// Whether the protocol has seen the stream, so that it must be notified of the close.
     pub(crate) known: bool,
-    /// The protocol has more to say than it could.
-    pub(crate) hungry: bool,
+    /// Whether the protocol has more to write, so that `fill` is called when there is space.
+    pub(crate) wants_write: bool,
     pub(crate) channel: Channel,
-    /// The other side's address; of one that dialled us, the connection's.
+    /// The peer's address. For an inbound stream this is the connection's source address.
     pub(crate) address: Option<SocketAddr>,
-    /// What the stream is for, and when it was dialled. `None` if it is inbound.
+    /// What the stream is for, and when it was opened. `None` if it is inbound.
     pub(crate) purpose: Option<(&'static str, Time)>,
-    /// Why the two cannot talk, if that is known.
+    /// The incompatibility with the peer, if one was detected.
     pub(crate) mismatch: Option<Mismatch>,
-    /// Nothing is heard on it or said but who we are.
-    turned_away: bool,
-    /// The end that was reached, until it is told.
-    pub(crate) over: Option<Why>,
-    /// When it ends, and how, if nothing else happens.
+    /// Whether the stream was rejected. It then ignores input and sends only the local hello.
+    rejected: bool,
+    /// The reason why the stream ended, until it is reported.
+    pub(crate) ended: Option<Why>,
+    /// When the stream times out, and the reason to report then.
     pub(crate) deadline: (Time, Why),
-    /// The deadline is this much silence.
-    silence: Option<Duration>,
-    ends: Ends,
-    /// The next frame.
+    /// The idle timeout by which activity extends the deadline, or `None` for a fixed deadline.
+    idle_timeout: Option<Duration>,
+    close_state: CloseState,
+    /// The body of the next frame.
     body: Vec<u8>,
-    /// Bytes handed to the driver that its connection has not taken.
-    untaken: usize,
+    /// The number of bytes passed to the driver that the connection has not accepted yet.
+    unsent: usize,
 }
 
 impl Stream {
-    /// One that we open.
-    pub(crate) fn dialled(
+    /// Creates an outbound stream.
+    pub(crate) fn outbound(
         id: StreamId,
         peer: PeerId,
         at: Option<SocketAddr>,
         class: Class,
         (now, deadline): (Time, Duration),
     ) -> Stream {
-        let silence = (class == Class::Bulk).then_some(deadline);
-        let new = Stream::new(id, peer, silence, (now + deadline, Why::Late));
+        let idle_timeout = (class == Class::Bulk).then_some(deadline);
+        let new = Stream::new(id, peer, idle_timeout, (now + deadline, Why::Late));
         Stream { known: true, purpose: Some(("request", now)), address: at, channel: Channel::dialled(at), ..new }
     }
 
-    /// One that somebody opened to us.
-    pub(crate) fn accepted(id: StreamId, from: SocketAddr, now: Time) -> Stream {
-        let new = Stream::new(id, PeerId::NONE, Some(SILENCE), (now + SILENCE, Why::Late));
+    /// Creates an inbound stream.
+    pub(crate) fn inbound(id: StreamId, from: SocketAddr, now: Time) -> Stream {
+        let new = Stream::new(id, PeerId::NONE, Some(INBOUND_IDLE_TIMEOUT), (now + INBOUND_IDLE_TIMEOUT, Why::Late));
         Stream { inbound: true, address: Some(from), connected: true, open: true, ..new }
     }
 
-    fn new(id: StreamId, peer: PeerId, silence: Option<Duration>, deadline: (Time, Why)) -> Stream {
+    fn new(id: StreamId, peer: PeerId, idle_timeout: Option<Duration>, deadline: (Time, Why)) -> Stream {
         Stream {
             id,
             peer,
@@ -103,53 +105,53 @@ impl Stream {
             connected: false,
             open: false,
             known: false,
-            hungry: false,
+            wants_write: false,
             channel: Channel::accepted(),
             address: None,
             purpose: None,
             mismatch: None,
-            turned_away: false,
-            over: None,
+            rejected: false,
+            ended: None,
             deadline,
-            silence,
-            ends: Ends::default(),
+            idle_timeout,
+            close_state: CloseState::default(),
             body: Vec::new(),
-            untaken: 0,
+            unsent: 0,
         }
     }
 
-    /// A whole frame came, or the connection took something: the silence is over.
-    pub(crate) fn touch(&mut self, now: Time) {
-        if let Some(silence) = self.silence {
-            self.deadline.0 = now + silence;
+    /// Restarts the idle timeout, after a complete frame has arrived or the connection has accepted output.
+    pub(crate) fn extend_deadline(&mut self, now: Time) {
+        if let Some(idle_timeout) = self.idle_timeout {
+            self.deadline.0 = now + idle_timeout;
         }
     }
 
-    /// Whether more may be written.
+    /// Returns whether the protocol may still write.
     pub(crate) fn is_writable(&self) -> bool {
-        self.over.is_none() && !self.ends.closing
+        self.ended.is_none() && !self.close_state.closing
     }
 
-    /// Bytes of messages that may still be written. Between messages alone, and no more than a frame.
+    /// Returns the number of message bytes that still fit in the buffer, after allowing for a frame header.
     pub(crate) fn room(&self) -> usize {
-        BUFFER.saturating_sub(self.untaken + self.body.len() + FRAME_HEADER)
+        STREAM_BUFFER_SIZE.saturating_sub(self.unsent + self.body.len() + FRAME_HEADER)
     }
 
-    /// Takes the message if there is room for it, or if nothing else waits.
+    /// Buffers a message if it fits or the buffer is empty. Returns whether it did.
     pub(crate) fn write<M: Wire>(&mut self, message: &M) -> bool {
         let (start, room) = (self.body.len(), self.room());
         put_message(&mut self.body, message);
         let size = self.body.len() - start;
-        assert!(size <= MAX_FRAME, "a message of {size} bytes fits into no frame");
-        let fits = size <= room || (start == 0 && self.untaken == 0);
+        assert!(size <= MAX_FRAME, "a message of {size} bytes exceeds the maximum frame size");
+        let fits = size <= room || (start == 0 && self.unsent == 0);
         if !fits {
             self.body.truncate(start);
         }
         fits
     }
 
-    /// Takes an answer, also beyond the buffer, as far as one frame goes.
-    pub(crate) fn answer<M: Wire>(&mut self, message: &M) -> bool {
+    /// Buffers a reply, which may exceed the buffer limit up to the size of one frame. Returns whether it fit.
+    pub(crate) fn write_reply<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.body.len();
         put_message(&mut self.body, message);
         let fits = self.body.len() <= MAX_FRAME;
@@ -159,89 +161,90 @@ impl Stream {
         fits
     }
 
-    /// Whether `fill` is to be asked now.
+    /// Returns whether the protocol's `fill` should be called now.
     pub(crate) fn wants_fill(&self) -> bool {
-        // Half a buffer at a time, so that credit of a few bytes is not worth a call.
-        self.hungry && self.open && self.is_writable() && self.untaken + self.body.len() <= BUFFER / 2
+        // Wait until half the buffer is free, to avoid a call for every few bytes of credit.
+        self.wants_write && self.open && self.is_writable() && self.unsent + self.body.len() <= STREAM_BUFFER_SIZE / 2
     }
 
-    /// What the driver is to do next.
+    /// Frames the buffered messages and returns the output for the driver.
     pub(crate) fn flush(&mut self, now: Time, envelope: &Envelope) -> Flushed {
         let mut flushed = Flushed::default();
-        if !self.open || self.over.is_some() {
+        if !self.open || self.ended.is_some() {
             return flushed;
         }
-        if self.turned_away {
+        if self.rejected {
             self.channel.greet(envelope, self.peer, &mut flushed.bytes);
         }
-        let waited = !self.body.is_empty();
+        let had_body = !self.body.is_empty();
         self.channel.write(now, envelope, self.peer, &mut self.body, &mut flushed.bytes);
-        flushed.frames = u64::from(waited && self.body.is_empty());
-        flushed.shut = self.ends.closing && !self.ends.shut && self.body.is_empty();
+        flushed.frames = u64::from(had_body && self.body.is_empty());
+        flushed.shut = self.close_state.closing && !self.close_state.shut && self.body.is_empty();
         if flushed.shut {
-            self.ends.shut = true;
+            self.close_state.shut = true;
             self.channel.end(&mut flushed.bytes);
         }
-        self.untaken += flushed.bytes.len();
+        self.unsent += flushed.bytes.len();
         flushed
     }
 
-    /// The protocol closes its side. Nothing said and nobody answering yet: then it is over.
+    /// Closes the protocol's side. A stream that is still connecting and has nothing buffered ends immediately.
     pub(crate) fn close(&mut self) {
-        self.ends.closing = true;
+        self.close_state.closing = true;
         if !self.open && self.body.is_empty() {
             self.end(Why::Done);
         }
     }
 
-    /// Says who we are, so that the other side knows with whom it cannot talk, and then nothing.
-    pub(crate) fn turn_away(&mut self) {
-        (self.turned_away, self.ends.closing) = (true, true);
+    /// Rejects the stream: sends only the local hello, so that the peer can identify the mismatch, and then closes.
+    pub(crate) fn reject(&mut self) {
+        (self.rejected, self.close_state.closing) = (true, true);
     }
 
-    /// Whether what comes is heard.
-    pub(crate) fn hears(&self) -> bool {
-        self.over.is_none() && !self.turned_away
+    /// Returns whether input on the stream is still processed.
+    pub(crate) fn accepts_input(&self) -> bool {
+        self.ended.is_none() && !self.rejected
     }
 
-    /// We have spoken to whoever is at this address, who has said nothing yet.
+    /// Returns whether this is an outbound stream to a contact that has been written to but has sent nothing back.
     pub(crate) fn is_unanswered(&self) -> bool {
-        let waits = self.open && !self.inbound && !self.ends.closing && self.peer.is_contact();
+        let waits = self.open && !self.inbound && !self.close_state.closing && self.peer.is_contact();
         waits && self.channel.has_spoken() && self.channel.held() == 0
     }
 
-    /// The other side broke off.
-    pub(crate) fn broke(&mut self, why: Why) {
-        if self.over.is_none() && why == Why::Reset && self.is_unanswered() {
+    /// Ends the stream after a connection failure. A reset before any reply is recorded as a hang-up.
+    pub(crate) fn on_failure(&mut self, why: Why) {
+        if self.ended.is_none() && why == Why::Reset && self.is_unanswered() {
             self.mismatch = Some(Mismatch::HungUp);
         }
         self.end(why);
     }
 
-    /// The connection took this much.
-    pub(crate) fn taken(&mut self, bytes: usize) {
-        self.untaken = self.untaken.saturating_sub(bytes);
+    /// Records that the connection accepted `bytes` bytes.
+    pub(crate) fn on_sent(&mut self, bytes: usize) {
+        self.unsent = self.unsent.saturating_sub(bytes);
     }
 
-    /// The other side half-closed; in the middle of a frame, or of a sealed stream that did not say so, is too early.
-    pub(crate) fn ended(&mut self) {
-        self.ends.ended = true;
-        // Whom we know by address alone says who it is, or it is nobody to talk to.
+    /// Handles the peer's half-close. It counts as a reset in the middle of a frame, or on an encrypted stream without its
+    /// end marker.
+    pub(crate) fn on_half_close(&mut self) {
+        self.close_state.peer_closed = true;
+        // A contact is known only by address, so it must identify itself before closing.
         if self.is_unanswered() {
-            self.broke(Why::Reset);
+            self.on_failure(Why::Reset);
         } else if self.channel.is_amid() || (self.inbound && self.peer == PeerId::NONE) {
             self.end(Why::Reset);
         }
     }
 
-    /// The first end counts.
+    /// Ends the stream. Only the first reason is kept.
     pub(crate) fn end(&mut self, why: Why) {
-        self.over.get_or_insert(why);
+        self.ended.get_or_insert(why);
     }
 
-    /// The end that was reached, if one was: also the good one.
-    pub(crate) fn reached(&self) -> Option<Why> {
-        let Ends { shut, ended, .. } = self.ends;
-        self.over.or((shut && ended && self.untaken == 0).then_some(Why::Done))
+    /// Returns the reason why the stream ended, or `None` if it has not. A clean close of both sides is [`Why::Done`].
+    pub(crate) fn end_reason(&self) -> Option<Why> {
+        let CloseState { shut, peer_closed, .. } = self.close_state;
+        self.ended.or((shut && peer_closed && self.unsent == 0).then_some(Why::Done))
     }
 }

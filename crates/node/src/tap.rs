@@ -2,10 +2,10 @@ use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// Packets kept for whoever watches: the last 20. With the largest packet unless set otherwise they are 24 kB.
-pub const TAPPED: usize = 20;
+/// The number of sampled packets that the tap retains. With the default packet size they take at most 24 kB.
+pub const TAP_CAPACITY: usize = 20;
 
-/// Which way a packet went.
+/// The direction of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// Received.
@@ -14,68 +14,68 @@ pub enum Direction {
     Out,
 }
 
-/// One packet that went over the wire: what it said, opened.
+/// A packet sampled by the tap, with its body in plaintext.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tapped {
-    /// Which one of those that were kept, from 1 on.
+    /// The sequence number among the sampled packets, starting at 1.
     pub number: u64,
-    /// When.
+    /// When the packet was sent or received.
     pub at: Time,
-    /// Which way.
+    /// Whether the packet was sent or received.
     pub direction: Direction,
-    /// Who sent it, or to whom it was sent; an own number for an address if that is all that was known.
+    /// The sender or receiver. A contact id if only the address was known.
     pub peer: PeerId,
-    /// Where from, or where to.
+    /// The source or destination address.
     pub address: SocketAddr,
-    /// Its size on the wire.
+    /// The size on the wire, in bytes.
     pub bytes: usize,
-    /// Whether it was sealed there.
+    /// Whether the packet was encrypted on the wire.
     pub sealed: bool,
-    /// Its messages, back to back, in the clear.
+    /// The packet's encoded messages, concatenated, in plaintext.
     pub body: Vec<u8>,
 }
 
-/// Copies of packets, so many a second, for somebody who watches.
+/// A rate-limited sample of recent packets, for inspection.
 ///
-/// A node has none unless it is asked: then what is not sampled costs a comparison, what is one copy.
+/// A node has no tap unless it is enabled. With a tap, a skipped packet costs a comparison and a sampled one costs a copy.
 #[derive(Debug)]
 pub(crate) struct Tap {
     per_second: u64,
-    /// In millionths of a packet.
+    /// The token bucket's balance, in millionths of a packet.
     credit: u64,
     since: Time,
     last: VecDeque<Tapped>,
     pub(crate) sampled: u64,
-    pub(crate) passed: u64,
+    pub(crate) skipped: u64,
 }
 
-/// A packet in millionths.
-const PACKET: u64 = 1_000_000;
+/// The cost of one packet, in millionths.
+const PACKET_COST: u64 = 1_000_000;
 
 impl Tap {
     pub(crate) fn new(per_second: u32, now: Time) -> Tap {
-        Tap { per_second: per_second.into(), credit: PACKET, since: now, last: VecDeque::new(), sampled: 0, passed: 0 }
+        Tap { per_second: per_second.into(), credit: PACKET_COST, since: now, last: VecDeque::new(), sampled: 0, skipped: 0 }
     }
 
-    pub(crate) fn rate(&mut self, per_second: u32) {
+    pub(crate) fn set_rate(&mut self, per_second: u32) {
         self.per_second = per_second.into();
     }
 
-    /// Whether the next packet is to be kept; it is counted, one way or the other.
+    /// Returns whether to sample the next packet, and counts it as sampled or skipped.
     pub(crate) fn samples(&mut self, now: Time) -> bool {
-        let waited = now.since(self.since).as_micros().min(u128::from(PACKET)) as u64;
+        let waited = now.since(self.since).as_micros().min(u128::from(PACKET_COST)) as u64;
         self.since = now;
-        // A burst is at most what is kept, or it would push itself out.
-        self.credit = (self.credit + waited * self.per_second).min(PACKET * TAPPED as u64);
-        let yes = self.credit >= PACKET;
-        self.credit -= if yes { PACKET } else { 0 };
-        *if yes { &mut self.sampled } else { &mut self.passed } += 1;
-        yes
+        // Limit bursts to the capacity, or a burst would evict its own packets.
+        self.credit = (self.credit + waited * self.per_second).min(PACKET_COST * TAP_CAPACITY as u64);
+        let is_sampled = self.credit >= PACKET_COST;
+        self.credit -= if is_sampled { PACKET_COST } else { 0 };
+        *if is_sampled { &mut self.sampled } else { &mut self.skipped } += 1;
+        is_sampled
     }
 
-    /// Keeps it; its number is given.
-    pub(crate) fn keep(&mut self, packet: Tapped) {
-        if self.last.len() == TAPPED {
+    /// Numbers and stores a sampled packet, evicting the oldest if the tap is full.
+    pub(crate) fn push(&mut self, packet: Tapped) {
+        if self.last.len() == TAP_CAPACITY {
             self.last.pop_front();
         }
         self.last.push_back(Tapped { number: self.sampled, ..packet });
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn so_many_a_second_and_the_last_are_kept() {
+    fn samples_at_the_rate_and_retains_the_latest() {
         let mut tap = Tap::new(10, Time(0));
         let packet = Tapped {
             number: 0,
@@ -105,10 +105,10 @@ mod tests {
         };
         for ms in 0..10_000 {
             if tap.samples(Time(ms * 1_000)) {
-                tap.keep(packet.clone());
+                tap.push(packet.clone());
             }
         }
-        assert_eq!((tap.sampled, tap.passed), (100, 9_900));
+        assert_eq!((tap.sampled, tap.skipped), (100, 9_900));
         assert_eq!(tap.after(0).map(|packet| packet.number).collect::<Vec<_>>(), (81..=100).collect::<Vec<_>>());
         assert_eq!(tap.after(99).count(), 1);
     }

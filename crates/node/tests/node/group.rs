@@ -1,4 +1,4 @@
-//! What is said to a group: by members, once, and nothing but what is for one.
+//! IP multicast: a node accepts group packets only from members, only once, and only with messages allowed in a group.
 
 use crate::world::*;
 use bruit_node::{KeyRing, Mode, Node, Seal, Settings};
@@ -17,12 +17,12 @@ fn session(i: usize) -> Seal {
     Seal { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 100 + i as u64, fresh }
 }
 
-/// Nodes `1..=n` with a group, of which all but the last know each other.
-fn world(n: usize, seals: bool) -> World {
+/// Returns nodes `1..=n` in a multicast group. All but the last have each other's records.
+fn world(n: usize, encrypted: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
-        let settings = Settings { seal: seals.then(|| session(i)), ..settings(i).group(GROUP) };
-        w.nodes.insert(i, Node::new(settings, Parrot::default(), Box::new(Nobody)));
+        let settings = Settings { seal: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
+        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(Nobody)));
         let now = w.clock();
         w.node(i).start(now);
         for j in (1..n).filter(|j| *j != i && i < n) {
@@ -34,18 +34,18 @@ fn world(n: usize, seals: bool) -> World {
     w
 }
 
-fn say(w: &mut World, i: usize) -> Vec<u8> {
-    w.turn(i, |_, cx| cx.send_group(Said::Gossip(7)));
+fn multicast(w: &mut World, i: usize) -> Vec<u8> {
+    w.turn(i, |_, cx| cx.send_group(TestMessage::Gossip(7)));
     let (from, to, bytes) = w.sent.pop().expect("a packet");
-    assert_eq!((from, to, w.sent.len()), (i, GROUP, 0), "one for all");
+    assert_eq!((from, to, w.sent.len()), (i, GROUP, 0), "one packet serves the whole group");
     bytes
 }
 
-fn hear(w: &mut World, i: usize, from: usize, bytes: &[u8]) {
+fn deliver(w: &mut World, i: usize, from: usize, bytes: &[u8]) {
     let now = w.clock();
     w.node(i).receive_group(now, at(from), bytes);
     w.drain(i);
-    assert!(w.sent.is_empty(), "nobody answers a group");
+    assert!(w.sent.is_empty(), "a group packet is never answered");
 }
 
 fn refused(w: &mut World, i: usize) -> Vec<(&'static str, u64)> {
@@ -53,21 +53,21 @@ fn refused(w: &mut World, i: usize) -> Vec<(&'static str, u64)> {
 }
 
 #[test]
-fn what_a_member_says_to_the_group_is_heard_once_and_of_strangers_nothing() {
-    for seals in [false, true] {
-        let mut w = world(4, seals);
-        let bytes = say(&mut w, 1);
+fn group_packets_are_accepted_once_and_only_from_members() {
+    for encrypted in [false, true] {
+        let mut w = world(4, encrypted);
+        let bytes = multicast(&mut w, 1);
         for i in 1..=3 {
-            hear(&mut w, i, 1, &bytes);
+            deliver(&mut w, i, 1, &bytes);
         }
-        assert_eq!(w.log(2), ["start".to_string(), format!("{:?} says Gossip(7)", id(1))]);
+        assert_eq!(w.log(2), ["start".to_string(), format!("{:?} sent Gossip(7)", id(1))]);
         assert_eq!((w.log(1).len(), w.log(3).len()), (1, 2));
-        assert_eq!(refused(&mut w, 1), [], "its own came back");
-        hear(&mut w, 4, 1, &bytes);
-        let stranger = if seals { "group packet of a session that is not believed" } else { "group packet of no member" };
-        assert_eq!((w.log(4).len(), refused(&mut w, 4)), (1, vec![(stranger, 1)]));
-        if seals {
-            hear(&mut w, 2, 1, &bytes);
+        assert_eq!(refused(&mut w, 1), [], "the looped-back packet is not counted as rejected");
+        deliver(&mut w, 4, 1, &bytes);
+        let reason = if encrypted { "group packet of a session that is not believed" } else { "group packet of no member" };
+        assert_eq!((w.log(4).len(), refused(&mut w, 4)), (1, vec![(reason, 1)]));
+        if encrypted {
+            deliver(&mut w, 2, 1, &bytes);
             assert_eq!(refused(&mut w, 2), [("group packet replayed, or too late", 1)]);
         }
         let counted = [1, 2, 3].map(|i| w.node(i).group().map(|group| (group.sent, group.received)).unwrap());
@@ -77,43 +77,43 @@ fn what_a_member_says_to_the_group_is_heard_once_and_of_strangers_nothing() {
 }
 
 #[test]
-fn what_is_not_for_a_group_is_refused_whole_and_garbage_changes_nothing_but_counters() {
-    for seals in [false, true] {
-        let mut w = world(3, seals);
-        let mut envelope = match seals {
+fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
+    for encrypted in [false, true] {
+        let mut w = world(3, encrypted);
+        let mut envelope = match encrypted {
             true => Envelope::sealed("test", id(1), session(1)),
             false => Envelope::clear("test", id(1)),
         };
         let mut draft = Vec::new();
         envelope.begin(&mut draft);
-        [Said::Gossip(1), Said::Ping(1)].iter().for_each(|said| put_message(&mut draft, said));
+        [TestMessage::Gossip(1), TestMessage::Ping(1)].iter().for_each(|message| put_message(&mut draft, message));
         let bytes = envelope.close_group(draft);
-        hear(&mut w, 2, 1, &bytes);
+        deliver(&mut w, 2, 1, &bytes);
         assert_eq!((w.log(2).len(), refused(&mut w, 2)), (1, vec![("not for a group", 1)]));
-        let said = say(&mut w, 1);
-        for i in 0..said.len() {
-            let mut bad = said.clone();
+        let message = multicast(&mut w, 1);
+        for i in 0..message.len() {
+            let mut bad = message.clone();
             bad[i] ^= 0x10;
-            hear(&mut w, 2, 1, &bad);
-            hear(&mut w, 2, 1, &said[..i]);
+            deliver(&mut w, 2, 1, &bad);
+            deliver(&mut w, 2, 1, &message[..i]);
         }
-        assert_eq!((w.log(2).len(), refused(&mut w, 2).iter().map(|x| x.1).sum::<u64>()), (1, 1 + 2 * said.len() as u64));
+        assert_eq!((w.log(2).len(), refused(&mut w, 2).iter().map(|x| x.1).sum::<u64>()), (1, 1 + 2 * message.len() as u64));
         assert_eq!((w.node(2).deadline(), w.node(2).streams()), (None, 0));
     }
 }
 
 #[test]
-fn without_a_group_nothing_is_said_or_heard() {
+fn without_a_group_nothing_is_sent_or_received() {
     let mut w = World::new(2);
-    w.turn(1, |_, cx| cx.send_group(Said::Gossip(7)));
+    w.turn(1, |_, cx| cx.send_group(TestMessage::Gossip(7)));
     assert!(w.sent.is_empty());
-    let bytes = say(&mut world(3, false), 1);
-    hear(&mut w, 2, 1, &bytes);
+    let bytes = multicast(&mut world(3, false), 1);
+    deliver(&mut w, 2, 1, &bytes);
     assert_eq!((w.log(2).len(), w.node(2).group().is_none()), (1, true));
 }
 
 #[test]
-#[should_panic(expected = "said to a group")]
-fn what_asks_for_an_answer_is_not_said_to_a_group() {
-    World::new(1).turn(1, |_, cx| cx.send_group(Said::Ping(7)));
+#[should_panic(expected = "not allowed in a multicast group")]
+fn sending_a_request_to_a_group_panics() {
+    World::new(1).turn(1, |_, cx| cx.send_group(TestMessage::Ping(7)));
 }

@@ -1,9 +1,9 @@
 //! Integration tests of `bruit-node`.
 
+mod encryption;
 mod group;
-mod hostile;
 mod mismatches;
 mod packets;
-mod sealed;
+mod robustness;
 mod streams;
 mod world;

@@ -1,4 +1,4 @@
-//! The datagram lane: what one entry says to one peer is one packet.
+//! Datagrams: the messages of one call to one peer are coalesced into one packet.
 
 use crate::world::*;
 use bruit_node::{Direction, Tapped};
@@ -9,18 +9,18 @@ use std::time::Duration;
 #[test]
 fn a_ping_is_answered() {
     let mut w = World::new(2);
-    w.turn(1, |_, cx| cx.send(id(2), Said::Ping(7)));
+    w.turn(1, |_, cx| cx.send(id(2), TestMessage::Ping(7)));
     w.run(Duration::from_millis(5));
-    assert_eq!(w.log(1), ["start".to_string(), format!("{:?} says Pong(7)", id(2))]);
+    assert_eq!(w.log(1), ["start".to_string(), format!("{:?} sent Pong(7)", id(2))]);
     assert_eq!(w.sent.len(), 2);
 }
 
 #[test]
-fn an_entry_is_one_packet_to_each_peer_and_its_spare_room_is_offered() {
+fn one_call_sends_one_packet_per_peer_with_piggybacking() {
     let mut w = World::new(3);
     w.turn(1, |p, cx| {
         p.gossip = vec![1, 2, 3];
-        [2, 3, 2].iter().for_each(|j| cx.send(id(*j), Said::Ping(7)));
+        [2, 3, 2].iter().for_each(|j| cx.send(id(*j), TestMessage::Ping(7)));
     });
     let sizes: Vec<_> = w.sent.iter().map(|x| (x.1, x.2.len() - Envelope::HEADER)).collect();
     assert_eq!(sizes, [(at(2), 2 * 3 + 3 * 3), (at(3), 3)]);
@@ -29,16 +29,16 @@ fn an_entry_is_one_packet_to_each_peer_and_its_spare_room_is_offered() {
 #[test]
 fn several_messages_in_one_packet_are_answered_by_one_packet() {
     let mut w = World::new(2);
-    w.turn(1, |_, cx| (0..5).for_each(|n| cx.send(id(2), Said::Ping(n))));
+    w.turn(1, |_, cx| (0..5).for_each(|n| cx.send(id(2), TestMessage::Ping(n))));
     w.run(Duration::from_millis(5));
     assert_eq!(w.sent.len(), 2);
     assert_eq!(w.log(1).len(), 6);
 }
 
 #[test]
-fn what_does_not_fit_is_cut_into_packets_that_each_stand_alone() {
+fn overflow_is_split_into_independent_packets() {
     let mut w = World::new(2);
-    w.turn(1, |_, cx| (0..10).for_each(|n| cx.send(id(2), Said::Item(n, vec![0; 400]))));
+    w.turn(1, |_, cx| (0..10).for_each(|n| cx.send(id(2), TestMessage::Item(n, vec![0; 400]))));
     assert_eq!(w.sent.iter().map(|x| x.2.len() <= 1200).collect::<Vec<_>>(), [true; 5]);
     let last = w.due.keys().next_back().copied().unwrap();
     w.due.retain(|key, _| *key == last);
@@ -47,11 +47,11 @@ fn what_does_not_fit_is_cut_into_packets_that_each_stand_alone() {
 }
 
 #[test]
-fn a_message_beyond_the_limit_and_one_to_a_stranger_are_dropped_and_counted() {
+fn oversized_and_unroutable_messages_are_dropped_and_counted() {
     let mut w = World::new(2);
     w.turn(1, |_, cx| {
-        cx.send(id(2), Said::Item(1, vec![0; 1200]));
-        cx.send(PeerId(99), Said::Ping(1));
+        cx.send(id(2), TestMessage::Item(1, vec![0; 1200]));
+        cx.send(PeerId(99), TestMessage::Ping(1));
     });
     assert!(w.sent.is_empty());
     assert_eq!((w.node(1).counters().dropped().too_large, w.node(1).counters().dropped().unknown_peer), (1, 1));
@@ -63,75 +63,75 @@ fn a_contact_is_reached_by_address_alone() {
     w.turn(1, |_, cx| cx.know(id(2), None));
     let contact = w.node(1).contact(at(2));
     assert_eq!(w.node(1).contact(at(2)), contact);
-    w.turn(1, |_, cx| cx.send(contact, Said::Ping(7)));
+    w.turn(1, |_, cx| cx.send(contact, TestMessage::Ping(7)));
     w.run(Duration::from_millis(5));
-    assert_eq!(w.log(1)[1], format!("{:?} says Pong(7)", id(2)));
+    assert_eq!(w.log(1)[1], format!("{:?} sent Pong(7)", id(2)));
 }
 
 #[test]
-fn a_refused_size_makes_the_next_packets_smaller() {
+fn packet_too_large_reduces_the_limit() {
     let mut w = World::new(2);
     (0..9).for_each(|_| w.node(1).packet_too_large(at(2), 600));
-    w.turn(1, |_, cx| (0..10).for_each(|n| cx.send(id(2), Said::Item(n, vec![0; 300]))));
+    w.turn(1, |_, cx| (0..10).for_each(|n| cx.send(id(2), TestMessage::Item(n, vec![0; 300]))));
     assert!(w.sent.iter().all(|x| x.2.len() <= MIN_PACKET));
     assert_eq!(w.sent.len(), 10);
 }
 
 #[test]
-#[should_panic(expected = "said to oneself")]
-fn nothing_is_said_to_oneself() {
-    World::new(1).turn(1, |_, cx| cx.send(id(1), Said::Ping(1)));
+#[should_panic(expected = "addressed to the local node")]
+fn sending_to_self_panics() {
+    World::new(1).turn(1, |_, cx| cx.send(id(1), TestMessage::Ping(1)));
 }
 
 #[test]
 #[should_panic(expected = "in one turn")]
 fn a_turn_is_bounded() {
-    World::new(2).turn(1, |_, cx| (0..10_001).for_each(|n| cx.send(id(2), Said::Ping(n))));
+    World::new(2).turn(1, |_, cx| (0..10_001).for_each(|n| cx.send(id(2), TestMessage::Ping(n))));
 }
 
 #[test]
-fn a_pause_is_told_before_the_timers_that_fell_into_it() {
+fn pause_is_reported_before_overdue_timers() {
     let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(Clock::Chime, Duration::from_secs(1)));
+    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.now = Time(5_000_000 + 21_000_000);
     w.run(Duration::ZERO);
-    assert_eq!(w.log(1), ["start", "pause 20s", "chime"]);
+    assert_eq!(w.log(1), ["start", "pause 20s", "alarm"]);
 }
 
 #[test]
-fn a_pause_is_told_although_a_packet_is_read_first_and_moves_the_timer() {
+fn pause_is_reported_even_if_the_first_input_moves_the_timer() {
     let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(Clock::Chime, Duration::from_secs(1)));
+    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.now = Time(5_000_000 + 21_000_000);
-    w.turn(1, |_, cx| cx.set(Clock::Chime, Duration::from_secs(1)));
+    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.run(Duration::from_millis(10));
     assert_eq!(w.log(1), ["start", "pause 20s"]);
 }
 
 #[test]
-fn a_pause_is_told_before_what_is_read_first() {
+fn pause_is_reported_before_the_first_input() {
     let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(Clock::Chime, Duration::from_secs(1)));
+    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.now = Time(5_000_000 + 21_000_000);
     w.turn(1, |_, cx| cx.notify("read".into()));
     w.run(Duration::ZERO);
-    assert_eq!(w.log(1), ["start", "pause 20s", "event read", "chime"]);
+    assert_eq!(w.log(1), ["start", "pause 20s", "event read", "alarm"]);
 }
 
 #[test]
-fn a_second_pause_is_told_although_nothing_was_caught_up_with_between_them() {
+fn second_pause_is_reported_without_a_tick_in_between() {
     let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(Clock::Chime, Duration::from_secs(1)));
+    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.now = Time(5_000_000 + 21_000_000);
     w.turn(1, |_, cx| cx.notify("read".into()));
     w.now = w.now + Duration::from_secs(60);
     w.turn(1, |_, cx| cx.notify("read".into()));
     w.run(Duration::ZERO);
-    assert_eq!(w.log(1), ["start", "pause 20s", "event read", "pause 60s", "event read", "chime"]);
+    assert_eq!(w.log(1), ["start", "pause 20s", "event read", "pause 60s", "event read", "alarm"]);
 }
 
 #[test]
-fn what_is_persisted_is_told_and_events_come_out() {
+fn persist_completes_and_events_are_output() {
     let mut w = World::new(1);
     w.turn(1, |_, cx| {
         cx.persist(vec![(b"key".to_vec(), None)]);
@@ -142,26 +142,26 @@ fn what_is_persisted_is_told_and_events_come_out() {
 }
 
 #[test]
-fn an_idle_node_is_lean() {
-    let beyond = size_of::<bruit_node::Node<Parrot>>() - size_of::<Parrot>();
-    assert!(beyond <= 336, "{beyond} bytes");
+fn idle_node_is_small() {
+    let overhead = size_of::<bruit_node::Node<TestProtocol>>() - size_of::<TestProtocol>();
+    assert!(overhead <= 336, "{overhead} bytes");
 }
 
 #[test]
-fn nodes_at_rest_share_what_an_entry_needs() {
+fn nodes_can_share_scratch_buffers() {
     let mut w = World::new(2);
-    let scratch = w.node(1).take_back();
-    w.node(2).lend(scratch.unwrap_or_default());
-    w.turn(2, |_, cx| cx.send(id(1), Said::Ping(7)));
+    let scratch = w.node(1).take_scratch();
+    w.node(2).set_scratch(scratch.unwrap_or_default());
+    w.turn(2, |_, cx| cx.send(id(1), TestMessage::Ping(7)));
     w.run(Duration::from_millis(5));
     assert_eq!(w.log(2).len(), 2);
 }
 
 #[test]
-fn what_packets_say_is_kept_while_somebody_watches_and_not_otherwise() {
+fn packets_are_sampled_only_while_the_tap_is_enabled() {
     let mut w = World::new(2);
     let ping = |w: &mut World| {
-        w.turn(1, |_, cx| cx.send(id(2), Said::Ping(7)));
+        w.turn(1, |_, cx| cx.send(id(2), TestMessage::Ping(7)));
         w.run(Duration::from_millis(5));
     };
     ping(&mut w);
@@ -169,12 +169,12 @@ fn what_packets_say_is_kept_while_somebody_watches_and_not_otherwise() {
     let now = w.clock();
     w.node(1).tap(now, 1_000);
     ping(&mut w);
-    let kept: Vec<Tapped> = w.nodes[&1].tapped(0).cloned().collect();
-    let said: Vec<_> = kept.iter().map(|packet| (packet.direction, packet.peer, packet.address, packet.sealed)).collect();
-    assert_eq!(said, [(Direction::Out, id(2), at(2), false), (Direction::In, id(2), at(2), false)]);
-    assert_eq!(take_message(&mut Reader::new(&kept[0].body)), Ok(Some(Said::Ping(7))));
-    assert_eq!(take_message(&mut Reader::new(&kept[1].body)), Ok(Some(Said::Pong(7))));
-    assert_eq!((kept[0].number, kept[0].bytes), (1, w.sent[2].2.len()));
+    let sampled: Vec<Tapped> = w.nodes[&1].tapped(0).cloned().collect();
+    let summary: Vec<_> = sampled.iter().map(|packet| (packet.direction, packet.peer, packet.address, packet.sealed)).collect();
+    assert_eq!(summary, [(Direction::Out, id(2), at(2), false), (Direction::In, id(2), at(2), false)]);
+    assert_eq!(take_message(&mut Reader::new(&sampled[0].body)), Ok(Some(TestMessage::Ping(7))));
+    assert_eq!(take_message(&mut Reader::new(&sampled[1].body)), Ok(Some(TestMessage::Pong(7))));
+    assert_eq!((sampled[0].number, sampled[0].bytes), (1, w.sent[2].2.len()));
     let now = w.clock();
     w.node(1).tap(now, 0);
     assert_eq!(w.nodes[&1].tapped(0).count(), 0);

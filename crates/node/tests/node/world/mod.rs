@@ -1,9 +1,9 @@
-//! Nodes wired back to back in virtual time: what a driver does, without sockets.
+//! A minimal driver that connects nodes in virtual time, without sockets.
 
 #![allow(dead_code, unreachable_pub)]
 
-mod parrot;
-pub use parrot::*;
+mod test_protocol;
+pub use test_protocol::*;
 
 use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{Context, Nobody, PeerId, Record, StreamId, Tags, Time, Wall, Why};
@@ -30,7 +30,7 @@ pub fn settings(i: usize) -> Settings {
     Settings::new(id(i), 1).label("test")
 }
 
-/// Something that happens to node `.0`.
+/// A scheduled input for a node.
 pub enum Due {
     Packet { from: SocketAddr, bytes: Vec<u8> },
     Accept { conn: usize, from: SocketAddr },
@@ -42,35 +42,35 @@ pub enum Due {
     Stored(bruit_proto::Receipt),
 }
 
-/// A connection; side 0 dialled.
+/// A connection. Side 0 opened it.
 pub struct Conn {
     pub ends: [Option<(usize, StreamId)>; 2],
-    /// When the last chunk of each side is there.
+    /// When the last chunk that each side has sent arrives.
     pub busy: [Time; 2],
 }
 
 pub struct World {
-    pub nodes: BTreeMap<usize, Node<Parrot>>,
+    pub nodes: BTreeMap<usize, Node<TestProtocol>>,
     pub now: Time,
     pub conns: Vec<Conn>,
     pub due: BTreeMap<(Time, u64), (usize, Due)>,
     /// Every datagram that was sent: from, to, bytes.
     pub sent: Vec<(usize, SocketAddr, Vec<u8>)>,
-    /// Everything that was written to a connection: which, from which side, bytes.
+    /// Every write to a connection: connection index, side, bytes.
     pub written: Vec<(usize, usize, Vec<u8>)>,
-    /// Streams that a node was told to drop.
+    /// The streams for which a node emitted `Drop`.
     pub dropped: Vec<(usize, StreamId)>,
-    /// Bytes are cut into chunks of this size, each with credit of its own.
+    /// The size of the chunks that writes are split into. Each chunk returns its credit separately.
     pub chunk: usize,
-    /// How long after the one before it a chunk arrives.
+    /// The time between the arrivals of two chunks.
     pub pace: Duration,
-    /// Connections that nobody answers.
+    /// Whether connection attempts go unanswered.
     pub silent: bool,
     order: u64,
 }
 
 impl World {
-    /// Nodes `1..=n`, which know each other.
+    /// Creates nodes `1..=n`, which have each other's records.
     pub fn new(n: usize) -> World {
         let mut world = World {
             nodes: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl World {
             order: 0,
         };
         for i in 1..=n {
-            world.nodes.insert(i, Node::new(settings(i), Parrot::default(), Box::new(Nobody)));
+            world.nodes.insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(Nobody)));
             let now = world.clock();
             world.node(i).start(now);
             for j in (1..=n).filter(|j| *j != i) {
@@ -101,7 +101,7 @@ impl World {
         Now { mono: self.now, wall: Wall(self.now.0 / 1000) }
     }
 
-    pub fn node(&mut self, i: usize) -> &mut Node<Parrot> {
+    pub fn node(&mut self, i: usize) -> &mut Node<TestProtocol> {
         self.nodes.get_mut(&i).unwrap()
     }
 
@@ -109,47 +109,47 @@ impl World {
         &self.nodes[&i].protocol().log
     }
 
-    pub fn turn<R>(&mut self, i: usize, f: impl FnOnce(&mut Parrot, &mut Context<'_, Parrot>) -> R) -> R {
+    pub fn turn<R>(&mut self, i: usize, f: impl FnOnce(&mut TestProtocol, &mut Context<'_, TestProtocol>) -> R) -> R {
         let now = self.clock();
         let result = self.node(i).command(now, f);
         self.drain(i);
         result
     }
 
-    pub fn later(&mut self, after: Duration, i: usize, due: Due) {
+    pub fn schedule(&mut self, after: Duration, i: usize, due: Due) {
         self.order += 1;
         self.due.insert((self.now + after, self.order), (i, due));
     }
 
-    /// The connection and side that a stream of node `i` is on.
+    /// Returns the connection index and side of a stream of node `i`.
     pub fn side(&self, i: usize, stream: StreamId) -> Option<(usize, usize)> {
         let find = |c: &Conn| c.ends.iter().position(|e| *e == Some((i, stream)));
         self.conns.iter().enumerate().find_map(|(n, c)| Some((n, find(c)?)))
     }
 
-    /// Does what node `i` asks for.
+    /// Executes all outputs of node `i`.
     pub fn drain(&mut self, i: usize) {
         while let Some(output) = self.node(i).poll() {
             match output {
                 Output::Packet { to, bytes } => {
                     self.sent.push((i, to, bytes.clone()));
                     if let Some(j) = self.index(to) {
-                        self.later(DELAY, j, Due::Packet { from: at(i), bytes });
+                        self.schedule(DELAY, j, Due::Packet { from: at(i), bytes });
                     }
                 }
-                Output::Dial { stream, to } => self.dial(i, stream, to),
+                Output::Dial { stream, to } => self.connect(i, stream, to),
                 Output::Write { stream, bytes } => {
                     assert!(!bytes.is_empty());
                     if let Some((conn, side)) = self.side(i, stream) {
-                        bytes.chunks(self.chunk).for_each(|chunk| self.carry(conn, side, chunk));
+                        bytes.chunks(self.chunk).for_each(|chunk| self.transmit(conn, side, chunk));
                     }
                 }
                 Output::Shut { stream } => {
                     if let Some((conn, side)) = self.side(i, stream)
                         && let Some((j, _)) = self.conns[conn].ends[1 - side]
                     {
-                        let after = self.travel(conn, side);
-                        self.later(after, j, Due::Fin(conn));
+                        let after = self.next_delay(conn, side);
+                        self.schedule(after, j, Due::Fin(conn));
                     }
                 }
                 Output::Drop { stream } => {
@@ -157,12 +157,12 @@ impl World {
                     if let Some((conn, side)) = self.side(i, stream) {
                         self.conns[conn].ends[side] = None;
                         if let Some((j, _)) = self.conns[conn].ends[1 - side] {
-                            self.later(DELAY * 30, j, Due::Failed(conn, Why::Reset));
+                            self.schedule(DELAY * 30, j, Due::Failed(conn, Why::Reset));
                         }
                     }
                 }
                 Output::WriteAhead(_) => {}
-                Output::Persist { receipt, .. } => self.later(DELAY, i, Due::Stored(receipt)),
+                Output::Persist { receipt, .. } => self.schedule(DELAY, i, Due::Stored(receipt)),
                 Output::Event(event) => {
                     self.nodes.get_mut(&i).unwrap().command(Now { mono: self.now, wall: Wall(self.now.0 / 1000) }, |p, _| {
                         p.log.push(format!("event {event}"))
@@ -172,22 +172,22 @@ impl World {
         }
     }
 
-    /// Chunks stay in order.
-    fn travel(&mut self, conn: usize, side: usize) -> Duration {
+    /// Returns the delay of the next chunk from `side`, such that chunks arrive in order.
+    fn next_delay(&mut self, conn: usize, side: usize) -> Duration {
         let busy = &mut self.conns[conn].busy[side];
         *busy = (*busy).max(self.now + DELAY) + self.pace;
         busy.since(self.now)
     }
 
-    fn carry(&mut self, conn: usize, side: usize, chunk: &[u8]) {
+    fn transmit(&mut self, conn: usize, side: usize, chunk: &[u8]) {
         self.written.push((conn, side, chunk.to_vec()));
-        let after = self.travel(conn, side);
+        let after = self.next_delay(conn, side);
         let [mine, theirs] = [side, 1 - side].map(|s| self.conns[conn].ends[s]);
         if let Some((i, _)) = mine {
-            self.later(after, i, Due::Sent(conn, chunk.len()));
+            self.schedule(after, i, Due::Sent(conn, chunk.len()));
         }
         if let Some((j, _)) = theirs {
-            self.later(after, j, Due::Bytes(conn, chunk.to_vec()));
+            self.schedule(after, j, Due::Bytes(conn, chunk.to_vec()));
         }
     }
 
@@ -195,39 +195,59 @@ impl World {
         self.nodes.keys().copied().find(|j| at(*j) == to)
     }
 
-    fn dial(&mut self, i: usize, stream: StreamId, to: SocketAddr) {
+    fn connect(&mut self, i: usize, stream: StreamId, to: SocketAddr) {
         self.conns.push(Conn { ends: [Some((i, stream)), None], busy: [Time::ZERO; 2] });
         let conn = self.conns.len() - 1;
         match self.index(to) {
             _ if self.silent => {}
-            Some(j) => self.later(DELAY, j, Due::Accept { conn, from: at(i) }),
-            None => self.later(DELAY, i, Due::Failed(conn, Why::Refused)),
+            Some(j) => self.schedule(DELAY, j, Due::Accept { conn, from: at(i) }),
+            None => self.schedule(DELAY, i, Due::Failed(conn, Why::Refused)),
         }
     }
 
-    fn happen(&mut self, i: usize, due: Due) {
+    fn deliver(&mut self, i: usize, due: Due) {
         let now = self.clock();
         let end = |w: &World, conn: usize| w.conns[conn].ends.iter().flatten().find(|e| e.0 == i).map(|e| e.1);
         match due {
             Due::Packet { from, bytes } => self.node(i).receive(now, from, &bytes),
             Due::Accept { conn, from } => {
-                let Some((dialler, _)) = self.conns[conn].ends[0] else { return };
+                let Some((initiator, _)) = self.conns[conn].ends[0] else { return };
                 let accepted = self.node(i).stream_accepted(now, from).map(|stream| (i, stream));
                 self.conns[conn].ends[1] = accepted;
-                let news = if accepted.is_some() { Due::Opened(conn) } else { Due::Failed(conn, Why::Reset) };
-                self.later(DELAY, dialler, news);
+                let result = if accepted.is_some() { Due::Opened(conn) } else { Due::Failed(conn, Why::Reset) };
+                self.schedule(DELAY, initiator, result);
             }
             Due::Stored(receipt) => self.node(i).stored(now, receipt, Ok(())),
-            Due::Opened(conn) => end(self, conn).into_iter().for_each(|s| self.node(i).stream_opened(now, s)),
-            Due::Failed(conn, why) => end(self, conn).into_iter().for_each(|s| self.node(i).stream_failed(now, s, why)),
-            Due::Bytes(conn, bytes) => end(self, conn).into_iter().for_each(|s| self.node(i).stream_receive(now, s, &bytes)),
-            Due::Sent(conn, n) => end(self, conn).into_iter().for_each(|s| self.node(i).stream_sent(now, s, n)),
-            Due::Fin(conn) => end(self, conn).into_iter().for_each(|s| self.node(i).stream_ended(now, s)),
+            Due::Opened(conn) => {
+                if let Some(s) = end(self, conn) {
+                    self.node(i).stream_opened(now, s);
+                }
+            }
+            Due::Failed(conn, why) => {
+                if let Some(s) = end(self, conn) {
+                    self.node(i).stream_failed(now, s, why);
+                }
+            }
+            Due::Bytes(conn, bytes) => {
+                if let Some(s) = end(self, conn) {
+                    self.node(i).stream_receive(now, s, &bytes);
+                }
+            }
+            Due::Sent(conn, n) => {
+                if let Some(s) = end(self, conn) {
+                    self.node(i).stream_sent(now, s, n);
+                }
+            }
+            Due::Fin(conn) => {
+                if let Some(s) = end(self, conn) {
+                    self.node(i).stream_ended(now, s);
+                }
+            }
         }
         self.drain(i);
     }
 
-    /// Lets virtual time pass.
+    /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
@@ -241,7 +261,7 @@ impl World {
             match event {
                 Some(key) if key.0 <= next => {
                     let (i, due) = self.due.remove(&key).unwrap();
-                    self.happen(i, due);
+                    self.deliver(i, due);
                 }
                 _ => {
                     let i = timer.unwrap().1;

@@ -1,8 +1,8 @@
-//! Whatever comes from the network, and whatever a driver does in whatever order: nothing panics, everything is bounded
-//! and counted, every stream ends exactly once.
+//! Robustness: for any network input and any order of driver calls, nothing panics, all state is bounded, drops are counted, and
+//! every stream ends exactly once.
 
 use crate::world::*;
-use bruit_node::{MAX_HELD, MAX_INBOUND, MAX_REASONS, Node, Now, Output, SILENCE};
+use bruit_node::{INBOUND_IDLE_TIMEOUT, MAX_INBOUND, MAX_PARTIAL_BYTES, MAX_REASONS, Node, Now, Output};
 use bruit_proto::{Class, Nobody, PeerId, StreamId, Time, Wall, Why};
 use bruit_wire::{Envelope, put_message};
 use proptest::prelude::*;
@@ -13,13 +13,13 @@ fn now(micros: u64) -> Now {
     Now { mono: Time(micros), wall: Wall(0) }
 }
 
-fn lone() -> Node<Parrot> {
-    let mut node = Node::new(settings(1), Parrot::default(), Box::new(Nobody));
+fn started_node() -> Node<TestProtocol> {
+    let mut node = Node::new(settings(1), TestProtocol::default(), Box::new(Nobody));
     node.start(now(0));
     node
 }
 
-fn drain(node: &mut Node<Parrot>) -> Vec<Output<String>> {
+fn drain(node: &mut Node<TestProtocol>) -> Vec<Output<String>> {
     std::iter::from_fn(|| node.poll()).collect()
 }
 
@@ -27,7 +27,7 @@ fn envelope(me: PeerId) -> Envelope {
     Envelope::clear("test", me)
 }
 
-/// A packet to node 1 that verifies, whatever is in it.
+/// Returns a packet for node 1 with a valid envelope around any `body`.
 fn packet(body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     envelope(id(2)).begin(&mut bytes);
@@ -42,19 +42,19 @@ fn hello() -> Vec<u8> {
     bytes
 }
 
-fn frame(said: &[Said]) -> Vec<u8> {
+fn frame(messages: &[TestMessage]) -> Vec<u8> {
     let (mut body, mut bytes) = (Vec::new(), Vec::new());
-    said.iter().for_each(|s| put_message(&mut body, s));
+    messages.iter().for_each(|s| put_message(&mut body, s));
     envelope(id(2)).frame(&body, &mut bytes);
     bytes
 }
 
 #[test]
 fn a_flood_of_garbage_changes_nothing_but_counters() {
-    let mut node = lone();
-    let mut dice = bruit_proto::Rng::seeded(1);
+    let mut node = started_node();
+    let mut rng = bruit_proto::Rng::seeded(1);
     for i in 0..100_000 {
-        let bytes: Vec<u8> = (0..dice.below(60)).map(|_| dice.bits() as u8).collect();
+        let bytes: Vec<u8> = (0..rng.below(60)).map(|_| rng.bits() as u8).collect();
         node.receive(now(i), at(2), &bytes);
     }
     assert_eq!(node.counters().rejections(), 100_000);
@@ -64,13 +64,13 @@ fn a_flood_of_garbage_changes_nothing_but_counters() {
 }
 
 #[test]
-fn packets_of_another_cluster_another_receiver_and_of_myself_are_refused_by_name() {
-    let mut node = lone();
+fn misaddressed_packets_are_rejected_with_a_reason() {
+    let mut node = started_node();
     let mut send = |label: &str, from: PeerId, to: PeerId| {
         let envelope = Envelope::clear(label, from);
         let mut bytes = Vec::new();
         envelope.begin(&mut bytes);
-        put_message(&mut bytes, &Said::Ping(1));
+        put_message(&mut bytes, &TestMessage::Ping(1));
         envelope.seal(to, &mut bytes);
         node.receive(now(1), at(2), &bytes);
     };
@@ -84,28 +84,28 @@ fn packets_of_another_cluster_another_receiver_and_of_myself_are_refused_by_name
 }
 
 #[test]
-fn what_is_read_before_the_damage_counts_and_the_rest_does_not() {
-    let mut node = lone();
+fn messages_before_a_malformed_one_are_delivered() {
+    let mut node = started_node();
     let mut body = Vec::new();
-    put_message(&mut body, &Said::Ping(1));
+    put_message(&mut body, &TestMessage::Ping(1));
     body.push(0);
-    put_message(&mut body, &Said::Ping(2));
+    put_message(&mut body, &TestMessage::Ping(2));
     node.receive(now(1), at(2), &packet(&body));
     assert_eq!(drain(&mut node).len(), 1);
     assert_eq!(node.counters().rejected(), [("unknown message", 1)]);
 }
 
-/// A message of a part that is not here is skipped by its length, all over a packet; a conversation with it ends.
+/// A message of a disabled protocol is skipped by its length, anywhere in a packet. On a stream it ends the stream.
 #[test]
-fn what_is_not_known_is_skipped_and_counted() {
-    let mut node = lone();
+fn unknown_messages_are_skipped_and_counted() {
+    let mut node = started_node();
     let mut body = vec![0x82, 56, 1];
-    put_message(&mut body, &Said::Gossip(1));
+    put_message(&mut body, &TestMessage::Gossip(1));
     body.extend([0xC1, 1, 60]);
     body.extend([0; 64]);
-    put_message(&mut body, &Said::Gossip(2));
+    put_message(&mut body, &TestMessage::Gossip(2));
     node.receive(now(1), at(2), &packet(&body));
-    assert_eq!(node.protocol().log.len(), 3, "both were heard");
+    assert_eq!(node.protocol().log.len(), 3, "both known messages were delivered");
     assert_eq!((node.counters().rejections(), node.counters().dropped().unknown_message), (0, 2));
     let stream = node.stream_accepted(now(1), at(2)).unwrap();
     node.stream_receive(now(1), stream, &hello());
@@ -116,9 +116,9 @@ fn what_is_not_known_is_skipped_and_counted() {
 }
 
 #[test]
-fn a_stream_that_never_says_hello_or_never_ends_a_frame_is_late() {
-    for (start, drip) in [(vec![], b"bru".to_vec()), (hello(), frame(&[Said::Item(1, vec![0; 50_000])]))] {
-        let mut node = lone();
+fn stream_without_a_hello_or_a_complete_frame_times_out() {
+    for (start, drip) in [(vec![], b"bru".to_vec()), (hello(), frame(&[TestMessage::Item(1, vec![0; 50_000])]))] {
+        let mut node = started_node();
         let stream = node.stream_accepted(now(0), at(2)).unwrap();
         node.stream_receive(now(1), stream, &start);
         let mut drip = drip.iter();
@@ -129,32 +129,32 @@ fn a_stream_that_never_says_hello_or_never_ends_a_frame_is_late() {
             node.stream_receive(now(t), stream, &next);
             node.tick(now(t));
         }
-        assert!(t <= 1 + SILENCE.as_micros() as u64, "bytes that make no frame are silence");
-        assert_eq!(node.protocol().log, ["start"], "the protocol never heard of it");
+        assert!(t <= 1 + INBOUND_IDLE_TIMEOUT.as_micros() as u64, "an incomplete frame does not extend the deadline");
+        assert_eq!(node.protocol().log, ["start"], "the protocol never saw the stream");
     }
 }
 
 #[test]
-fn a_half_close_amid_a_frame_is_a_broken_stream() {
-    let frame = frame(&[Said::Ping(1), Said::Ping(2)]);
+fn half_close_within_a_frame_resets_the_stream() {
+    let frame = frame(&[TestMessage::Ping(1), TestMessage::Ping(2)]);
     for (sent, end) in [(frame.len(), None), (frame.len() - 1, None), (2 * frame.len() - 1, Some("1 Closed(Reset)"))] {
-        let mut node = lone();
+        let mut node = started_node();
         let stream = node.stream_accepted(now(0), at(2)).unwrap();
         node.stream_receive(now(0), stream, &hello());
         node.stream_receive(now(0), stream, &frame.repeat(2)[..sent]);
         node.stream_ended(now(1), stream);
         assert_eq!(node.protocol().log.get(1).map(String::as_str), end);
-        assert_eq!(node.streams(), usize::from(sent == frame.len()), "a whole frame leaves it half open");
+        assert_eq!(node.streams(), usize::from(sent == frame.len()), "after a complete frame the stream stays half open");
     }
 }
 
 #[test]
-fn a_stream_is_done_when_the_last_byte_was_taken_and_no_sooner() {
-    let mut node = lone();
+fn stream_is_done_only_after_its_last_byte_is_sent() {
+    let mut node = started_node();
     let contact = node.contact(at(2));
     let stream = node.command(now(0), |_, cx| {
         let stream = cx.open(contact, Class::Ask, Duration::from_secs(2));
-        cx.write(stream, Said::Ping(1)).unwrap();
+        cx.write(stream, TestMessage::Ping(1)).unwrap();
         cx.close(stream);
         stream
     });
@@ -168,8 +168,8 @@ fn a_stream_is_done_when_the_last_byte_was_taken_and_no_sooner() {
 }
 
 #[test]
-fn a_flood_of_connections_is_bounded_and_passes() {
-    let mut node = lone();
+fn connection_flood_is_bounded_and_times_out() {
+    let mut node = started_node();
     for i in 0..10_000 {
         if let Some(stream) = node.stream_accepted(now(i), at(2)) {
             node.stream_receive(now(i), stream, &hello());
@@ -183,26 +183,26 @@ fn a_flood_of_connections_is_bounded_and_passes() {
 }
 
 #[test]
-fn frames_that_never_end_are_bounded_together() {
-    let mut node = lone();
-    let part = &frame(&[Said::Item(1, vec![0; 200_000])])[..150_000];
-    let streams = MAX_HELD / part.len() + 20;
+fn incomplete_frames_are_bounded_across_streams() {
+    let mut node = started_node();
+    let part = &frame(&[TestMessage::Item(1, vec![0; 200_000])])[..150_000];
+    let streams = MAX_PARTIAL_BYTES / part.len() + 20;
     for i in 0..streams as u64 {
         let stream = node.stream_accepted(now(i), at(2)).unwrap();
         node.stream_receive(now(i), stream, &hello());
         node.stream_receive(now(i), stream, part);
     }
-    assert_eq!((node.streams(), node.counters().dropped().held_full), (MAX_HELD / part.len(), 20));
+    assert_eq!((node.streams(), node.counters().dropped().held_full), (MAX_PARTIAL_BYTES / part.len(), 20));
     node.tick(now(10_010_000));
     let stream = node.stream_accepted(now(10_010_000), at(2)).unwrap();
     node.stream_receive(now(10_010_000), stream, &hello());
     node.stream_receive(now(10_010_000), stream, part);
-    assert_eq!(node.streams(), 1, "what ended holds nothing any more");
+    assert_eq!(node.streams(), 1, "closed streams release their buffers");
 }
 
 #[test]
 fn reasons_are_bounded() {
-    let mut node = lone();
+    let mut node = started_node();
     let from = bruit_proto::Origin { peer: None, path: bruit_proto::Path::new(0, None) };
     for i in 0..1_000 {
         let why: &'static str = Box::leak(format!("reason {i}").into_boxed_str());
@@ -211,9 +211,9 @@ fn reasons_are_bounded() {
     assert_eq!((node.counters().rejected().len(), node.counters().rejections()), (MAX_REASONS, 1_000));
 }
 
-/// One thing that a driver, a peer or the user does; the number names a stream or a size.
+/// An action of a driver, a peer or the user. The numbers are stream ids and sizes.
 #[derive(Clone, Debug)]
-enum Deed {
+enum Action {
     Open(bool),
     Accept,
     Write(u64, usize),
@@ -222,7 +222,7 @@ enum Deed {
     Opened(u64),
     Hello(u64),
     Bytes(u64, Vec<u8>),
-    Say(u64, u8),
+    Message(u64, u8),
     Sent(u64, usize),
     Ended(u64),
     Failed(u64),
@@ -230,109 +230,114 @@ enum Deed {
     Packet(Vec<u8>),
 }
 
-fn deed() -> impl Strategy<Value = Deed> {
+fn action() -> impl Strategy<Value = Action> {
     let stream = 1..8_u64;
     let bytes = prop::collection::vec(any::<u8>(), 1..40);
     prop_oneof![
-        any::<bool>().prop_map(Deed::Open),
-        Just(Deed::Accept),
-        (stream.clone(), 0..70_000_usize).prop_map(|(s, n)| Deed::Write(s, n)),
-        stream.clone().prop_map(Deed::Wake),
-        stream.clone().prop_map(Deed::Close),
-        stream.clone().prop_map(Deed::Opened),
-        stream.clone().prop_map(Deed::Hello),
-        (stream.clone(), bytes.clone()).prop_map(|(s, b)| Deed::Bytes(s, b)),
-        (stream.clone(), any::<u8>()).prop_map(|(s, n)| Deed::Say(s, n)),
-        (stream.clone(), 0..100_000_usize).prop_map(|(s, n)| Deed::Sent(s, n)),
-        stream.clone().prop_map(Deed::Ended),
-        stream.prop_map(Deed::Failed),
-        (0..4_000_000_u32).prop_map(Deed::Wait),
-        bytes.prop_map(Deed::Packet),
+        any::<bool>().prop_map(Action::Open),
+        Just(Action::Accept),
+        (stream.clone(), 0..70_000_usize).prop_map(|(s, n)| Action::Write(s, n)),
+        stream.clone().prop_map(Action::Wake),
+        stream.clone().prop_map(Action::Close),
+        stream.clone().prop_map(Action::Opened),
+        stream.clone().prop_map(Action::Hello),
+        (stream.clone(), bytes.clone()).prop_map(|(s, b)| Action::Bytes(s, b)),
+        (stream.clone(), any::<u8>()).prop_map(|(s, n)| Action::Message(s, n)),
+        (stream.clone(), 0..100_000_usize).prop_map(|(s, n)| Action::Sent(s, n)),
+        stream.clone().prop_map(Action::Ended),
+        stream.prop_map(Action::Failed),
+        (0..4_000_000_u32).prop_map(Action::Wait),
+        bytes.prop_map(Action::Packet),
     ]
 }
 
-/// What is known about one stream from outside.
+/// The externally observed state of one stream.
 #[derive(Default)]
 struct Seen {
     connected: bool,
-    asked: bool,
+    requested: bool,
     opened: bool,
     shut: bool,
     dropped: bool,
     closed: usize,
 }
 
-/// Does deeds and holds what the node asks for against the rules of streams.
-struct Watch {
-    node: Node<Parrot>,
+/// Applies actions to a node and checks its outputs against the stream contract.
+struct Checker {
+    node: Node<TestProtocol>,
     t: u64,
     seen: BTreeMap<StreamId, Seen>,
 }
 
-impl Watch {
-    fn new() -> Watch {
-        Watch { node: lone(), t: 1, seen: BTreeMap::new() }
+impl Checker {
+    fn new() -> Checker {
+        Checker { node: started_node(), t: 1, seen: BTreeMap::new() }
     }
 
-    fn turn(&mut self, f: impl FnOnce(&mut Parrot, &mut bruit_proto::Context<'_, Parrot>)) {
+    fn turn(&mut self, f: impl FnOnce(&mut TestProtocol, &mut bruit_proto::Context<'_, TestProtocol>)) {
         self.node.command(now(self.t), f);
     }
 
-    fn act(&mut self, deed: &Deed) {
+    fn act(&mut self, action: &Action) {
         let (now, node) = (now(self.t), &mut self.node);
-        match deed {
-            Deed::Open(known) => {
+        match action {
+            Action::Open(known) => {
                 let to = if *known { node.contact(at(2)) } else { PeerId(9) };
                 let id = node.command(now, |_, cx| cx.open(to, Class::Bulk, Duration::from_secs(2)));
-                self.seen.entry(id).or_default().asked = true;
+                self.seen.entry(id).or_default().requested = true;
             }
-            Deed::Accept => {
+            Action::Accept => {
                 if let Some(id) = node.stream_accepted(now, at(2)) {
                     let seen = self.seen.entry(id).or_default();
                     (seen.connected, seen.opened) = (true, true);
                 }
             }
-            Deed::Write(s, n) => self.turn(|_, cx| _ = cx.write(StreamId(*s), Said::Item(1, vec![1; *n]))),
-            Deed::Wake(s) => self.turn(|_, cx| cx.wake(StreamId(*s))),
-            Deed::Close(s) => self.turn(|_, cx| cx.close(StreamId(*s))),
-            Deed::Opened(s) => {
-                // A driver answers only dials that it was asked for.
+            Action::Write(s, n) => self.turn(|_, cx| _ = cx.write(StreamId(*s), TestMessage::Item(1, vec![1; *n]))),
+            Action::Wake(s) => self.turn(|_, cx| cx.wake(StreamId(*s))),
+            Action::Close(s) => self.turn(|_, cx| cx.close(StreamId(*s))),
+            Action::Opened(s) => {
+                // A driver completes only connections that the node requested.
                 if let Some(seen) = self.seen.get_mut(&StreamId(*s)).filter(|s| s.connected) {
                     seen.opened = true;
                     node.stream_opened(now, StreamId(*s));
                 }
             }
-            Deed::Hello(s) => node.stream_receive(now, StreamId(*s), &hello()),
-            Deed::Bytes(s, bytes) => node.stream_receive(now, StreamId(*s), bytes),
-            Deed::Say(s, n) => {
-                let said = [Said::Ping(1), Said::Fetch(u64::from(*n)), Said::End, Said::Storm(u64::from(*n))];
-                node.stream_receive(now, StreamId(*s), &frame(&said[usize::from(n % 4)..][..1]));
+            Action::Hello(s) => node.stream_receive(now, StreamId(*s), &hello()),
+            Action::Bytes(s, bytes) => node.stream_receive(now, StreamId(*s), bytes),
+            Action::Message(s, n) => {
+                let messages = [
+                    TestMessage::Ping(1),
+                    TestMessage::Fetch(u64::from(*n)),
+                    TestMessage::End,
+                    TestMessage::Storm(u64::from(*n)),
+                ];
+                node.stream_receive(now, StreamId(*s), &frame(&messages[usize::from(n % 4)..][..1]));
             }
-            Deed::Sent(s, n) => node.stream_sent(now, StreamId(*s), *n),
-            Deed::Ended(s) => node.stream_ended(now, StreamId(*s)),
-            Deed::Failed(s) => node.stream_failed(now, StreamId(*s), Why::Reset),
-            Deed::Wait(micros) => self.t += u64::from(*micros),
-            Deed::Packet(body) => node.receive(now, at(2), &packet(body)),
+            Action::Sent(s, n) => node.stream_sent(now, StreamId(*s), *n),
+            Action::Ended(s) => node.stream_ended(now, StreamId(*s)),
+            Action::Failed(s) => node.stream_failed(now, StreamId(*s), Why::Reset),
+            Action::Wait(micros) => self.t += u64::from(*micros),
+            Action::Packet(body) => node.receive(now, at(2), &packet(body)),
         }
-        self.look();
+        self.check_outputs();
         while let Some((due, _)) = self.node.deadline().filter(|d| d.0 <= Time(self.t)) {
             self.t = self.t.max(due.0);
             self.node.tick(self::now(self.t));
-            self.look();
+            self.check_outputs();
         }
     }
 
-    fn look(&mut self) {
+    fn check_outputs(&mut self) {
         for output in drain(&mut self.node) {
             match output {
                 Output::Dial { stream, .. } => self.seen.entry(stream).or_default().connected = true,
                 Output::Write { stream, .. } => {
                     let seen = &self.seen[&stream];
-                    assert!(seen.opened && !seen.shut && !seen.dropped, "a write out of place");
+                    assert!(seen.opened && !seen.shut && !seen.dropped, "write on a stream that is not open");
                 }
                 Output::Shut { stream } => {
                     let seen = self.seen.get_mut(&stream).unwrap();
-                    assert!(seen.opened && !seen.shut && !seen.dropped, "a shut out of place");
+                    assert!(seen.opened && !seen.shut && !seen.dropped, "half-close on a stream that is not open");
                     seen.shut = true;
                 }
                 Output::Drop { stream } => {
@@ -349,29 +354,29 @@ impl Watch {
             let name = format!("{} ", id.0);
             let log = &self.node.protocol().log;
             seen.closed = log.iter().filter(|l| l.starts_with(&name)).filter(closed).count();
-            assert!(seen.closed <= 1, "told of an end twice");
+            assert!(seen.closed <= 1, "close reported twice");
             let last = log.iter().rfind(|l| l.starts_with(&name));
-            assert!(seen.closed == 0 || last.is_some_and(|l| l.contains("Closed")), "told of something after the end");
+            assert!(seen.closed == 0 || last.is_some_and(|l| l.contains("Closed")), "event reported after the close");
         }
     }
 }
 
 proptest! {
     #[test]
-    fn every_stream_ends_exactly_once_whatever_happens(deeds in prop::collection::vec(deed(), 1..80)) {
-        let mut watch = Watch::new();
-        deeds.iter().for_each(|deed| watch.act(deed));
-        watch.act(&Deed::Wait(20_000_000));
-        prop_assert_eq!(watch.node.streams(), 0);
-        for seen in watch.seen.values() {
+    fn every_stream_ends_exactly_once_whatever_happens(actions in prop::collection::vec(action(), 1..80)) {
+        let mut checker = Checker::new();
+        actions.iter().for_each(|action| checker.act(action));
+        checker.act(&Action::Wait(20_000_000));
+        prop_assert_eq!(checker.node.streams(), 0);
+        for seen in checker.seen.values() {
             prop_assert!(seen.dropped == seen.connected, "a connection is dropped once");
-            prop_assert!(!seen.asked || seen.closed == 1, "an open ends once");
+            prop_assert!(!seen.requested || seen.closed == 1, "every opened stream closes once");
         }
     }
 
     #[test]
     fn a_valid_envelope_around_garbage_never_panics(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 1..20)) {
-        let mut node = lone();
+        let mut node = started_node();
         let stream = node.stream_accepted(now(1), at(2)).unwrap();
         node.stream_receive(now(1), stream, &hello());
         for body in bodies.iter().filter(|b| !b.is_empty()) {

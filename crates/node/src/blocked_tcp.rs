@@ -3,33 +3,33 @@
 use bruit_proto::{PeerId, Time};
 use std::time::Duration;
 
-/// A dial that times out sooner than this may only have met congestion: TCP repeats a SYN after one and three seconds.
+/// An attempt that times out sooner than this may only have met congestion: TCP repeats a SYN after one and three seconds.
 pub(crate) const CONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Failed dials in a row, each to a peer that proved to be running, that establish the fault.
-const DIALS: u32 = 3;
-/// The failures must span this long, which those to a restarting peer do not.
-const LASTING: Duration = Duration::from_secs(10);
-/// A datagram proves that the peer was running only if it arrives this soon after the dial failed.
-const PROOF_WITHIN: Duration = Duration::from_secs(5);
-/// Evidence expires, because a node that needs no stream never learns that dials work again.
-const LIFETIME: Duration = Duration::from_secs(60);
-/// Peers kept in each list.
+/// The number of consecutive failed connection attempts, each to a peer that proved to be running, that establish the fault.
+const MIN_FAILURES: u32 = 3;
+/// The failures must span at least this time, which rules out a peer that is merely restarting.
+const MIN_DURATION: Duration = Duration::from_secs(10);
+/// A datagram proves that the peer was running only if it arrives this soon after the attempt failed.
+const PROOF_WINDOW: Duration = Duration::from_secs(5);
+/// Evidence expires after this time, because a node that needs no stream never detects that TCP works again.
+const EVIDENCE_LIFETIME: Duration = Duration::from_secs(60);
+/// The maximum number of peers in each list.
 const MAX_PEERS: usize = 8;
 
-/// The dials that have failed since the last one succeeded.
+/// The connection attempts that have failed since the last successful one.
 #[derive(Debug, Default)]
-pub(crate) struct BlockedDials {
+pub(crate) struct BlockedTcp {
     /// Peers that may simply be down.
     unconfirmed: Vec<(PeerId, Time)>,
-    /// Peers that sent a datagram after the dial to them had failed.
+    /// Peers that sent a datagram after a connection attempt to them had failed.
     peers: Vec<PeerId>,
     confirmed: u32,
     first: Time,
     last: Time,
 }
 
-impl BlockedDials {
-    pub(crate) fn on_dial_failed(&mut self, now: Time, peer: PeerId) {
+impl BlockedTcp {
+    pub(crate) fn on_connect_failed(&mut self, now: Time, peer: PeerId) {
         self.unconfirmed.retain(|(other, _)| *other != peer);
         self.unconfirmed.insert(0, (peer, now));
         self.unconfirmed.truncate(MAX_PEERS);
@@ -37,10 +37,10 @@ impl BlockedDials {
 
     pub(crate) fn on_datagram(&mut self, now: Time, peer: PeerId) {
         let Some(i) = self.unconfirmed.iter().position(|(other, _)| *other == peer) else { return };
-        if now.since(self.unconfirmed.remove(i).1) > PROOF_WITHIN {
+        if now.since(self.unconfirmed.remove(i).1) > PROOF_WINDOW {
             return;
         }
-        if self.confirmed == 0 || now.since(self.last) > LIFETIME {
+        if self.confirmed == 0 || now.since(self.last) > EVIDENCE_LIFETIME {
             self.peers.clear();
             (self.confirmed, self.first) = (0, now);
         }
@@ -50,7 +50,7 @@ impl BlockedDials {
         }
     }
 
-    /// The peer has restarted or moved, so earlier failures say nothing about it.
+    /// Discards the failures of a peer that has restarted or moved.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.unconfirmed.retain(|(other, _)| *other != peer);
         self.peers.retain(|other| *other != peer);
@@ -59,10 +59,12 @@ impl BlockedDials {
         }
     }
 
-    /// The running peers that cannot be dialled. Empty unless the fault is established.
+    /// Returns the running peers that cannot be reached over TCP. Empty unless the fault is established.
     pub(crate) fn peers(&self, now: Time) -> &[PeerId] {
-        let holds = self.confirmed >= DIALS && self.last.since(self.first) >= LASTING && now.since(self.last) <= LIFETIME;
-        if holds { &self.peers } else { &[] }
+        let is_established = self.confirmed >= MIN_FAILURES
+            && self.last.since(self.first) >= MIN_DURATION
+            && now.since(self.last) <= EVIDENCE_LIFETIME;
+        if is_established { &self.peers } else { &[] }
     }
 }
 
@@ -76,12 +78,12 @@ mod tests {
         Time(second * 1_000_000)
     }
 
-    /// Each dial fails at the first time of its pair, and a datagram arrives at the second.
-    fn after(dials: &[(u64, u64)]) -> BlockedDials {
-        let mut blocked = BlockedDials::default();
-        for (failed, heard) in dials {
-            blocked.on_dial_failed(at(*failed), PEER);
-            blocked.on_datagram(at(*heard), PEER);
+    /// Each connection attempt fails at the first time of its pair, and a datagram arrives at the second.
+    fn after(attempts: &[(u64, u64)]) -> BlockedTcp {
+        let mut blocked = BlockedTcp::default();
+        for (failed, received) in attempts {
+            blocked.on_connect_failed(at(*failed), PEER);
+            blocked.on_datagram(at(*received), PEER);
         }
         blocked
     }
