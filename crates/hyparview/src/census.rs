@@ -1,65 +1,66 @@
 use bruit_proto::{PeerId, Time, mix};
 
-/// How many of the lowest hashes are kept: 64 bytes, for an error of 1 / sqrt(16 - 2) = 27 %, and none up to 16 nodes.
-pub(crate) const LOWEST: usize = 16;
+/// The number of lowest hashes kept. They take 64 bytes, for a relative error of 1 / sqrt(16 - 2) = 27 %, and
+/// none up to 16 nodes.
+pub(crate) const MAX_HASHES: usize = 16;
 
-/// How many nodes there are, and whether two of them are in one island.
+/// A k-minimum-values sketch that estimates the cluster size and identifies an island (a connected part of the overlay).
 ///
-/// Each node's hash is a number of 32 bits, and all keep the lowest of all: of n evenly spread numbers the k-th lowest is at k / n
-/// of their range (Bar-Yossef et al. 2002, "Counting distinct elements in a data stream"). What neighbours tell each other is
-/// united, so all of an island soon have the same numbers, and two islands have others. Nobody can be taken out of such a list, so
-/// a new census begins now and then, with other hashes.
+/// Each node has a 32-bit hash, and every node keeps the lowest hashes that it has seen. Among n uniform values, the k-th lowest
+/// is at about k / n of the range (Bar-Yossef et al. 2002, "Counting distinct elements in a data stream"). Neighbours merge their
+/// sketches, so the nodes of one island converge on the same hashes and separate islands differ. Nodes cannot be removed from the
+/// sketch, so a new epoch with new hashes begins periodically.
 #[derive(Debug)]
 pub(crate) struct Census {
     pub(crate) epoch: u32,
-    /// In order, each once.
+    /// The lowest hashes, sorted and distinct.
     lowest: Vec<u32>,
     digest: u32,
-    /// When it began here.
+    /// When the current epoch began on the local node.
     pub(crate) since: Time,
-    /// When it changed last.
+    /// When the hashes last changed.
     pub(crate) changed: Time,
-    /// What the census before this came to.
-    before: u32,
+    /// The estimate of the previous epoch.
+    previous: u32,
 }
 
-/// Whether one number of a census comes after another; numbers go round.
+/// Returns whether epoch `one` is later than `other`, allowing for wraparound.
 pub(crate) fn is_after(one: u32, other: u32) -> bool {
     (1..1 << 31).contains(&one.wrapping_sub(other))
 }
 
 impl Census {
     pub(crate) fn new(me: PeerId) -> Census {
-        let mut census = Census { epoch: 0, lowest: Vec::new(), digest: 0, since: Time::ZERO, changed: Time::ZERO, before: 1 };
+        let mut census = Census { epoch: 0, lowest: Vec::new(), digest: 0, since: Time::ZERO, changed: Time::ZERO, previous: 1 };
         census.begin(Time::ZERO, me, 0);
-        census.before = 1;
+        census.previous = 1;
         census
     }
 
-    /// Begins the census of this number with oneself alone.
+    /// Starts `epoch` with only the local node's hash.
     pub(crate) fn begin(&mut self, now: Time, me: PeerId, epoch: u32) {
-        self.before = self.estimate();
+        self.previous = self.estimate();
         (self.epoch, self.since) = (epoch, now);
         self.lowest.clear();
-        self.unite(now, &[(mix(me.0 ^ mix(u64::from(epoch))) >> 32) as u32]);
+        self.merge(now, &[(mix(me.0 ^ mix(u64::from(epoch))) >> 32) as u32]);
     }
 
-    /// Adds what another has; whether most of the numbers are others now.
-    pub(crate) fn unite(&mut self, now: Time, others: &[u32]) -> bool {
-        let before = self.lowest.clone();
+    /// Merges another node's hashes. Returns whether more than half of the previous ones were displaced.
+    pub(crate) fn merge(&mut self, now: Time, others: &[u32]) -> bool {
+        let previous = self.lowest.clone();
         for hash in others {
             if let Err(at) = self.lowest.binary_search(hash) {
                 self.lowest.insert(at, *hash);
-                self.lowest.truncate(LOWEST);
+                self.lowest.truncate(MAX_HASHES);
             }
         }
-        if self.lowest == before {
+        if self.lowest == previous {
             return false;
         }
         self.changed = now;
         let sum = self.lowest.iter().fold(mix(u64::from(self.epoch)), |sum, hash| mix(sum ^ u64::from(*hash)));
         self.digest = sum as u32;
-        before.iter().filter(|hash| self.lowest.contains(hash)).count() * 2 < before.len()
+        previous.iter().filter(|hash| self.lowest.contains(hash)).count() * 2 < previous.len()
     }
 
     pub(crate) fn lowest(&self) -> &[u32] {
@@ -70,15 +71,16 @@ impl Census {
         self.digest
     }
 
-    /// How many nodes there are, this one included. While a census is young, the last one knows better.
+    /// Returns the estimated number of nodes, including the local one. A new epoch undercounts at first, so the previous
+    /// estimate is a lower bound.
     pub(crate) fn size(&self) -> u32 {
-        self.estimate().max(self.before)
+        self.estimate().max(self.previous)
     }
 
     fn estimate(&self) -> u32 {
-        match self.lowest.get(LOWEST - 1) {
+        match self.lowest.get(MAX_HASHES - 1) {
             None => self.lowest.len() as u32,
-            Some(last) => ((((LOWEST as u64 - 1) << 32) / u64::from(*last).max(1)) as u32).max(LOWEST as u32),
+            Some(last) => ((((MAX_HASHES as u64 - 1) << 32) / u64::from(*last).max(1)) as u32).max(MAX_HASHES as u32),
         }
     }
 }
@@ -93,13 +95,13 @@ mod tests {
         for id in 2..=n {
             let mut one = Census::new(PeerId(id));
             one.begin(Time::ZERO, PeerId(id), epoch);
-            all.unite(Time::ZERO, one.lowest());
+            all.merge(Time::ZERO, one.lowest());
         }
         all.size()
     }
 
     #[test]
-    fn few_are_counted_and_many_are_estimated() {
+    fn small_clusters_are_exact_and_large_ones_estimated() {
         assert!((1..16).all(|n| count(n, 7) == n as u32));
         let seen: Vec<f64> = (0..200).map(|epoch| f64::from(count(3_000, epoch)) / 3_000.0).collect();
         let mean = seen.iter().sum::<f64>() / 200.0;
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_a_census_go_round() {
+    fn epochs_wrap_around() {
         assert!(is_after(1, 0) && is_after(0, u32::MAX) && !is_after(0, 0) && !is_after(0, 1));
     }
 }

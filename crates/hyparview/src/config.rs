@@ -1,59 +1,69 @@
 use bruit_kit::Invalid;
 use std::time::Duration;
 
-/// The settings of a partial view. Nodes of one cluster may differ in any.
+/// HyParView settings. The nodes of one cluster may use different values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The most neighbours: the active view, "fanout + 1". 5 as in the paper, which is enough for 10,000 nodes.
+    /// The size of the active view, "fanout + 1". Default: 5, as in the paper, which is enough for 10,000 nodes.
     pub active: usize,
-    /// The most others that are known: the passive view. 100, where the paper has 30: whoever knows dead nodes alone is lost, which
-    /// is 0.95^105 = 0.5 % of the nodes when 95 % fail at once, and with 30 it is 17 %.
+    /// The size of the passive view. Default: 100; the paper uses 30.
+    ///
+    /// A node whose views contain only dead nodes is cut off. When 95 % of the nodes fail at once, that affects
+    /// 0.95^105 = 0.5 % of the nodes, compared with 17 % for a size of 30.
     pub passive: usize,
-    /// Hops of a shuffle, and of a join until it finds a neighbour: the paper's ARWL. Among n nodes a join makes log2 n if that is
-    /// more.
+    /// The length in hops of the random walk of a shuffle or a join (the paper's ARWL). In a cluster of n nodes a join uses
+    /// log2 n hops if that is more. Default: 6.
     pub walk: u8,
-    /// How many of them are left where a joiner is put in reserve: the paper's PRWL.
+    /// The number of remaining hops at which a joiner is added to the passive view (the paper's PRWL). Default: 3.
     pub walk_passive: u8,
-    /// Neighbours that a shuffle names: the paper's ka.
+    /// The number of active view entries in a shuffle (the paper's ka). Default: 3.
     pub shuffle_active: usize,
-    /// Others that a shuffle names: the paper's kp.
+    /// The number of passive view entries in a shuffle (the paper's kp). Default: 4.
     pub shuffle_passive: usize,
-    /// Time between two shuffles of a node.
+    /// The interval between a node's shuffles. Default: 30 s.
     pub shuffle_every: Duration,
-    /// A beat: a neighbour that was silent for so long is pinged.
+    /// The tick interval. A neighbour that has sent nothing for this long is pinged. Default: 1 s.
     pub every: Duration,
-    /// So many pings without an answer, and it is given up: 6, which with a fifth of all packets lost are lost one after another,
-    /// or their answers, once in 460 times.
+    /// The number of consecutive unanswered pings after which a neighbour has failed. Default: 6. With 20 % packet loss, six
+    /// pings or their acks are lost in a row once in 460 times.
     pub pings: u32,
-    /// How long an answer may take, of whoever was pinged or asked to be a neighbour.
+    /// The timeout for the reply to a ping or a neighbour request. Default: 500 ms.
     pub answer: Duration,
 }
 
 impl Config {
-    /// The largest active view: the degree has five bits in a ping.
+    /// The maximum size of the active view. A ping carries the size in five bits.
     pub const MAX_ACTIVE: usize = 16;
-    /// The longest walk.
+    /// The maximum length of a random walk, in hops.
     pub const MAX_WALK: u8 = 32;
-    /// The largest passive view.
+    /// The maximum size of the passive view.
     pub const MAX_PASSIVE: usize = 1000;
 
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Describes the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
-        let named = self.shuffle_active + self.shuffle_passive;
-        Invalid::unless((2..=Config::MAX_ACTIVE).contains(&self.active), "a node has from 2 to 16 neighbours")?;
-        Invalid::unless((2..=Config::MAX_PASSIVE).contains(&self.passive), "from 2 to 1,000 nodes are in reserve")?;
-        Invalid::unless((1..=Config::MAX_WALK).contains(&self.walk), "a walk has from 1 to 32 hops")?;
-        Invalid::unless(self.walk_passive < self.walk, "a joiner is put in reserve on its way")?;
-        Invalid::unless(named < crate::message::MAX_CARDS, "a shuffle names at most 15 others")?;
-        Invalid::unless(!self.shuffle_every.is_zero() && !self.every.is_zero(), "shuffles and beats must be apart")?;
-        Invalid::unless((2..=100).contains(&self.pings), "a neighbour is given up after 2 to 100 pings")?;
-        Invalid::unless(!self.answer.is_zero(), "an answer takes some time")
+        let shuffle_size = self.shuffle_active + self.shuffle_passive;
+        Invalid::unless((2..=Config::MAX_ACTIVE).contains(&self.active), "the active view size must be between 2 and 16")?;
+        Invalid::unless((2..=Config::MAX_PASSIVE).contains(&self.passive), "the passive view size must be between 2 and 1,000")?;
+        Invalid::unless((1..=Config::MAX_WALK).contains(&self.walk), "the walk length must be between 1 and 32 hops")?;
+        Invalid::unless(self.walk_passive < self.walk, "the passive walk length must be less than the walk length")?;
+        Invalid::unless(
+            shuffle_size < crate::message::MAX_DESCRIPTORS,
+            "a shuffle must contain at most 15 active and passive entries",
+        )?;
+        Invalid::unless(
+            !self.shuffle_every.is_zero() && !self.every.is_zero(),
+            "the shuffle and tick intervals must not be zero",
+        )?;
+        Invalid::unless((2..=100).contains(&self.pings), "the limit of unanswered pings must be between 2 and 100")?;
+        Invalid::unless(!self.answer.is_zero(), "the reply timeout must not be zero")
     }
 }
 
 impl Default for Config {
-    /// For a network of any latency up to half a second.
+    /// Returns settings for networks with a latency of up to half a second.
     fn default() -> Self {
         Config {
             active: 5,

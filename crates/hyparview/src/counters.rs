@@ -1,18 +1,18 @@
-/// What a node counted since it started.
+/// HyParView counters, cumulative since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Neighbours won.
+    /// Neighbours added to the active view.
     pub linked: u64,
-    /// Neighbours given up because they were silent.
+    /// Neighbours removed because they did not respond.
     pub failed: u64,
-    /// Neighbours that had to make room for somebody else.
+    /// Neighbours evicted to make room for another node.
     pub displaced: u64,
-    /// Nodes asked to be neighbours.
+    /// Join and neighbour requests sent.
     pub asked: u64,
-    /// Of these, those that refused.
+    /// Requests that were refused.
     pub refused: u64,
-    /// Joins, walks and shuffles of others that were more than a beat allows.
+    /// Incoming joins and random walks dropped because they exceeded the per-tick limit.
     pub dropped: u64,
-    /// Times that a node of another island was found.
+    /// Link swaps started with a node of another island.
     pub islands: u64,
 }

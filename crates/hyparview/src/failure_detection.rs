@@ -1,87 +1,89 @@
-//! Finding out who has failed, and whether there are others outside.
+//! Detection of failed neighbours, and of islands: parts of the overlay that are disconnected from each other.
 
-use crate::active_view::{CROSSINGS, Neighbour};
+use crate::active_view::{INITIAL_SWAPS, Neighbour};
 use crate::census::is_after;
 use crate::message::{Mark, Message};
 use crate::{Cx, Event, HyParView, Timer};
 use bruit_proto::{Origin, PeerId, Time, mutant};
 
-/// Somebody outside the view who was pinged.
+/// An unanswered ping to a node outside the active view.
 #[derive(Debug)]
-pub(crate) struct Probed {
-    /// A contact, maybe.
+pub(crate) struct OutsideProbe {
+    /// The pinged node. May be a contact id.
     id: PeerId,
-    /// Whether its user waits to hear of it.
-    joins: bool,
+    /// Whether the ping serves a join, so that its ack is reported as [`Event::Joined`].
+    is_join: bool,
 }
 
-/// Beats from one look outside to the next.
-const LOOK: u32 = 10;
-/// Beats after which a count that has not changed is one: news goes a hop in each, and 100,000 nodes are eight hops apart.
-const SETTLED: u32 = 10;
-/// The shortest census, in beats, when somebody outside has reason for another.
-const SHORTEST: u32 = 30;
-/// The shortest, when a neighbour begins another.
-const AT_ONCE: u32 = 5;
-/// The longest, in beats; then each node begins another with a chance of one in [`LOTS`] a beat.
-const LONGEST: u32 = 240;
-const LOTS: u32 = 60;
+/// The number of ticks between two probes of nodes outside the active view.
+const OUTSIDE_PROBE_TICKS: u32 = 10;
+/// The number of ticks without change after which a census is settled. Hashes travel one hop per tick, and an overlay of 100,000
+/// nodes is eight hops across.
+const SETTLED_TICKS: u32 = 10;
+/// The minimum age of an epoch, in ticks, before a node outside the active view can trigger a new one.
+const MIN_EPOCH_TICKS_OUTSIDE: u32 = 30;
+/// The minimum age of an epoch, in ticks, before a neighbour's newer epoch is adopted.
+const MIN_EPOCH_TICKS_NEIGHBOUR: u32 = 5;
+/// The age of an epoch, in ticks, from which each node starts a new one with a probability of 1 / [`NEW_EPOCH_ODDS`] per tick.
+const MAX_EPOCH_TICKS: u32 = 240;
+const NEW_EPOCH_ODDS: u32 = 60;
 
 impl HyParView {
-    /// What is said with a ping or an ack to somebody who is a neighbour, or is not.
+    /// Returns the local status for a ping or ack. `linked` is whether the receiver is a neighbour.
     pub(crate) fn mark(&self, now: Time, linked: bool) -> Mark {
-        let settled = now.since(self.census.changed) >= self.config.every * SETTLED;
+        let settled = now.since(self.census.changed) >= self.config.every * SETTLED_TICKS;
         Mark { epoch: self.census.epoch, digest: self.census.digest(), links: self.links.len() as u8, settled, linked }
     }
 
-    pub(crate) fn on_beat(&mut self, cx: Cx<'_, '_>) {
+    pub(crate) fn on_tick(&mut self, cx: Cx<'_, '_>) {
         let (every, now) = (self.config.every, cx.now);
         cx.set(Timer::Beat, every);
-        self.spent = crate::Spent::default();
-        self.ping(cx, |link| link.pings == 0 && now.since(link.heard) >= every);
+        self.usage = crate::TickUsage::default();
+        self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= every);
         self.announce_address(cx);
         self.refill(cx);
-        self.looks += 1;
-        if self.looks.is_multiple_of(LOOK) {
-            self.look_outside(cx);
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(OUTSIDE_PROBE_TICKS) {
+            self.probe_outside(cx);
         }
-        if now.since(self.census.since) >= every * LONGEST && cx.rng.below(LOTS) == 0 {
+        if now.since(self.census.since) >= every * MAX_EPOCH_TICKS && cx.rng.below(NEW_EPOCH_ODDS) == 0 {
             self.begin_census(cx, self.census.epoch.wrapping_add(1));
         }
     }
 
-    /// Pings some neighbours.
+    /// Pings the neighbours that match `which`.
     fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
         let (mark, due) = (self.mark(cx.now, true), cx.now + self.config.answer);
         for link in self.links.iter_mut().filter(|link| which(link)) {
             (link.pings, link.due) = (link.pings + 1, due);
-            cx.send(link.card.id(), Message::Ping(mark));
+            cx.send(link.descriptor.id(), Message::Ping(mark));
         }
-        self.wait(cx);
+        self.schedule_timeout(cx);
     }
 
-    /// Whoever owes an answer is pinged again, and given up in the end.
+    /// Pings again the neighbours whose ping has timed out, and fails those that have reached the limit.
     pub(crate) fn ping_again(&mut self, cx: Cx<'_, '_>) {
-        let (now, most) = (cx.now, self.config.pings);
+        let (now, max) = (cx.now, self.config.pings);
         let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
-        let failed = self.links.iter().filter(|link| late(link) && link.pings >= most).map(|link| link.card.id());
+        let failed = self.links.iter().filter(|link| late(link) && link.pings >= max).map(|link| link.descriptor.id());
         failed.collect::<Vec<PeerId>>().into_iter().for_each(|peer| self.fail(cx, peer));
         self.ping(cx, late);
     }
 
-    /// Somebody has to be refused because all places are taken: it is made sure that they are, once in a beat.
-    pub(crate) fn make_sure(&mut self, cx: Cx<'_, '_>) {
-        if !std::mem::replace(&mut self.spent.sure, true) {
+    /// Pings the idle neighbours when a request is refused for lack of space, to verify that they are alive. Runs at most
+    /// once per tick.
+    pub(crate) fn verify_neighbours(&mut self, cx: Cx<'_, '_>) {
+        if !std::mem::replace(&mut self.usage.verified, true) {
             let (now, recent) = (cx.now, self.config.answer);
-            self.ping(cx, |link| link.pings == 0 && now.since(link.heard) > recent);
+            self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) > recent);
         }
     }
 
     pub(crate) fn on_ping(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
-        let linked = self.see(peer, mark);
+        let linked = self.update_degree(peer, mark);
         if mark.linked && !linked {
-            // Who was asked to be a neighbour again has just said yes: two that told each other off would do so for ever.
-            if !self.asks(peer) {
+            // If a request to the peer is pending, it has just accepted. Disconnecting now could start an endless loop.
+            if !self.has_request_to(peer) {
                 cx.reply(from.path, Message::Disconnect(None));
             }
             return;
@@ -90,18 +92,18 @@ impl HyParView {
         if linked && (mark.epoch, mark.digest) != (self.census.epoch, self.census.digest()) {
             cx.send(peer, Message::Census(self.census.epoch, self.census.lowest().to_vec()));
         } else if !linked {
-            self.keep_up(cx, mark.epoch);
+            self.adopt_epoch(cx, mark.epoch);
         }
     }
 
     pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
-        if !self.see(peer, mark) {
-            self.on_seen(cx, from, peer, mark);
+        if !self.update_degree(peer, mark) {
+            self.on_outside_ack(cx, from, peer, mark);
         }
     }
 
-    /// Notes how many neighbours a neighbour has; whether it is one.
-    fn see(&mut self, peer: PeerId, mark: Mark) -> bool {
+    /// Records the view size of `peer` if it is a neighbour, and returns whether it is.
+    fn update_degree(&mut self, peer: PeerId, mark: Mark) -> bool {
         let Ok(i) = self.find(peer) else { return false };
         self.links[i].links = mark.links;
         true
@@ -111,26 +113,26 @@ impl HyParView {
         self.census.begin(cx.now, self.id(), epoch);
     }
 
-    /// Whether the census is so many beats old.
-    fn is_aged(&self, now: Time, beats: u32) -> bool {
-        now.since(self.census.since) >= self.config.every * beats
+    /// Returns whether the current epoch is at least `ticks` ticks old.
+    fn is_epoch_older_than(&self, now: Time, ticks: u32) -> bool {
+        now.since(self.census.since) >= self.config.every * ticks
     }
 
-    /// What neighbours counted is united. Who has less than the other is told, so that both have the same.
+    /// Merges a neighbour's census, and replies with the result if it differs, so that both converge.
     pub(crate) fn on_census(&mut self, cx: Cx<'_, '_>, peer: PeerId, epoch: u32, lowest: &[u32]) {
         if !self.is_linked(peer) {
             return;
         }
         if is_after(epoch, self.census.epoch) {
-            if !self.is_aged(cx.now, AT_ONCE) {
-                return; // it is told again
+            if !self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_NEIGHBOUR) {
+                return; // the neighbour sends it again later
             }
             self.begin_census(cx, epoch);
         }
         if epoch == self.census.epoch {
             let was_settled = self.mark(cx.now, true).settled;
-            if self.census.unite(cx.now, lowest) && was_settled {
-                self.crossings = CROSSINGS; // its island was the smaller one
+            if self.census.merge(cx.now, lowest) && was_settled {
+                self.swaps_left = INITIAL_SWAPS; // the local island was the smaller one
             }
         }
         if (epoch, lowest) != (self.census.epoch, self.census.lowest()) {
@@ -138,69 +140,73 @@ impl HyParView {
         }
     }
 
-    /// Pings somebody outside: one of the reserve whom this node has not heard yet, a neighbour that it lost, a contact, in turn.
-    /// Who was asked last and has not answered is lost.
-    fn look_outside(&mut self, cx: Cx<'_, '_>) {
+    /// Pings a node outside the active view, rotating among a contact, a lost peer and an unproven entry of the passive view.
+    ///
+    /// If the previous target has not answered, it moves from the passive view to the lost list.
+    fn probe_outside(&mut self, cx: Cx<'_, '_>) {
         if mutant("islands never look for each other") {
             return;
         }
-        if let Some(card) = self.looked.take().and_then(|looked| self.reserve.remove(looked.id)) {
-            self.lose(cx, card);
+        if let Some(descriptor) = self.outside_probe.take().and_then(|probe| self.passive.remove(probe.id)) {
+            self.add_lost(cx, descriptor);
         }
-        let turn = self.looks / LOOK;
+        let turn = self.ticks / OUTSIDE_PROBE_TICKS;
         if turn.is_multiple_of(3)
             && let Some(contact) = self.seeds.pop_front()
         {
             self.seeds.push_back(contact);
-            return self.look_at(cx, contact, false);
+            return self.probe_contact(cx, contact, false);
         }
         let lost = (turn % 3 == 1 && !self.lost.is_empty()).then(|| self.lost.remove(0));
         self.lost.extend(lost.clone());
-        if let Some(card) = lost.or_else(|| self.reserve.one(cx.rng, true, |_| false).cloned()) {
-            self.meet(cx, &card);
-            cx.send(card.id(), Message::Ping(self.mark(cx.now, false)));
-            self.looked = Some(Probed { id: card.id(), joins: false });
+        if let Some(descriptor) = lost.or_else(|| self.passive.pick(cx.rng, true, |_| false).cloned()) {
+            self.add_temporary_address(cx, &descriptor);
+            cx.send(descriptor.id(), Message::Ping(self.mark(cx.now, false)));
+            self.outside_probe = Some(OutsideProbe { id: descriptor.id(), is_join: false });
         }
     }
 
-    /// Pings a contact, of which its user hears if this is how it `joins`.
-    pub(crate) fn look_at(&mut self, cx: Cx<'_, '_>, contact: PeerId, joins: bool) {
+    /// Pings a contact. If `is_join`, its ack is reported as [`Event::Joined`].
+    pub(crate) fn probe_contact(&mut self, cx: Cx<'_, '_>, contact: PeerId, is_join: bool) {
         cx.send(contact, Message::Ping(self.mark(cx.now, false)));
-        self.looked = Some(Probed { id: contact, joins });
+        self.outside_probe = Some(OutsideProbe { id: contact, is_join });
     }
 
-    /// Somebody outside answered. Equal counts are one island; two that differ, and do not change any more, are two.
-    fn on_seen(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
-        let Some(Probed { id, joins }) = self.looked.take_if(|looked| looked.id == peer || looked.id.is_contact()) else {
+    /// Handles an ack from outside the active view. An equal census means the same island; two settled ones that differ mean
+    /// separate islands, which are then bridged.
+    fn on_outside_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+        let Some(OutsideProbe { id, is_join }) = self.outside_probe.take_if(|probe| probe.id == peer || probe.id.is_contact())
+        else {
             return;
         };
-        if id.is_contact() && joins {
+        if id.is_contact() && is_join {
             cx.notify(Event::Joined { contact: id });
         }
-        let back = self.lost.iter().position(|lost| lost.id() == peer).map(|i| self.lost.remove(i));
-        let returned = back.is_some();
-        if let Some(card) = back.or_else(|| self.reserve.get(peer).cloned()) {
-            self.put_by(cx, card.clone(), true, &[]);
+        let recovered = self.lost.iter().position(|lost| lost.id() == peer).map(|i| self.lost.remove(i));
+        let returned = recovered.is_some();
+        if let Some(descriptor) = recovered.or_else(|| self.passive.get(peer).cloned()) {
+            self.insert_passive(cx, descriptor.clone(), true, &[]);
             if self.links.len() < self.config.active {
-                self.ask(cx, &card, false);
+                self.request_link(cx, &descriptor, false);
             }
         }
         if mark.epoch != self.census.epoch {
-            return self.keep_up(cx, mark.epoch);
+            return self.adopt_epoch(cx, mark.epoch);
         }
         if mark.digest != self.census.digest() {
             if mark.settled && self.mark(cx.now, false).settled {
-                self.bridge(cx, from, peer);
+                self.bridge_islands(cx, from, peer);
             }
-        } else if returned && self.is_aged(cx.now, SHORTEST) {
-            // Who was cut off may have been counted before it was.
+        } else if returned && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE) {
+            // The peer may have been counted before it was cut off, so an equal census proves nothing. Start a new epoch.
             self.begin_census(cx, mark.epoch.wrapping_add(1));
         }
     }
 
-    /// Islands count by numbers of their own; only counts of one number can be held against each other.
-    fn keep_up(&mut self, cx: Cx<'_, '_>, epoch: u32) {
-        if is_after(epoch, self.census.epoch) && self.is_aged(cx.now, SHORTEST) {
+    /// Adopts a newer epoch seen outside the active view. Islands advance epochs independently, and only censuses of the same
+    /// epoch are comparable.
+    fn adopt_epoch(&mut self, cx: Cx<'_, '_>, epoch: u32) {
+        if is_after(epoch, self.census.epoch) && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE) {
             self.begin_census(cx, epoch);
         }
     }

@@ -1,276 +1,287 @@
-//! Partial views: a membership in which nobody knows everybody, after Leitão, Pereira, Rodrigues 2007, "HyParView: a membership
-//! protocol for reliable gossip-based broadcast".
+//! Partial membership, in which no node holds the full member list. Based on Leitão, Pereira, Rodrigues 2007, "HyParView: a
+//! membership protocol for reliable gossip-based broadcast".
 //!
 //! ```text
-//!   join ──> contact ── forward-join, a random walk ──> whoever is at its end: neighbour?
+//!   joiner ── Join ──> contact ── ForwardJoin (random walk) ──> last node ── Neighbour ──> joiner
 //!
-//!   active view, 5:      neighbours, both ways; pinged when they are silent        <── accept ── neighbour? <──┐
-//!        │ 6 pings without an answer                                                                          │
-//!        └────────────────────> a place is free ─────────────────────────────────────> one of the reserve ────┘
-//!   passive view, 100:   the reserve; shuffled with that of somebody at the end of a walk, every 30 s
+//!   active view, 5:      symmetric links to neighbours, which are pinged when idle
+//!        │ 6 unanswered pings free a slot                     ^ Accept
+//!        v                                                    │
+//!   passive view, 100:   a random candidate is sent a Neighbour request
+//!                        every 30 s, entries are shuffled with the last node of a random walk
 //! ```
 //!
-//! The active views are the table of peers that other protocols are lent: [`HyParView`] is a [`Peers`].
+//! The active view is the peer table for other protocols: [`HyParView`] implements [`Peers`].
 //!
-//! Where this departs from the paper:
+//! Differences from the paper:
 //!
-//! * **Datagrams, no connections.** The paper keeps one to each neighbour and takes a broken one for a failure. Here a neighbour
-//!   counts once it has answered, for both: who accepts waits for a first word, and only then makes room. Who is silent is pinged,
-//!   and given up after [`Config::pings`] of them; whoever talks to neighbours and finds that one does not answer says so
-//!   ([`HyParView::unreachable`]).
-//! * **Who makes room is told where there is room**: at whoever displaced it, which is new and has free places. So a joiner is put
-//!   *into* a link, and nobody loses one by it. The paper leaves the displaced to look for themselves, and to displace others.
-//! * **Not everybody makes room**: not the older half of the neighbours, nobody who would have fewer than two left, and one in a
-//!   beat. So a flood of joins takes at most half of a view, and who is displaced never has to displace.
-//! * **A joiner is not alone with its contact**, which names others, whether it takes it or not.
-//! * **Newcomers are mixed.** A join is a walk of log2 n hops, and whoever joined crosses some links with links of random nodes
-//!   afterwards: thousands that come at once would be neighbours of each other, and all ways between them long.
-//! * **Islands find each other.** A node looks outside now and then: at somebody of the reserve, at a neighbour that it lost, at a
-//!   contact. A count of all nodes, which neighbours share, tells an island from the own one: see `census`.
-//! * **Beside a table of all members**, while a cluster changes from the one to the other, it is lent that table: where somebody is who
-//!   is in it, the book knows already.
-//! * **The reserve** keeps 100 instead of 30, and half of it for those who have answered: see `passive_view`.
+//! * **Datagrams instead of connections.** The paper keeps a connection to each neighbour and treats a broken one as a failure.
+//!   Here each side establishes a link only after the other has answered: an accepting node waits for the requester's next
+//!   message before it evicts a neighbour. An idle neighbour is pinged, and fails after [`Config::pings`] unanswered pings. Other
+//!   protocols can report an unresponsive neighbour with [`HyParView::unreachable`].
+//! * **An evicted neighbour is referred to a free slot**, at the new node that displaced it. A joiner is thus spliced *into* a
+//!   link, and no node loses one. In the paper, evicted nodes search on their own and evict others in turn.
+//! * **Eviction is limited.** The older half of the neighbours is exempt, as is any node that would be left with fewer than two
+//!   links, and there is at most one eviction per tick. A flood of joins can take at most half of a view, and evictions do not
+//!   cascade.
+//! * **A contact suggests other nodes** to a joiner, whether it accepts the joiner or not.
+//! * **New nodes are mixed in.** A join walks log2 n hops, and the joiner later swaps some links with random nodes. Otherwise
+//!   thousands of simultaneous joiners would mostly be each other's neighbours, with long paths between them.
+//! * **Islands merge.** An island is a part of the overlay that is disconnected from the rest. A node periodically pings an entry
+//!   of its passive view, a lost neighbour or a contact. A sketch of all nodes, which neighbours share, shows whether that node
+//!   is on another island (`census`).
+//! * **It can run alongside full membership** while a cluster migrates between the two. It then receives that member table, whose
+//!   addresses are already in the address book.
+//! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that have answered (`passive_view`).
 //!
-//! How the files divide it: `active_view` has the neighbours and how one becomes one; `walks` are joins and shuffles;
-//! `failure_detection` finds failures and islands.
+//! `active_view` manages the neighbours, `walks` implements joins and shuffles, and `failure_detection` detects
+//! failures and islands.
 
 mod active_view;
-mod card;
 mod census;
 mod config;
 mod counters;
+mod deprecated;
+mod descriptor;
 mod failure_detection;
 mod message;
 mod passive_view;
 mod walks;
 
 pub use bruit_kit::Invalid;
-pub use card::Card;
 pub use config::Config;
 pub use counters::Counters;
+#[allow(deprecated)]
+pub use deprecated::*;
+pub use descriptor::PeerDescriptor;
 pub use message::{Mark, Message, Priority};
 
-use active_view::{Accepted, Invited, Neighbour};
+use active_view::{Accepted, Neighbour, PendingRequest};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time, Why};
 use census::Census;
-use failure_detection::Probed;
+use failure_detection::OutsideProbe;
 use passive_view::PassiveView;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The names of its timers.
+/// HyParView's timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Silent neighbours are pinged.
+    /// The periodic tick, at which idle neighbours are pinged.
     Beat,
-    /// Somebody who was asked has not answered.
+    /// A request or ping has timed out.
     Answer,
-    /// The reserve is shuffled.
+    /// A shuffle of the passive view is due.
     Shuffle,
 }
 
-/// What it tells.
+/// A notification from HyParView to the enclosing stack or driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A neighbour came or went; [`Peers`] already shows it. One that has [left](Change::Left) may be a neighbour of others.
+    /// The active view changed; [`Peers`] already reflects it. A neighbour that has [left](Change::Left) may still be in the
+    /// cluster as a neighbour of other nodes.
     Peer {
-        /// Who.
+        /// The neighbour that changed.
         peer: PeerId,
-        /// What happened.
+        /// The kind of change.
         change: Change,
     },
-    /// A join reached the cluster.
+    /// A join succeeded.
     Joined {
-        /// The contact through which.
+        /// The contact through which the node joined.
         contact: PeerId,
     },
-    /// A contact did not answer. It is asked again while nobody else is known.
+    /// A contact did not answer. It is retried as long as the node has no other candidates.
     JoinFailed {
-        /// Which.
+        /// The contact that failed.
         contact: PeerId,
-        /// Why.
+        /// The reason for the failure.
         why: Why,
     },
 }
 
 type Cx<'a, 'b> = &'a mut Context<'b, HyParView>;
 
-/// Contacts that are remembered: 64 ids are half a kilobyte.
+/// The maximum number of contacts retained; 64 ids take half a kilobyte.
 const MAX_SEEDS: usize = 64;
-/// Neighbours remembered that were lost: each node looks for another part of those behind a cut, so few are enough.
+/// The maximum number of lost peers retained. After a partition each node probes different ones, so a few are enough.
 const MAX_LOST: usize = 8;
-/// Others than neighbours whose addresses the book knows at once: all that may be asked in one beat.
-const MAX_GUESTS: usize = 2 * Config::MAX_ACTIVE;
+/// The maximum number of non-neighbours kept in the address book. It covers all requests of one tick.
+const MAX_TEMPORARY_ADDRESSES: usize = 2 * Config::MAX_ACTIVE;
 
-/// What others may cost a node in one beat.
+/// The work done for other nodes in the current tick, for rate limiting.
 #[derive(Debug, Default)]
-struct Spent {
+struct TickUsage {
     /// Joins answered.
     joins: u32,
-    /// Joins sent on.
+    /// Joins forwarded.
     forwarded: u32,
-    /// Walks of others passed on or ended.
+    /// Random walks forwarded or terminated.
     walks: u32,
-    /// Neighbours displaced.
+    /// Neighbours evicted.
     displaced: u32,
-    /// Whether it was made sure that all neighbours live.
-    sure: bool,
+    /// Whether the idle neighbours have been pinged after a refusal.
+    verified: bool,
 }
 
-/// One node's partial view of its cluster.
+/// The HyParView state machine of one node.
 #[derive(Debug)]
 pub struct HyParView {
     config: Arc<Config>,
     record: Arc<Record>,
-    card: Card,
-    /// The active view, in order of ids.
+    descriptor: PeerDescriptor,
+    /// The active view, sorted by id.
     links: Vec<Neighbour>,
-    reserve: PassiveView,
-    asked: Vec<Invited>,
+    passive: PassiveView,
+    requests: Vec<PendingRequest>,
     accepted: Vec<Accepted>,
-    /// Refusals since a neighbour was won or lost, and when to ask again.
+    /// The number of failed requests since the active view last changed. No request is sent before `retry_at`.
     refusals: u32,
-    again: Time,
+    retry_at: Time,
     seeds: VecDeque<PeerId>,
-    /// The contact that let this node in, until it has a neighbour.
-    through: Option<PeerId>,
-    lost: Vec<Card>,
-    looked: Option<Probed>,
-    looks: u32,
-    /// Shuffles at which a link is still to be crossed.
-    crossings: u8,
+    /// The contact that answered a join, until the first neighbour is added.
+    join_contact: Option<PeerId>,
+    /// Peers that stopped answering. They are pinged periodically, so that a partition can heal.
+    lost: Vec<PeerDescriptor>,
+    outside_probe: Option<OutsideProbe>,
+    ticks: u32,
+    /// The number of link swaps still to make, one per shuffle.
+    swaps_left: u8,
     census: Census,
-    /// Whom the last shuffle named, until it is answered.
+    /// The peers listed in the last shuffle, until it is answered.
     shuffled: Vec<PeerId>,
-    guests: VecDeque<PeerId>,
-    spent: Spent,
+    /// The non-neighbours that were added to the address book, oldest first.
+    temporary_addresses: VecDeque<PeerId>,
+    usage: TickUsage,
     left: bool,
     counters: Counters,
 }
 
 impl HyParView {
-    /// One node; `record` is its own.
+    /// Creates a node with its own `record`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If a setting in `config` is out of range.
     pub fn new(config: Arc<Config>, record: Arc<Record>) -> Result<HyParView, Invalid> {
         config.check()?;
         Ok(HyParView {
             config,
-            card: Card::of(&record),
+            descriptor: PeerDescriptor::of(&record),
             links: Vec::new(),
-            reserve: PassiveView::default(),
-            asked: Vec::new(),
+            passive: PassiveView::default(),
+            requests: Vec::new(),
             accepted: Vec::new(),
             refusals: 0,
-            again: Time::ZERO,
+            retry_at: Time::ZERO,
             seeds: VecDeque::new(),
-            through: None,
+            join_contact: None,
             lost: Vec::new(),
-            looked: None,
-            looks: 0,
-            crossings: 0,
+            outside_probe: None,
+            ticks: 0,
+            swaps_left: 0,
             census: Census::new(record.id()),
             shuffled: Vec::new(),
-            guests: VecDeque::new(),
-            spent: Spent::default(),
+            temporary_addresses: VecDeque::new(),
+            usage: TickUsage::default(),
             left: false,
             counters: Counters::default(),
             record,
         })
     }
 
-    /// The neighbours, in order of their ids: the active view.
-    pub fn neighbours(&self) -> impl Iterator<Item = &Card> {
-        self.links.iter().map(|link| &link.card)
+    /// Returns the active view, sorted by id.
+    pub fn neighbours(&self) -> impl Iterator<Item = &PeerDescriptor> {
+        self.links.iter().map(|link| &link.descriptor)
     }
 
-    /// The others that it knows: the passive view.
-    pub fn reserve(&self) -> impl Iterator<Item = PeerId> {
-        self.reserve.ids()
+    /// Returns the ids in the passive view.
+    pub fn passive_view(&self) -> impl Iterator<Item = PeerId> {
+        self.passive.ids()
     }
 
-    /// The same, and where they are.
-    pub fn reserve_cards(&self) -> impl Iterator<Item = &Card> {
-        self.reserve.cards()
+    /// Returns the descriptors in the passive view.
+    pub fn passive_descriptors(&self) -> impl Iterator<Item = &PeerDescriptor> {
+        self.passive.descriptors()
     }
 
-    /// How many nodes the cluster has, this one included: counted up to 16, and else estimated, most often within a third.
+    /// Returns the cluster size, including the local node. It is exact up to 16 nodes, and otherwise usually within a third.
     pub fn size(&self) -> u32 {
         self.census.size().max(self.links.len() as u32 + 1)
     }
 
-    /// What it did so far.
+    /// Returns a snapshot of the counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// What its views take, in bytes. With the usual settings at most 16 KiB: 10.7 for the reserve, 2 for eight lost neighbours and
-    /// 4 for those asked, accepted and linked, all with the longest names.
+    /// Returns the memory used by the views, in bytes.
+    ///
+    /// With default settings and the longest names it is at most 16 KiB: 10.7 for the passive view, 2 for eight lost peers, and 4
+    /// for pending requests, accepted requests and neighbours.
     pub fn memory(&self) -> usize {
-        let cards = self.neighbours().chain(self.accepted.iter().map(|accepted| &accepted.card)).chain(&self.lost);
+        let descriptors = self.neighbours().chain(self.accepted.iter().map(|accepted| &accepted.descriptor)).chain(&self.lost);
         let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
-            + self.asked.capacity() * size_of::<Invited>()
+            + self.requests.capacity() * size_of::<PendingRequest>()
             + self.accepted.capacity() * size_of::<Accepted>()
-            + self.lost.capacity() * size_of::<Card>()
-            + (self.seeds.capacity() + self.guests.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();
-        size_of::<HyParView>() + lists + self.reserve.memory() + cards.chain(rooms).map(Card::heap).sum::<usize>()
+            + self.lost.capacity() * size_of::<PeerDescriptor>()
+            + (self.seeds.capacity() + self.temporary_addresses.capacity() + self.shuffled.capacity()) * size_of::<PeerId>();
+        size_of::<HyParView>() + lists + self.passive.memory() + descriptors.chain(rooms).map(PeerDescriptor::heap).sum::<usize>()
     }
 
-    /// Leaves the cluster: neighbours are told of each other, so that none lacks one for it.
+    /// Leaves the cluster gracefully. The neighbours are referred to each other in pairs, to replace the links that they lose.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
         let links = std::mem::take(&mut self.links);
         for (i, link) in links.iter().enumerate() {
-            let other = links.get(i ^ 1).map(|other| other.card.clone());
-            cx.send(link.card.id(), Message::Disconnect(other));
+            let other = links.get(i ^ 1).map(|other| other.descriptor.clone());
+            cx.send(link.descriptor.id(), Message::Disconnect(other));
         }
-        links.into_iter().for_each(|link| self.tell(cx, link.card.id(), Change::Left));
+        links.into_iter().for_each(|link| self.notify_change(cx, link.descriptor.id(), Change::Left));
         [Timer::Beat, Timer::Answer, Timer::Shuffle].into_iter().for_each(|timer| cx.cancel(timer));
         self.left = true;
     }
 
-    /// Somebody who may be of the cluster: an earlier process knew it, or another protocol does.
-    pub fn hear_of(&mut self, rng: &mut Rng, record: &Record) {
-        let card = Card::of(record);
-        if card.id() != self.id() && !self.is_linked(card.id()) {
-            self.reserve.insert(rng, self.config.passive, card, false, &[]);
+    /// Adds a possible cluster member to the passive view, such as one restored from disk or reported by another protocol.
+    pub fn add_passive(&mut self, rng: &mut Rng, record: &Record) {
+        let descriptor = PeerDescriptor::of(record);
+        if descriptor.id() != self.id() && !self.is_linked(descriptor.id()) {
+            self.passive.insert(rng, self.config.passive, descriptor, false, &[]);
         }
     }
 
     /// Replaces this node's own record. New addresses are announced to each neighbour until it confirms them.
     pub fn set_record(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
         cx.know(self.id(), Some(&record));
-        let old = std::mem::replace(&mut self.card, Card::of(&record));
+        let old = std::mem::replace(&mut self.descriptor, PeerDescriptor::of(&record));
         self.record = record;
-        if !old.has_addresses_of(&self.card) {
+        if !old.has_addresses_of(&self.descriptor) {
             self.links.iter_mut().for_each(|link| link.has_old_address = true);
             self.announce_address(cx);
         }
     }
 
     fn id(&self) -> PeerId {
-        self.card.id()
+        self.descriptor.id()
     }
 
-    fn tell(&self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+    fn notify_change(&self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         cx.notify(Event::Peer { peer, change });
     }
 
-    /// Sees to it that the book knows where somebody is who is no neighbour, for a while.
-    fn meet(&mut self, cx: &mut Context<'_, Self>, card: &Card) {
-        if self.is_linked(card.id()) || cx.peers.contains(card.id()) {
+    /// Temporarily adds a non-neighbour to the address book, so that messages can be sent to it.
+    fn add_temporary_address(&mut self, cx: &mut Context<'_, Self>, descriptor: &PeerDescriptor) {
+        if self.is_linked(descriptor.id()) || cx.peers.contains(descriptor.id()) {
             return;
         }
-        cx.know(card.id(), Some(&card.record()));
-        self.remember_guest(cx, card.id());
+        cx.know(descriptor.id(), Some(&descriptor.record()));
+        self.track_temporary_address(cx, descriptor.id());
     }
 
-    fn remember_guest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.guests.retain(|guest| *guest != peer);
-        self.guests.push_back(peer);
-        if self.guests.len() > MAX_GUESTS
-            && let Some(gone) = self.guests.pop_front()
+    fn track_temporary_address(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.temporary_addresses.retain(|other| *other != peer);
+        self.temporary_addresses.push_back(peer);
+        if self.temporary_addresses.len() > MAX_TEMPORARY_ADDRESSES
+            && let Some(gone) = self.temporary_addresses.pop_front()
             && !cx.peers.contains(gone)
         {
             cx.know(gone, None);
@@ -278,29 +289,29 @@ impl HyParView {
     }
 }
 
-/// The table that other parts of a stack are lent: the neighbours.
+/// The peer table for the other protocols of a stack: the active view.
 impl Peers for HyParView {
     fn len(&self) -> u32 {
         self.links.len() as u32
     }
     fn get(&self, i: u32) -> PeerId {
-        self.links[i as usize].card.id()
+        self.links[i as usize].descriptor.id()
     }
     fn contains(&self, peer: PeerId) -> bool {
         self.is_linked(peer)
     }
     fn next(&self, peer: PeerId) -> Option<PeerId> {
-        let after = self.links.partition_point(|link| link.card.id() <= peer);
-        self.links.get(after).or(self.links.first()).map(|link| link.card.id())
+        let after = self.links.partition_point(|link| link.descriptor.id() <= peer);
+        self.links.get(after).or(self.links.first()).map(|link| link.descriptor.id())
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
-        let before = self.links.partition_point(|link| link.card.id() < peer);
-        before.checked_sub(1).map_or(self.links.last(), |i| self.links.get(i)).map(|link| link.card.id())
+        let before = self.links.partition_point(|link| link.descriptor.id() < peer);
+        before.checked_sub(1).map_or(self.links.last(), |i| self.links.get(i)).map(|link| link.descriptor.id())
     }
     fn cluster_size(&self) -> u32 {
         self.size() - 1
     }
-    /// Anybody may be: who is not of the cluster, the node's label and keys keep out.
+    /// Any other node may be a member. The cluster label and the encryption keys exclude outsiders.
     fn is_member(&self, peer: PeerId) -> bool {
         peer != self.id() && peer != PeerId::NONE && !peer.is_contact()
     }
@@ -313,9 +324,9 @@ impl Protocol for HyParView {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         cx.know(self.id(), Some(&self.record));
-        let (beat, shuffle) = (self.config.every, self.config.shuffle_every);
-        // Nodes that start together need not beat together.
-        let first = cx.rng.between(Duration::ZERO, beat);
+        let (tick, shuffle) = (self.config.every, self.config.shuffle_every);
+        // Random offsets keep nodes that start together from ticking in step.
+        let first = cx.rng.between(Duration::ZERO, tick);
         cx.set(Timer::Beat, first);
         let first = cx.rng.between(Duration::ZERO, shuffle);
         cx.set(Timer::Shuffle, first);
@@ -328,31 +339,31 @@ impl Protocol for HyParView {
         if self.left {
             return;
         }
-        self.hear(cx, peer, &message);
+        self.mark_seen(cx, peer, &message);
         match message {
-            Message::Join(card) => self.on_join(cx, from, card),
-            Message::ForwardJoin(card, left) => self.on_forward_join(cx, peer, card, left),
-            Message::Neighbour { card, priority, room } => self.on_neighbour(cx, from, card, priority, room),
-            Message::Accept(card, others) => self.on_accept(cx, from, card, others),
+            Message::Join(descriptor) => self.on_join(cx, from, descriptor),
+            Message::ForwardJoin(descriptor, hops_left) => self.on_forward_join(cx, peer, descriptor, hops_left),
+            Message::Neighbour { card: descriptor, priority, room } => self.on_neighbour(cx, from, descriptor, priority, room),
+            Message::Accept(descriptor, others) => self.on_accept(cx, from, descriptor, others),
             Message::Refuse(others) => self.on_refuse(cx, peer, others),
             Message::Disconnect(room) => self.on_disconnect(cx, peer, room),
             Message::Ping(mark) => self.on_ping(cx, from, peer, mark),
             Message::Ack(mark) => self.on_ack(cx, from, peer, mark),
             Message::Census(epoch, lowest) => self.on_census(cx, peer, epoch, &lowest),
-            Message::Shuffle(cards, left) => self.on_shuffle(cx, peer, cards, left),
-            Message::ShuffleReply(cards) => self.on_shuffle_reply(cx, cards),
+            Message::Shuffle(descriptors, hops_left) => self.on_shuffle(cx, peer, descriptors, hops_left),
+            Message::ShuffleReply(descriptors) => self.on_shuffle_reply(cx, descriptors),
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Beat => self.on_beat(cx),
-            Timer::Answer => self.on_late(cx),
+            Timer::Beat => self.on_tick(cx),
+            Timer::Answer => self.on_timeout(cx),
             Timer::Shuffle => self.shuffle(cx),
         }
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.links.iter_mut().for_each(|link| (link.heard, link.pings) = ((link.heard + lost).min(cx.now), 0));
+        self.links.iter_mut().for_each(|link| (link.last_seen, link.pings) = ((link.last_seen + lost).min(cx.now), 0));
     }
 }

@@ -1,69 +1,70 @@
-use crate::card::Card;
+use crate::descriptor::PeerDescriptor;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 
-/// What copies of [`HyParView`](crate::HyParView) say to each other.
+/// A [`HyParView`](crate::HyParView) protocol message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// I am new here: take me in, and tell others of me.
-    Join(Card),
-    /// This node is new; it has so many hops to go.
-    ForwardJoin(Card, u8),
-    /// Will you be my neighbour?
+    /// Asks a contact to accept the sender as a neighbour and to start random walks for it.
+    Join(PeerDescriptor),
+    /// A random walk for a joiner, with the number of hops remaining.
+    ForwardJoin(PeerDescriptor, u8),
+    /// Asks the receiver to add the sender to its active view.
     Neighbour {
-        /// Who asks.
-        card: Card,
-        /// Whether somebody should make room.
+        /// The sender.
+        card: PeerDescriptor,
+        /// Whether the receiver should evict a neighbour if its view is full.
         priority: Priority,
-        /// Who has room for the one that makes it; the asker, if nobody.
-        room: Option<Card>,
+        /// The node with a free slot that an evicted neighbour is referred to. `None` means the sender.
+        room: Option<PeerDescriptor>,
     },
-    /// I will. Say something, or it does not count. These you may ask, too.
-    Accept(Card, Vec<Card>),
-    /// I have enough. Ask these.
-    Refuse(Vec<Card>),
-    /// You are my neighbour no more. This one has room for you.
-    Disconnect(Option<Card>),
-    /// Are you there?
+    /// Accepts a request, with the sender's descriptor and other nodes to try. The sender establishes the link only when the
+    /// requester sends another message.
+    Accept(PeerDescriptor, Vec<PeerDescriptor>),
+    /// Refuses a request because the view is full, with other nodes to try.
+    Refuse(Vec<PeerDescriptor>),
+    /// Removes the link, optionally referring the receiver to a node with a free slot.
+    Disconnect(Option<PeerDescriptor>),
+    /// A liveness probe.
     Ping(Mark),
-    /// Yes.
+    /// The reply to a ping.
     Ack(Mark),
-    /// What I counted of the cluster.
+    /// The sender's census epoch and the lowest node hashes that it has seen.
     Census(u32, Vec<u32>),
-    /// The first of these has sent them to whoever is so many hops away.
-    Shuffle(Vec<Card>, u8),
-    /// And these are for it.
-    ShuffleReply(Vec<Card>),
+    /// A shuffle on its random walk: the descriptors, the initiator's first, and the number of hops remaining.
+    Shuffle(Vec<PeerDescriptor>, u8),
+    /// The descriptors that the last node of a shuffle returns to the initiator.
+    ShuffleReply(Vec<PeerDescriptor>),
 }
 
-/// How urgent it is to be a neighbour: "the request may take two values, depending on the number of nodes present in the active
+/// The priority of a neighbour request: "the request may take two values, depending on the number of nodes present in the active
 /// view".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// I have others.
+    /// The sender has other neighbours.
     Low,
-    /// I have nobody, or nobody of your island.
+    /// The sender has no neighbours, or is swapping a link, for example to bridge two islands.
     High,
 }
 
-/// What a node says of itself with every ping and ack.
+/// The sender's status, carried by every ping and ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// The number of its census.
+    /// The sender's census epoch.
     pub epoch: u32,
-    /// The digest of what it counted: equal in all of an island.
+    /// The digest of the sender's census. It converges to the same value on all nodes of an island.
     pub digest: u32,
-    /// How many neighbours it has.
+    /// The size of the sender's active view.
     pub links: u8,
-    /// Whether the census has not changed for a while.
+    /// Whether the sender's census has been unchanged for ten ticks.
     pub settled: bool,
-    /// Whether it takes the receiver for its neighbour.
+    /// Whether the receiver is in the sender's active view.
     pub linked: bool,
 }
 
-/// The most cards in a message: the sender's, and 15 others.
-pub(crate) const MAX_CARDS: usize = 16;
-/// The most bytes of cards that are said at once: they fit into the smallest packet, 1,280 bytes, with headers of 100.
-pub(crate) const CARDS_ROOM: usize = 1_100;
+/// The maximum number of descriptors in a message: the sender's and 15 others.
+pub(crate) const MAX_DESCRIPTORS: usize = 16;
+/// The maximum bytes of descriptors in a message. With 100 bytes of headers they fit the smallest packet of 1,280 bytes.
+pub(crate) const MAX_DESCRIPTOR_BYTES: usize = 1_100;
 
 const JOIN: u8 = 96;
 const FORWARD_JOIN: u8 = 97;
@@ -79,22 +80,22 @@ const SETTLED: u8 = 1 << 5;
 const LINKED: u8 = 1 << 6;
 const ACK: u8 = 1 << 7;
 
-fn put_cards(out: &mut Vec<u8>, cards: &[Card]) {
-    out.push(cards.len() as u8);
-    cards.iter().for_each(|card| card.encode(out));
+fn put_descriptors(out: &mut Vec<u8>, descriptors: &[PeerDescriptor]) {
+    out.push(descriptors.len() as u8);
+    descriptors.iter().for_each(|descriptor| descriptor.encode(out));
 }
 
-fn cards(input: &mut Reader<'_>) -> Result<Vec<Card>, Malformed> {
+fn read_descriptors(input: &mut Reader<'_>) -> Result<Vec<PeerDescriptor>, Malformed> {
     let n = usize::from(input.u8()?);
-    if n > MAX_CARDS {
+    if n > MAX_DESCRIPTORS {
         return Err(Malformed("too many cards"));
     }
-    (0..n).map(|_| Card::decode(input)).collect()
+    (0..n).map(|_| PeerDescriptor::decode(input)).collect()
 }
 
-fn maybe(input: &mut Reader<'_>) -> Result<Option<Card>, Malformed> {
-    let mut cards = cards(input)?;
-    if cards.len() > 1 { Err(Malformed("one has room, or nobody")) } else { Ok(cards.pop()) }
+fn read_optional(input: &mut Reader<'_>) -> Result<Option<PeerDescriptor>, Malformed> {
+    let mut descriptors = read_descriptors(input)?;
+    if descriptors.len() > 1 { Err(Malformed("one has room, or nobody")) } else { Ok(descriptors.pop()) }
 }
 
 fn put_mark(out: &mut Vec<u8>, mark: &Mark, ack: u8) {
@@ -104,35 +105,35 @@ fn put_mark(out: &mut Vec<u8>, mark: &Mark, ack: u8) {
     out.extend(mark.digest.to_be_bytes());
 }
 
-/// `tag | ..`: a card as [`Card`] is written, several with their number in front.
+/// A tag byte followed by the fields. A list of [`PeerDescriptor`]s is prefixed with its length.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Join(card) => {
+            Message::Join(descriptor) => {
                 out.push(JOIN);
-                card.encode(out);
+                descriptor.encode(out);
             }
-            Message::ForwardJoin(card, left) => {
-                out.extend([FORWARD_JOIN, *left]);
-                card.encode(out);
+            Message::ForwardJoin(descriptor, hops_left) => {
+                out.extend([FORWARD_JOIN, *hops_left]);
+                descriptor.encode(out);
             }
-            Message::Neighbour { card, priority, room } => {
+            Message::Neighbour { card: descriptor, priority, room } => {
                 out.extend([NEIGHBOUR, u8::from(*priority == Priority::High)]);
-                card.encode(out);
-                put_cards(out, room.as_slice());
+                descriptor.encode(out);
+                put_descriptors(out, room.as_slice());
             }
-            Message::Accept(card, others) => {
+            Message::Accept(descriptor, others) => {
                 out.extend([ANSWER, 1]);
-                card.encode(out);
-                put_cards(out, others);
+                descriptor.encode(out);
+                put_descriptors(out, others);
             }
             Message::Refuse(others) => {
                 out.extend([ANSWER, 0]);
-                put_cards(out, others);
+                put_descriptors(out, others);
             }
             Message::Disconnect(room) => {
                 out.push(DISCONNECT);
-                put_cards(out, room.as_slice());
+                put_descriptors(out, room.as_slice());
             }
             Message::Ping(mark) => put_mark(out, mark, 0),
             Message::Ack(mark) => put_mark(out, mark, ACK),
@@ -142,23 +143,23 @@ impl Wire for Message {
                 out.push(lowest.len() as u8);
                 lowest.iter().for_each(|hash| out.extend(hash.to_be_bytes()));
             }
-            Message::Shuffle(cards, left) => {
-                out.extend([SHUFFLE, *left]);
-                put_cards(out, cards);
+            Message::Shuffle(descriptors, hops_left) => {
+                out.extend([SHUFFLE, *hops_left]);
+                put_descriptors(out, descriptors);
             }
-            Message::ShuffleReply(cards) => {
+            Message::ShuffleReply(descriptors) => {
                 out.extend([SHUFFLE, 0]);
-                put_cards(out, cards);
+                put_descriptors(out, descriptors);
             }
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         Ok(match input.u8()? {
-            JOIN => Message::Join(Card::decode(input)?),
+            JOIN => Message::Join(PeerDescriptor::decode(input)?),
             FORWARD_JOIN => {
-                let left = input.u8()?;
-                Message::ForwardJoin(Card::decode(input)?, left)
+                let hops_left = input.u8()?;
+                Message::ForwardJoin(PeerDescriptor::decode(input)?, hops_left)
             }
             NEIGHBOUR => {
                 let priority = match input.u8()? {
@@ -166,14 +167,14 @@ impl Wire for Message {
                     1 => Priority::High,
                     _ => return Err(Malformed("no such priority")),
                 };
-                Message::Neighbour { card: Card::decode(input)?, priority, room: maybe(input)? }
+                Message::Neighbour { card: PeerDescriptor::decode(input)?, priority, room: read_optional(input)? }
             }
             ANSWER => match input.u8()? {
-                0 => Message::Refuse(cards(input)?),
-                1 => Message::Accept(Card::decode(input)?, cards(input)?),
+                0 => Message::Refuse(read_descriptors(input)?),
+                1 => Message::Accept(PeerDescriptor::decode(input)?, read_descriptors(input)?),
                 _ => return Err(Malformed("neither yes nor no")),
             },
-            DISCONNECT => Message::Disconnect(maybe(input)?),
+            DISCONNECT => Message::Disconnect(read_optional(input)?),
             PING => {
                 let flags = input.u8()?;
                 let (settled, linked) = (flags & SETTLED != 0, flags & LINKED != 0);
@@ -182,7 +183,7 @@ impl Wire for Message {
             }
             CENSUS => {
                 let (epoch, n) = (input.u32()?, usize::from(input.u8()?));
-                if n > crate::census::LOWEST {
+                if n > crate::census::MAX_HASHES {
                     return Err(Malformed("too many hashes"));
                 }
                 let lowest = (0..n).map(|_| input.u32()).collect::<Result<Vec<u32>, _>>()?;
@@ -191,10 +192,10 @@ impl Wire for Message {
                 }
                 Message::Census(epoch, lowest)
             }
-            SHUFFLE => match (input.u8()?, cards(input)?) {
-                (0, cards) => Message::ShuffleReply(cards),
-                (_, cards) if cards.is_empty() => return Err(Malformed("a shuffle of nobody")),
-                (left, cards) => Message::Shuffle(cards, left),
+            SHUFFLE => match (input.u8()?, read_descriptors(input)?) {
+                (0, descriptors) => Message::ShuffleReply(descriptors),
+                (_, descriptors) if descriptors.is_empty() => return Err(Malformed("a shuffle of nobody")),
+                (hops_left, descriptors) => Message::Shuffle(descriptors, hops_left),
             },
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -219,8 +220,10 @@ impl Notation for Message {
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Message::Join(card) => format!("join {}", name(card.id())),
-            Message::ForwardJoin(card, left) => format!("forward-join {}, {left} hops left", name(card.id())),
+            Message::Join(descriptor) => format!("join {}", name(descriptor.id())),
+            Message::ForwardJoin(descriptor, hops_left) => {
+                format!("forward-join {}, {hops_left} hops left", name(descriptor.id()))
+            }
             Message::Neighbour { priority, .. } => format!("neighbour? {priority:?} priority").to_lowercase(),
             Message::Accept(..) => "neighbour".into(),
             Message::Refuse(others) => format!("no neighbour, {} others", others.len()),
@@ -229,8 +232,8 @@ impl Notation for Message {
             Message::Ping(mark) => format!("ping, {} links", mark.links),
             Message::Ack(mark) => format!("ack, {} links", mark.links),
             Message::Census(epoch, lowest) => format!("census {epoch}, {} hashes", lowest.len()),
-            Message::Shuffle(cards, left) => format!("shuffle of {} nodes, {left} hops left", cards.len()),
-            Message::ShuffleReply(cards) => format!("shuffle reply of {} nodes", cards.len()),
+            Message::Shuffle(descriptors, hops_left) => format!("shuffle of {} nodes, {hops_left} hops left", descriptors.len()),
+            Message::ShuffleReply(descriptors) => format!("shuffle reply of {} nodes", descriptors.len()),
         }
     }
 }

@@ -1,89 +1,89 @@
-use crate::card::Card;
+use crate::descriptor::PeerDescriptor;
 use bruit_proto::{PeerId, Rng};
 
-/// The passive view: whom a node could ask to be its neighbour.
+/// The passive view: candidates for the active view.
 ///
-/// Who has answered this node is *proven*, and makes no room for those whom others named. At most half are, so that there is
-/// always room for others: whoever floods names of nobody reaches the other half only.
+/// A peer that has answered the local node is *proven*, and is never evicted for one that another node merely listed. At most
+/// half of the entries are proven, so there is always room for new ones, and a flood of fake peers can fill only the other half.
 #[derive(Debug, Default)]
 pub(crate) struct PassiveView {
-    held: Vec<(Card, bool)>,
+    entries: Vec<(PeerDescriptor, bool)>,
     heap: usize,
 }
 
-/// Memory for each node in reserve: a card of 51 bytes, which is a name of 35, an IPv4 address, and 24 bytes beside it. A hundred
-/// are 7.5 kB, and 3.2 kB for the list. Where names are longer, fewer are kept.
-const ROOM: usize = 75;
+/// The memory budget per entry, in bytes: a 51-byte descriptor (a 35-byte name and an IPv4 address) plus 24 bytes of overhead.
+/// A hundred take 7.5 kB, plus 3.2 kB for the list. With longer names, fewer entries are kept.
+const BYTES_PER_ENTRY: usize = 75;
 
 impl PassiveView {
-    /// What it takes, in bytes.
+    /// Returns the memory used, in bytes.
     pub(crate) fn memory(&self) -> usize {
-        self.heap + self.held.capacity() * size_of::<(Card, bool)>()
+        self.heap + self.entries.capacity() * size_of::<(PeerDescriptor, bool)>()
     }
 
-    pub(crate) fn cards(&self) -> impl Iterator<Item = &Card> {
-        self.held.iter().map(|(card, _)| card)
+    pub(crate) fn descriptors(&self) -> impl Iterator<Item = &PeerDescriptor> {
+        self.entries.iter().map(|(descriptor, _)| descriptor)
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = PeerId> {
-        self.cards().map(Card::id)
+        self.descriptors().map(PeerDescriptor::id)
     }
 
-    pub(crate) fn get(&self, id: PeerId) -> Option<&Card> {
-        self.cards().find(|card| card.id() == id)
+    pub(crate) fn get(&self, id: PeerId) -> Option<&PeerDescriptor> {
+        self.descriptors().find(|descriptor| descriptor.id() == id)
     }
 
-    /// Takes somebody into a reserve of at most `most`. "A node will first attempt to remove identifiers sent to the peer. If no
-    /// such identifiers remain in the passive view, it will remove identifiers at random."
-    pub(crate) fn insert(&mut self, rng: &mut Rng, most: usize, card: Card, proven: bool, sent: &[PeerId]) {
-        if let Some(i) = self.held.iter().position(|held| held.0.id() == card.id()) {
-            if self.held[i].1 && !proven {
-                return; // whoever was heard is known better than by hearsay
+    /// Inserts a peer into a view of at most `max` entries. "A node will first attempt to remove identifiers sent to the peer. If
+    /// no such identifiers remain in the passive view, it will remove identifiers at random."
+    pub(crate) fn insert(&mut self, rng: &mut Rng, max: usize, descriptor: PeerDescriptor, proven: bool, sent: &[PeerId]) {
+        if let Some(i) = self.entries.iter().position(|entry| entry.0.id() == descriptor.id()) {
+            if self.entries[i].1 && !proven {
+                return; // do not replace a proven entry with second-hand information
             }
             self.remove_at(i);
         }
-        while self.held.len() >= most || self.heap + card.heap() > most * ROOM {
-            let sent = |held: &(Card, bool)| !held.1 && sent.contains(&held.0.id());
-            let victim = self.held.iter().position(sent).or_else(|| self.random(rng, |held| !held.1));
+        while self.entries.len() >= max || self.heap + descriptor.heap() > max * BYTES_PER_ENTRY {
+            let sent = |entry: &(PeerDescriptor, bool)| !entry.1 && sent.contains(&entry.0.id());
+            let victim = self.entries.iter().position(sent).or_else(|| self.random(rng, |entry| !entry.1));
             let Some(i) = victim.or_else(|| self.random(rng, |_| proven)) else { return };
             self.remove_at(i);
         }
         if proven
-            && self.held.iter().filter(|held| held.1).count() >= most / 2
-            && let Some(i) = self.random(rng, |held| held.1)
+            && self.entries.iter().filter(|entry| entry.1).count() >= max / 2
+            && let Some(i) = self.random(rng, |entry| entry.1)
         {
-            self.held[i].1 = false;
+            self.entries[i].1 = false;
         }
-        self.heap += card.heap();
-        if self.held.len() == self.held.capacity() {
-            // Doubling would end at 128 places for 100.
-            self.held.reserve_exact((most - self.held.len()).min(most.div_ceil(4)));
+        self.heap += descriptor.heap();
+        if self.entries.len() == self.entries.capacity() {
+            // Grow in steps, because doubling would allocate 128 slots for 100 entries.
+            self.entries.reserve_exact((max - self.entries.len()).min(max.div_ceil(4)));
         }
-        self.held.push((card, proven));
+        self.entries.push((descriptor, proven));
     }
 
-    pub(crate) fn remove(&mut self, id: PeerId) -> Option<Card> {
-        let i = self.held.iter().position(|held| held.0.id() == id)?;
+    pub(crate) fn remove(&mut self, id: PeerId) -> Option<PeerDescriptor> {
+        let i = self.entries.iter().position(|entry| entry.0.id() == id)?;
         Some(self.remove_at(i))
     }
 
-    /// One at random, but for these; of those that are not proven, if there are any and it is asked for.
-    pub(crate) fn one(&self, rng: &mut Rng, unproven: bool, skip: impl Fn(PeerId) -> bool) -> Option<&Card> {
-        let first = if unproven { self.random(rng, |held| !held.1 && !skip(held.0.id())) } else { None };
-        let i = first.or_else(|| self.random(rng, |held| !skip(held.0.id())))?;
-        Some(&self.held[i].0)
+    /// Picks a random entry that `skip` does not exclude. With `prefer_unproven`, picks an unproven one if there is any.
+    pub(crate) fn pick(&self, rng: &mut Rng, prefer_unproven: bool, skip: impl Fn(PeerId) -> bool) -> Option<&PeerDescriptor> {
+        let first = if prefer_unproven { self.random(rng, |entry| !entry.1 && !skip(entry.0.id())) } else { None };
+        let i = first.or_else(|| self.random(rng, |entry| !skip(entry.0.id())))?;
+        Some(&self.entries[i].0)
     }
 
-    fn random(&self, rng: &mut Rng, fits: impl Fn(&(Card, bool)) -> bool) -> Option<usize> {
-        let n = self.held.iter().filter(|held| fits(held)).count();
+    fn random(&self, rng: &mut Rng, fits: impl Fn(&(PeerDescriptor, bool)) -> bool) -> Option<usize> {
+        let n = self.entries.iter().filter(|entry| fits(entry)).count();
         let nth = rng.below(n as u32) as usize;
-        self.held.iter().enumerate().filter(|(_, held)| fits(held)).nth(nth).map(|(i, _)| i)
+        self.entries.iter().enumerate().filter(|(_, entry)| fits(entry)).nth(nth).map(|(i, _)| i)
     }
 
-    fn remove_at(&mut self, i: usize) -> Card {
-        let (card, _) = self.held.swap_remove(i);
-        self.heap -= card.heap();
-        card
+    fn remove_at(&mut self, i: usize) -> PeerDescriptor {
+        let (descriptor, _) = self.entries.swap_remove(i);
+        self.heap -= descriptor.heap();
+        descriptor
     }
 }
 
@@ -92,29 +92,29 @@ mod tests {
     use super::*;
     use bruit_proto::{Record, Tags};
 
-    fn card(name: &str) -> Card {
-        Card::of(&Record::new(name, 1, vec!["10.0.0.1:1".parse().unwrap()], Tags::default()).unwrap())
+    fn descriptor(name: &str) -> PeerDescriptor {
+        PeerDescriptor::of(&Record::new(name, 1, vec!["10.0.0.1:1".parse().unwrap()], Tags::default()).unwrap())
     }
 
     #[test]
-    fn hearsay_never_pushes_out_who_has_answered() {
-        let (mut reserve, mut rng) = (PassiveView::default(), Rng::seeded(1));
-        (0..5).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("proven{i}")), true, &[]));
-        (0..10_000).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("named{i}")), false, &[]));
-        assert_eq!(reserve.held.len(), 10);
-        assert!((0..5).all(|i| reserve.get(card(&format!("proven{i}")).id()).is_some()));
-        (0..100).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("more{i}")), true, &[]));
-        assert_eq!(reserve.held.iter().filter(|held| held.1).count(), 5);
+    fn unproven_entries_never_evict_proven_ones() {
+        let (mut passive, mut rng) = (PassiveView::default(), Rng::seeded(1));
+        (0..5).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("proven{i}")), true, &[]));
+        (0..10_000).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("named{i}")), false, &[]));
+        assert_eq!(passive.entries.len(), 10);
+        assert!((0..5).all(|i| passive.get(descriptor(&format!("proven{i}")).id()).is_some()));
+        (0..100).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("more{i}")), true, &[]));
+        assert_eq!(passive.entries.iter().filter(|entry| entry.1).count(), 5);
     }
 
     #[test]
-    fn what_was_sent_goes_first_and_long_names_take_more_room() {
-        let (mut reserve, mut rng) = (PassiveView::default(), Rng::seeded(1));
-        (0..10).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("n{i}")), false, &[]));
-        let sent: Vec<PeerId> = ["n3", "n7"].map(|name| card(name).id()).into();
-        (0..2).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("new{i}")), false, &sent));
-        assert!(sent.iter().all(|id| reserve.get(*id).is_none()) && reserve.held.len() == 10);
-        (0..100).for_each(|i| reserve.insert(&mut rng, 10, card(&format!("{i:0128}")), false, &[]));
-        assert!(reserve.heap <= 10 * ROOM && (2..10).contains(&reserve.held.len()), "{}", reserve.held.len());
+    fn sent_entries_are_evicted_first_and_long_names_reduce_capacity() {
+        let (mut passive, mut rng) = (PassiveView::default(), Rng::seeded(1));
+        (0..10).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("n{i}")), false, &[]));
+        let sent: Vec<PeerId> = ["n3", "n7"].map(|name| descriptor(name).id()).into();
+        (0..2).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("new{i}")), false, &sent));
+        assert!(sent.iter().all(|id| passive.get(*id).is_none()) && passive.entries.len() == 10);
+        (0..100).for_each(|i| passive.insert(&mut rng, 10, descriptor(&format!("{i:0128}")), false, &[]));
+        assert!(passive.heap <= 10 * BYTES_PER_ENTRY && (2..10).contains(&passive.entries.len()), "{}", passive.entries.len());
     }
 }

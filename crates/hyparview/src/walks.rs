@@ -1,166 +1,176 @@
-//! Random walks: how a joiner gets neighbours, and how the reserves are mixed.
+//! Random walks: joins, which find neighbours for a new node, and shuffles, which mix the passive views.
 
-use crate::card::Card;
 use crate::config::Config;
-use crate::message::{CARDS_ROOM, Message, Priority};
+use crate::descriptor::PeerDescriptor;
+use crate::message::{MAX_DESCRIPTOR_BYTES, Message, Priority};
 use crate::{Cx, HyParView, MAX_SEEDS, Timer};
 use bruit_proto::{Context, Origin, PeerId, Wire};
 
-/// Joins that a node answers in a beat: at 200 bytes an answer 25 kB.
-const JOINS: u32 = 128;
-/// Joins that it sends on in a beat: each is a walk for every neighbour, some 50 messages.
-const FORWARDED: u32 = 16;
-/// Walks of others that it passes on or ends in a beat.
-const WALKS: u32 = 64;
+/// The maximum number of joins answered per tick. At 200 bytes per reply this is 25 kB.
+const MAX_JOINS_PER_TICK: u32 = 128;
+/// The maximum number of joins forwarded per tick. Each starts one walk per neighbour, about 50 messages in total.
+const MAX_FORWARDS_PER_TICK: u32 = 16;
+/// The maximum number of other nodes' walks forwarded or terminated per tick.
+const MAX_WALKS_PER_TICK: u32 = 64;
 
 impl HyParView {
-    /// Joins through these contacts, which come from the node's book. They are remembered, and asked again whenever no neighbour is
-    /// left; now and then one is asked whether it is of the same island.
+    /// Joins a cluster through `contacts`, which are ids from the node's address book.
+    ///
+    /// The contacts are retained and retried whenever the active view is empty. They are also pinged periodically
+    /// to detect islands.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.seeds.retain(|seed| !contacts.contains(seed));
         contacts.iter().rev().for_each(|contact| self.seeds.push_front(*contact));
         self.seeds.truncate(MAX_SEEDS);
-        (self.refusals, self.again) = (0, cx.now);
+        (self.refusals, self.retry_at) = (0, cx.now);
         if self.links.is_empty() {
-            self.knock(cx);
+            self.send_join(cx);
         } else if let Some(contact) = contacts.first() {
-            self.look_at(cx, *contact, true);
+            self.probe_contact(cx, *contact, true);
         }
     }
 
-    /// What the names of seeds lead to now, in place of what they led to before. Nobody waits for an answer.
+    /// Replaces the contacts with those that the seed hostnames now resolve to. A node without neighbours tries
+    /// to join through them.
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
         self.seeds = contacts.iter().take(MAX_SEEDS).copied().collect();
         if self.links.is_empty() {
-            self.knock(cx);
+            self.send_join(cx);
         }
     }
 
-    /// Asks the next contact to let this node in.
-    pub(crate) fn knock(&mut self, cx: Cx<'_, '_>) {
-        if cx.now < self.again || self.asked.len() >= self.config.active {
+    /// Sends a join request to the next contact.
+    pub(crate) fn send_join(&mut self, cx: Cx<'_, '_>) {
+        if cx.now < self.retry_at || self.requests.len() >= self.config.active {
             return;
         }
         let Some(contact) = self.seeds.pop_front() else { return };
         self.seeds.push_back(contact);
-        if !self.asks(contact) {
-            cx.send(contact, Message::Join(self.card.clone()));
-            self.await_answer(cx, contact, false, None);
+        if !self.has_request_to(contact) {
+            cx.send(contact, Message::Join(self.descriptor.clone()));
+            self.track_request(cx, contact, false, None);
         }
     }
 
+    /// Handles a join as the contact.
+    ///
     /// "A node that receives a join request will start by adding the new node to its active view, even if it has to drop a random
-    /// node from it", and tells all others of its active view, from which walks begin.
-    pub(crate) fn on_join(&mut self, cx: Cx<'_, '_>, from: Origin, card: Card) {
-        if self.spent.joins == JOINS {
+    /// node from it". It also starts a random walk at each of its other neighbours.
+    pub(crate) fn on_join(&mut self, cx: Cx<'_, '_>, from: Origin, descriptor: PeerDescriptor) {
+        if self.usage.joins == MAX_JOINS_PER_TICK {
             self.counters.dropped += 1;
             return;
         }
-        self.spent.joins += 1;
-        if self.spent.forwarded < FORWARDED && from.peer == Some(card.id()) && !self.is_linked(card.id()) {
-            self.spent.forwarded += 1;
-            let walk = Message::ForwardJoin(card.clone(), self.hops());
+        self.usage.joins += 1;
+        if self.usage.forwarded < MAX_FORWARDS_PER_TICK && from.peer == Some(descriptor.id()) && !self.is_linked(descriptor.id())
+        {
+            self.usage.forwarded += 1;
+            let walk = Message::ForwardJoin(descriptor.clone(), self.hops());
             self.neighbours().for_each(|link| cx.send(link.id(), walk.clone()));
         }
-        self.on_neighbour(cx, from, card, Priority::High, None);
+        self.on_neighbour(cx, from, descriptor, Priority::High, None);
     }
 
-    /// How far a joiner walks: the ends of shorter walks are all near its contact.
+    /// Returns the length of a join's random walk. Shorter walks would all end near the contact.
     fn hops(&self) -> u8 {
         self.config.walk.max(self.size().ilog2() as u8)
     }
 
-    /// Whether a neighbour's walk is taken up.
-    fn walks(&mut self, peer: PeerId) -> bool {
-        let may = self.is_linked(peer) && self.spent.walks < WALKS;
-        self.spent.walks += u32::from(may);
-        self.counters.dropped += u32::from(!may) as u64;
-        may
+    /// Returns whether to process a walk from `peer`, which must be a neighbour and within the per-tick limit.
+    fn admit_walk(&mut self, peer: PeerId) -> bool {
+        let allowed = self.is_linked(peer) && self.usage.walks < MAX_WALKS_PER_TICK;
+        self.usage.walks += u32::from(allowed);
+        self.counters.dropped += u32::from(!allowed) as u64;
+        allowed
     }
 
-    /// Whoever is at the end of the walk, or knows nobody else, takes the joiner into its active view: it offers itself as a
-    /// neighbour, and who makes room for the joiner finds room with it.
-    pub(crate) fn on_forward_join(&mut self, cx: Cx<'_, '_>, peer: PeerId, card: Card, left: u8) {
-        if !self.walks(peer) || card.id() == self.id() {
+    /// Forwards a join's walk. The last node, or one with no other neighbour, sends the joiner a neighbour request instead. If it
+    /// evicts a neighbour for the joiner, that neighbour is referred to the joiner.
+    pub(crate) fn on_forward_join(&mut self, cx: Cx<'_, '_>, peer: PeerId, descriptor: PeerDescriptor, remaining: u8) {
+        if !self.admit_walk(peer) || descriptor.id() == self.id() {
             return;
         }
-        let next = self.some_links(cx, 1, |id| id == peer || id == card.id()).pop();
-        let Some(next) = next.filter(|_| left > 0) else {
+        let next = self.sample_neighbours(cx, 1, |id| id == peer || id == descriptor.id()).pop();
+        let Some(next) = next.filter(|_| remaining > 0) else {
             let is_full = self.links.len() >= self.config.active;
-            if is_full && std::mem::replace(&mut self.spent.displaced, 1) > 0 {
-                return self.put_by(cx, card, false, &[]);
+            if is_full && std::mem::replace(&mut self.usage.displaced, 1) > 0 {
+                return self.insert_passive(cx, descriptor, false, &[]);
             }
-            return self.ask(cx, &card, is_full);
+            return self.request_link(cx, &descriptor, is_full);
         };
-        if left == self.config.walk_passive {
-            self.put_by(cx, card.clone(), false, &[]);
+        if remaining == self.config.walk_passive {
+            self.insert_passive(cx, descriptor.clone(), false, &[]);
         }
-        cx.send(next.id(), Message::ForwardJoin(card, left.min(Config::MAX_WALK) - 1));
+        cx.send(next.id(), Message::ForwardJoin(descriptor, remaining.min(Config::MAX_WALK) - 1));
     }
 
+    /// Runs the periodic shuffle, and any remaining link swap.
+    ///
     /// "The node p that initiates the exchange creates an exchange list with the following contents: p's own identifier, ka nodes
     /// from its active view and kp nodes from its passive view."
     pub(crate) fn shuffle(&mut self, cx: Cx<'_, '_>) {
         cx.set(Timer::Shuffle, self.config.shuffle_every);
-        self.mix(cx);
+        self.swap_random_link(cx);
         self.send_shuffle(cx);
     }
 
     pub(crate) fn send_shuffle(&mut self, cx: Cx<'_, '_>) {
-        let Some(to) = self.some_links(cx, 1, |_| false).pop() else { return };
-        let mut cards = vec![self.card.clone()];
-        cards.extend(self.some_links(cx, self.config.shuffle_active, |id| id == to.id()));
-        cards.extend(self.some_reserves(cx, self.config.shuffle_passive));
-        fit(&mut cards);
-        self.shuffled = cards.iter().map(Card::id).collect();
-        cx.send(to.id(), Message::Shuffle(cards, self.config.walk));
+        let Some(to) = self.sample_neighbours(cx, 1, |_| false).pop() else { return };
+        let mut descriptors = vec![self.descriptor.clone()];
+        descriptors.extend(self.sample_neighbours(cx, self.config.shuffle_active, |id| id == to.id()));
+        descriptors.extend(self.sample_passive(cx, self.config.shuffle_passive));
+        truncate_to_packet(&mut descriptors);
+        self.shuffled = descriptors.iter().map(PeerDescriptor::id).collect();
+        cx.send(to.id(), Message::Shuffle(descriptors, self.config.walk));
     }
 
-    /// "A node q that receives a SHUFFLE request will first decrease its time to live. If the time to live of the message is greater
-    /// than zero and the number of nodes in q's active view is greater than 1, the node will select a random node from its active
-    /// view, different from the one he received this shuffle message from, and simply forwards the SHUFFLE request. Otherwise, node
-    /// q accepts the SHUFFLE request."
-    pub(crate) fn on_shuffle(&mut self, cx: Cx<'_, '_>, peer: PeerId, cards: Vec<Card>, left: u8) {
-        let origin = cards[0].clone();
-        if !self.walks(peer) || origin.id() == self.id() {
+    /// Forwards a shuffle, or answers it at the end of its walk.
+    ///
+    /// "A node q that receives a SHUFFLE request will first decrease its time to live. If the time to live of the message is
+    /// greater than zero and the number of nodes in q's active view is greater than 1, the node will select a random node from
+    /// its active view, different from the one he received this shuffle message from, and simply forwards the SHUFFLE request.
+    /// Otherwise, node q accepts the SHUFFLE request."
+    pub(crate) fn on_shuffle(&mut self, cx: Cx<'_, '_>, peer: PeerId, descriptors: Vec<PeerDescriptor>, remaining: u8) {
+        let origin = descriptors[0].clone();
+        if !self.admit_walk(peer) || origin.id() == self.id() {
             return;
         }
-        let left = left.min(self.config.walk) - 1;
-        let next = self.some_links(cx, 1, |id| id == peer || id == origin.id()).pop();
-        if let Some(next) = next.filter(|_| left > 0) {
-            return cx.send(next.id(), Message::Shuffle(cards, left));
+        let remaining = remaining.min(self.config.walk) - 1;
+        let next = self.sample_neighbours(cx, 1, |id| id == peer || id == origin.id()).pop();
+        if let Some(next) = next.filter(|_| remaining > 0) {
+            return cx.send(next.id(), Message::Shuffle(descriptors, remaining));
         }
         // "A number of nodes selected at random from q's passive view equal to the number of nodes received", of which one is q.
-        let mut mine = vec![self.card.clone()];
-        mine.extend(self.some_reserves(cx, cards.len() - 1));
-        fit(&mut mine);
-        let sent: Vec<PeerId> = mine.iter().map(Card::id).collect();
-        self.meet(cx, &origin);
-        cx.send(origin.id(), Message::ShuffleReply(mine));
-        cards.into_iter().for_each(|card| self.put_by(cx, card, false, &sent));
+        let mut reply = vec![self.descriptor.clone()];
+        reply.extend(self.sample_passive(cx, descriptors.len() - 1));
+        truncate_to_packet(&mut reply);
+        let sent: Vec<PeerId> = reply.iter().map(PeerDescriptor::id).collect();
+        self.add_temporary_address(cx, &origin);
+        cx.send(origin.id(), Message::ShuffleReply(reply));
+        descriptors.into_iter().for_each(|descriptor| self.insert_passive(cx, descriptor, false, &sent));
     }
 
-    /// One answer to each shuffle is taken, from whoever was at the end of its walk.
-    pub(crate) fn on_shuffle_reply(&mut self, cx: Cx<'_, '_>, cards: Vec<Card>) {
+    /// Accepts one reply per shuffle, from any sender, since the last node of the walk is not known in advance.
+    pub(crate) fn on_shuffle_reply(&mut self, cx: Cx<'_, '_>, descriptors: Vec<PeerDescriptor>) {
         let sent = std::mem::take(&mut self.shuffled);
         if !sent.is_empty() {
-            cards.into_iter().take(sent.len()).for_each(|card| self.put_by(cx, card, false, &sent));
+            descriptors.into_iter().take(sent.len()).for_each(|descriptor| self.insert_passive(cx, descriptor, false, &sent));
             self.refill(cx);
         }
     }
 
-    fn some_reserves(&self, cx: Cx<'_, '_>, most: usize) -> Vec<Card> {
-        let mut some: Vec<Card> = Vec::new();
-        for _ in 0..most {
-            let one = self.reserve.one(cx.rng, false, |id| some.iter().any(|card| card.id() == id)).cloned();
-            some.extend(one);
+    fn sample_passive(&self, cx: Cx<'_, '_>, max: usize) -> Vec<PeerDescriptor> {
+        let mut picked: Vec<PeerDescriptor> = Vec::new();
+        for _ in 0..max {
+            let one = self.passive.pick(cx.rng, false, |id| picked.iter().any(|descriptor| descriptor.id() == id)).cloned();
+            picked.extend(one);
         }
-        some
+        picked
     }
 }
 
-/// Leaves out what does not fit into a packet.
-fn fit(cards: &mut Vec<Card>) {
-    let mut left = CARDS_ROOM;
-    cards.retain(|card| left.checked_sub(card.size()).inspect(|rest| left = *rest).is_some());
+/// Drops the descriptors that do not fit in a packet.
+fn truncate_to_packet(descriptors: &mut Vec<PeerDescriptor>) {
+    let mut remaining = MAX_DESCRIPTOR_BYTES;
+    descriptors.retain(|descriptor| remaining.checked_sub(descriptor.size()).inspect(|rest| remaining = *rest).is_some());
 }

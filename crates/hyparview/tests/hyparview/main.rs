@@ -2,6 +2,6 @@
 
 mod address;
 mod common;
-mod laws;
+mod conformance;
 mod paper;
 mod views;

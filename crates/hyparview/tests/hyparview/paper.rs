@@ -1,11 +1,11 @@
-//! The paper's clauses, and our departures from them, one by one.
+//! One test per clause of the paper, and per difference from it.
 
-use crate::common::{Cluster, card, id};
-use bruit_hyparview::{Card, Event, Mark, Message, Priority};
+use crate::common::{Cluster, descriptor, id};
+use bruit_hyparview::{Event, Mark, Message, PeerDescriptor, Priority};
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Peers, Protocol};
 
-/// A cluster of full views, and a node outside that knows nobody.
-fn and_one_more() -> (Cluster, u32) {
+/// Returns a cluster of 40 nodes with full views, and the number of one more node that has not joined.
+fn cluster_and_outsider() -> (Cluster, u32) {
     let mut cluster = Cluster::new(41, 1, Default::default(), 0);
     (2..=40).for_each(|site| {
         cluster.join(site, 1);
@@ -16,8 +16,8 @@ fn and_one_more() -> (Cluster, u32) {
     (cluster, 41)
 }
 
-/// Node 41 says this to another.
-fn say(cluster: &mut Cluster, to: u32, message: Message) {
+/// Delivers a message from node 41 to node `to`.
+fn deliver(cluster: &mut Cluster, to: u32, message: Message) {
     let from = Origin { peer: Some(id(41)), path: Path::new(id(41).0, None) };
     cluster.net.turn(to, |node, cx| node.on_message(cx, from, message));
 }
@@ -27,23 +27,23 @@ fn full(cluster: &Cluster) -> u32 {
 }
 
 fn request(priority: Priority) -> Message {
-    Message::Neighbour { card: card(41), priority, room: None }
+    Message::Neighbour { card: descriptor(41), priority, room: None }
 }
 
 #[test]
-fn low_priority_gets_a_free_place_only() {
-    let (mut cluster, me) = and_one_more();
+fn full_view_refuses_a_low_priority_request() {
+    let (mut cluster, me) = cluster_and_outsider();
     let full = full(&cluster);
     cluster.net.record();
-    say(&mut cluster, full, request(Priority::Low));
+    deliver(&mut cluster, full, request(Priority::Low));
     cluster.net.run(Duration::from_millis(100));
     assert!(cluster.net.story().iter().any(|line| line.contains(&format!("{full} -> {me} [Refuse"))));
 }
 
-/// And the one that makes room finds it with the joiner: no link is lost.
+/// The evicted neighbour links with the joiner, so no link is lost.
 #[test]
-fn high_priority_gets_a_place_between_two_neighbours() {
-    let (mut cluster, me) = and_one_more();
+fn high_priority_joiner_is_spliced_into_a_link() {
+    let (mut cluster, me) = cluster_and_outsider();
     let (full, before) = (full(&cluster), cluster.degree());
     cluster.net.turn(me, |node, cx| node.join(cx, &[PeerId::contact(full.into())]));
     cluster.run(5);
@@ -54,22 +54,22 @@ fn high_priority_gets_a_place_between_two_neighbours() {
 }
 
 #[test]
-fn a_neighbour_counts_once_it_has_answered() {
-    let (mut cluster, me) = and_one_more();
+fn link_is_established_only_after_a_reply() {
+    let (mut cluster, me) = cluster_and_outsider();
     cluster.net.kill(me);
     for site in 1..=40 {
         let before = cluster.neighbours(site);
-        say(&mut cluster, site, request(Priority::High));
-        say(&mut cluster, site, Message::Join(card(41)));
+        deliver(&mut cluster, site, request(Priority::High));
+        deliver(&mut cluster, site, Message::Join(descriptor(41)));
         assert_eq!(cluster.neighbours(site), before);
     }
     cluster.run(10);
     assert!((1..=40).all(|site| !cluster.net.site(site).contains(id(me))));
 }
 
-/// One has lost the link and asks anew, while the other's ping is on its way.
+/// One node has dropped the link and requests it again while the other's ping is in flight.
 #[test]
-fn two_do_not_tell_each_other_off_for_ever() {
+fn crossed_ping_and_request_cause_no_disconnect_loop() {
     let mut cluster = Cluster::joined(2, 1, Duration::ZERO);
     let mark = Mark { epoch: 0, digest: 0, links: 1, settled: false, linked: true };
     let from = Origin { peer: Some(id(2)), path: Path::new(id(2).0, None) };
@@ -83,19 +83,19 @@ fn two_do_not_tell_each_other_off_for_ever() {
 }
 
 #[test]
-fn who_asks_or_accepts_in_anothers_name_is_refused() {
-    let (mut cluster, _) = and_one_more();
-    say(&mut cluster, 1, Message::Neighbour { card: card(7), priority: Priority::High, room: None });
-    say(&mut cluster, 1, Message::Accept(card(7), vec![]));
+fn descriptor_of_another_node_is_rejected() {
+    let (mut cluster, _) = cluster_and_outsider();
+    deliver(&mut cluster, 1, Message::Neighbour { card: descriptor(7), priority: Priority::High, room: None });
+    deliver(&mut cluster, 1, Message::Accept(descriptor(7), vec![]));
     assert_eq!(cluster.net.rejected(1), ["asks in another's name", "accepts in another's name"]);
 }
 
 #[test]
 fn a_neighbour_that_cannot_be_reached_is_replaced_at_once() {
-    let (mut cluster, _) = and_one_more();
+    let (mut cluster, _) = cluster_and_outsider();
     let one = full(&cluster);
     let gone = cluster.neighbours(one)[0];
-    cluster.net.kill((1..=40).find(|site| id(*site) == gone).expect("one of them"));
+    cluster.net.kill((1..=40).find(|site| id(*site) == gone).expect("the neighbour is a site of the cluster"));
     cluster.net.events(one);
     let before = cluster.net.site(one).counters().asked;
     cluster.net.turn(one, |node, cx| node.unreachable(cx, gone));
@@ -104,12 +104,15 @@ fn a_neighbour_that_cannot_be_reached_is_replaced_at_once() {
 }
 
 #[test]
-fn a_shuffle_mixes_reserves() {
-    let (cluster, me) = and_one_more();
+fn shuffles_fill_the_passive_views() {
+    let (cluster, me) = cluster_and_outsider();
     for site in 1..=40 {
         let node = cluster.net.site(site);
-        let reserve: Vec<PeerId> = node.reserve().collect();
-        assert!(reserve.len() > 10 && !reserve.contains(&id(site)) && !reserve.contains(&id(me)));
-        assert!(node.neighbours().map(Card::id).all(|peer| !reserve.contains(&peer)), "a neighbour is in reserve");
+        let passive: Vec<PeerId> = node.passive_view().collect();
+        assert!(passive.len() > 10 && !passive.contains(&id(site)) && !passive.contains(&id(me)));
+        assert!(
+            node.neighbours().map(PeerDescriptor::id).all(|peer| !passive.contains(&peer)),
+            "a neighbour is also in the passive view"
+        );
     }
 }

@@ -1,11 +1,11 @@
-//! What holds of the views of a whole cluster: after joins, crashes, cuts and floods.
+//! Properties of the whole overlay after joins, crashes, partitions and floods.
 
 use crate::common::{Cluster, id};
-use bruit_hyparview::{Card, Config, Message, Priority};
+use bruit_hyparview::{Config, Message, PeerDescriptor, Priority};
 use bruit_proto::{Duration, Origin, Path, Peers, Protocol, Record, Tags};
 
 #[test]
-fn who_joins_one_by_one_is_in_one_overlay_of_full_views() {
+fn sequential_joins_form_one_overlay_with_full_views() {
     for seed in 1..=2 {
         let cluster = Cluster::joined(100, seed, Duration::from_millis(100));
         assert_eq!((cluster.islands(), cluster.one_sided()), (vec![100], 0), "seed {seed}");
@@ -13,9 +13,9 @@ fn who_joins_one_by_one_is_in_one_overlay_of_full_views() {
     }
 }
 
-/// A thousand, through one contact, join in the lab's tests.
+/// The simulator's tests cover a thousand nodes that join through one contact.
 #[test]
-fn who_joins_at_once_through_one_contact_is_in_one_overlay() {
+fn simultaneous_joins_through_one_contact_form_one_overlay() {
     for seed in 1..=2 {
         let cluster = Cluster::joined(150, seed, Duration::ZERO);
         assert_eq!((cluster.islands(), cluster.one_sided()), (vec![150], 0), "seed {seed}");
@@ -24,16 +24,16 @@ fn who_joins_at_once_through_one_contact_is_in_one_overlay() {
 }
 
 #[test]
-fn a_small_cluster_knows_everybody() {
+fn small_cluster_is_fully_connected() {
     for n in 2..=6 {
         let cluster = Cluster::joined(n, 1, Duration::ZERO);
         assert!(cluster.up().all(|site| cluster.net.site(site).len() == n - 1 && cluster.net.site(site).size() == n), "{n}");
     }
 }
 
-/// Links are made and broken no more once views are full.
+/// Links stop changing once the views are full.
 #[test]
-fn repair_ends() {
+fn links_stabilise_after_repair() {
     for seed in 1..=2 {
         let mut cluster = Cluster::joined(60, seed, Duration::from_millis(10));
         (1..=30).for_each(|site| cluster.net.kill(site * 2));
@@ -42,12 +42,12 @@ fn repair_ends() {
         assert!(cluster.degree() > 4.7, "seed {seed}: {}", cluster.degree());
         let before = cluster.linked();
         cluster.run(600);
-        assert!(cluster.linked() <= before + 4, "seed {seed}: {} links won since", cluster.linked() - before);
+        assert!(cluster.linked() <= before + 4, "seed {seed}: {} links added after convergence", cluster.linked() - before);
     }
 }
 
 #[test]
-fn halves_find_each_other_after_a_cut_of_any_length() {
+fn partition_of_any_length_heals() {
     for (seed, length) in [(1, 8), (2, 60), (3, 1_800)] {
         let mut cluster = Cluster::joined(24, seed, Duration::from_millis(10));
         for (a, b) in (1..=12).flat_map(|a| (13..=24).map(move |b| (a, b))) {
@@ -58,16 +58,16 @@ fn halves_find_each_other_after_a_cut_of_any_length() {
         assert_eq!(cluster.islands(), [12, 12]);
         cluster.net.heal();
         cluster.run(180);
-        assert_eq!((cluster.islands(), cluster.one_sided()), (vec![24], 0), "cut for {length} s");
+        assert_eq!((cluster.islands(), cluster.one_sided()), (vec![24], 0), "partition of {length} s");
         let before = cluster.linked();
         cluster.run(600);
-        assert!(cluster.linked() <= before + 4, "{} links won since", cluster.linked() - before);
+        assert!(cluster.linked() <= before + 4, "{} links added after convergence", cluster.linked() - before);
     }
 }
 
-/// Twenty nodes that were alone for long would hang by the few links over which they were found.
+/// Without link swaps, a long-separated island of twenty nodes would stay attached only by the few links that bridged it.
 #[test]
-fn a_small_island_is_tied_in_by_many_links() {
+fn small_island_merges_with_many_links() {
     for seed in 1..=3 {
         let mut cluster = Cluster::new(220, seed, Config::default(), 0);
         for site in 2..=220 {
@@ -79,40 +79,41 @@ fn a_small_island_is_tied_in_by_many_links() {
         cluster.run(180);
         cluster.join(201, 1);
         cluster.run(180);
-        let abroad = |site| cluster.neighbours(site).iter().filter(|peer| (1..=200).any(|other| id(other) == **peer)).count();
-        let links: usize = (201..=220).map(abroad).sum();
+        let links_to_main =
+            |site| cluster.neighbours(site).iter().filter(|peer| (1..=200).any(|other| id(other) == **peer)).count();
+        let links: usize = (201..=220).map(links_to_main).sum();
         assert!(links > 12, "seed {seed}: {links} links");
     }
 }
 
-/// Names of nobody, each another, said by each of them.
+/// Each message comes from a different fake node, which never answers.
 #[test]
-fn a_flood_of_strangers_pushes_nobody_out() {
+fn flood_of_fake_peers_evicts_no_neighbour() {
     let mut cluster = Cluster::joined(60, 1, Duration::from_millis(10));
     cluster.run(120);
-    let (links, reserve) = (cluster.neighbours(1), cluster.net.site(1).reserve().collect::<Vec<_>>());
+    let (links, passive) = (cluster.neighbours(1), cluster.net.site(1).passive_view().collect::<Vec<_>>());
     let (joined, before) = (cluster.linked(), cluster.net.site(1).counters());
     for i in 0..10_000_u32 {
         let at = vec!["10.9.9.9:1".parse().unwrap()];
-        let card = Card::of(&Record::new(&format!("stranger{i}"), 1, at, Tags::default()).unwrap());
-        let from = Origin { peer: Some(card.id()), path: Path::new(card.id().0, None) };
+        let descriptor = PeerDescriptor::of(&Record::new(&format!("stranger{i}"), 1, at, Tags::default()).unwrap());
+        let from = Origin { peer: Some(descriptor.id()), path: Path::new(descriptor.id().0, None) };
         let message = match i % 3 {
-            0 => Message::Join(card),
-            1 => Message::Neighbour { card, priority: Priority::High, room: None },
-            _ => Message::Shuffle(vec![card], 1),
+            0 => Message::Join(descriptor),
+            1 => Message::Neighbour { card: descriptor, priority: Priority::High, room: None },
+            _ => Message::Shuffle(vec![descriptor], 1),
         };
         cluster.net.turn(1, |node, cx| node.on_message(cx, from, message));
         cluster.net.run(Duration::from_millis(2));
     }
     assert_eq!(cluster.neighbours(1), links);
     assert_eq!(cluster.linked(), joined);
-    let stayed = reserve.iter().filter(|peer| cluster.net.site(1).reserve().any(|other| other == **peer)).count();
-    assert!(stayed * 2 > reserve.len(), "{stayed} of {} are still in reserve", reserve.len());
+    let stayed = passive.iter().filter(|peer| cluster.net.site(1).passive_view().any(|other| other == **peer)).count();
+    assert!(stayed * 2 > passive.len(), "{stayed} of {} are still in the passive view", passive.len());
     assert!(cluster.net.site(1).counters().dropped > before.dropped);
 }
 
 #[test]
-fn who_leaves_is_not_missed() {
+fn graceful_leaves_keep_the_overlay_connected() {
     let mut cluster = Cluster::joined(50, 1, Duration::from_millis(10));
     for site in 1..=10 {
         cluster.net.turn(site, |node, cx| node.leave(cx));
@@ -126,18 +127,18 @@ fn who_leaves_is_not_missed() {
 }
 
 #[test]
-fn the_usual_settings_take_16_kib() {
+fn default_settings_use_at_most_16_kib() {
     let mut cluster = Cluster::new(2, 1, Config::default(), 0);
     let long = |i: u32| {
         let at = vec!["[2001:db8::1]:7946".parse().unwrap(); 2];
-        Card::of(&Record::new(&format!("{i:0128}"), 1, at, Tags::default()).unwrap())
+        PeerDescriptor::of(&Record::new(&format!("{i:0128}"), 1, at, Tags::default()).unwrap())
     };
     cluster.join(2, 1);
     cluster.run(1);
     for i in 0..2_000 {
-        let (peer, cards) = (id(2), (0..5).map(|k| long(i * 5 + k)).collect());
+        let (peer, descriptors) = (id(2), (0..5).map(|k| long(i * 5 + k)).collect());
         let from = Origin { peer: Some(peer), path: Path::new(peer.0, None) };
-        cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Shuffle(cards, 1)));
+        cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Shuffle(descriptors, 1)));
         cluster.net.run(Duration::from_millis(100));
         assert!(cluster.net.site(1).memory() <= 16 << 10, "{} B", cluster.net.site(1).memory());
     }

@@ -1,8 +1,8 @@
-//! Nodes that join a cluster, and what holds of their views.
+//! A test cluster of HyParView nodes, with measurements of the overlay.
 
 #![allow(dead_code)]
 
-use bruit_hyparview::{Card, Config, HyParView};
+use bruit_hyparview::{Config, HyParView, PeerDescriptor};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Peers, Record, Tags};
 use std::collections::BTreeSet;
@@ -17,8 +17,8 @@ pub(crate) fn id(site: u32) -> PeerId {
     record(site).id()
 }
 
-pub(crate) fn card(site: u32) -> Card {
-    Card::of(&record(site))
+pub(crate) fn descriptor(site: u32) -> PeerDescriptor {
+    PeerDescriptor::of(&record(site))
 }
 
 pub(crate) struct Cluster {
@@ -27,23 +27,23 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Nodes that know nobody.
+    /// Creates `n` nodes that have not joined.
     pub(crate) fn new(n: u32, seed: u64, config: Config, loss_ppm: u32) -> Cluster {
         let (config, mut site) = (Arc::new(config), 0);
         let links = Links { loss_ppm, ..Links::default() };
         let make = |_| {
             site += 1;
-            HyParView::new(config.clone(), record(site)).expect("settings in their bounds")
+            HyParView::new(config.clone(), record(site)).expect("the settings are valid")
         };
         Cluster { net: Harness::with_ids((1..=n).map(id).collect(), seed, links, make), n }
     }
 
-    /// All have joined through the first, so much time after each other, and had a minute.
-    pub(crate) fn joined(n: u32, seed: u64, apart: Duration) -> Cluster {
+    /// Creates `n` nodes, joins them through the first at intervals of `interval`, and runs them for a minute.
+    pub(crate) fn joined(n: u32, seed: u64, interval: Duration) -> Cluster {
         let mut cluster = Cluster::new(n, seed, Config::default(), 0);
         for site in 2..=n {
             cluster.join(site, 1);
-            cluster.net.run(apart);
+            cluster.net.run(interval);
         }
         cluster.run(60);
         cluster
@@ -62,10 +62,10 @@ impl Cluster {
     }
 
     pub(crate) fn neighbours(&self, site: u32) -> Vec<PeerId> {
-        self.net.site(site).neighbours().map(Card::id).collect()
+        self.net.site(site).neighbours().map(PeerDescriptor::id).collect()
     }
 
-    /// How many of the nodes that run each of them reaches: one number for each island.
+    /// Returns the sizes of the connected components of the running nodes, in ascending order.
     pub(crate) fn islands(&self) -> Vec<usize> {
         let mut left: BTreeSet<u32> = self.up().collect();
         let mut islands = Vec::new();
@@ -84,20 +84,20 @@ impl Cluster {
         islands
     }
 
-    /// Links that one end alone knows of.
+    /// Returns the number of links that are in only one of the two active views.
     pub(crate) fn one_sided(&self) -> usize {
         let knows = |a: u32, b: u32| self.net.site(a).contains(id(b));
         let pairs = self.up().flat_map(|a| self.up().map(move |b| (a, b)));
         pairs.filter(|(a, b)| knows(*a, *b) && !knows(*b, *a)).count()
     }
 
-    /// Neighbours of a node, on average.
+    /// Returns the mean size of the active views.
     pub(crate) fn degree(&self) -> f64 {
         let (sum, n) = self.up().fold((0, 0), |(sum, n), site| (sum + self.net.site(site).len(), n + 1));
         f64::from(sum) / f64::from(n)
     }
 
-    /// Neighbours won by all, in all.
+    /// Returns the total number of neighbours that the running nodes have ever added.
     pub(crate) fn linked(&self) -> u64 {
         self.up().map(|site| self.net.site(site).counters().linked).sum()
     }

@@ -1,6 +1,6 @@
-//! The laws that every protocol must pass.
+//! Runs the protocol conformance tests on HyParView.
 
-use crate::common::{card, id, record};
+use crate::common::{descriptor, id, record};
 use bruit_hyparview::{Config, HyParView, Mark, Message, Priority};
 use bruit_proto::PeerId;
 use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
@@ -10,35 +10,35 @@ fn samples() -> Vec<Message> {
     let mark = Mark { epoch: 1, digest: 2, links: 5, settled: true, linked: false };
     let mut samples = vec![
         Message::Refuse(vec![]),
-        Message::Refuse((1..=4).map(card).collect()),
+        Message::Refuse((1..=4).map(descriptor).collect()),
         Message::Disconnect(None),
         Message::Ping(mark),
         Message::Ping(Mark { linked: true, ..mark }),
         Message::Ack(Mark { epoch: u32::MAX, settled: false, ..mark }),
         Message::Census(0, vec![]),
         Message::Census(7, (0..16).collect()),
-        Message::ShuffleReply((1..=8).map(card).collect()),
+        Message::ShuffleReply((1..=8).map(descriptor).collect()),
     ];
     for site in 1..=6 {
         samples.extend([
-            Message::Join(card(site)),
-            Message::ForwardJoin(card(site), 6),
-            Message::Neighbour { card: card(site), priority: Priority::Low, room: None },
-            Message::Neighbour { card: card(site), priority: Priority::High, room: Some(card(3)) },
-            Message::Accept(card(site), vec![card(4)]),
-            Message::Disconnect(Some(card(site))),
-            Message::Shuffle(vec![card(site), card(9)], 2),
+            Message::Join(descriptor(site)),
+            Message::ForwardJoin(descriptor(site), 6),
+            Message::Neighbour { card: descriptor(site), priority: Priority::Low, room: None },
+            Message::Neighbour { card: descriptor(site), priority: Priority::High, room: Some(descriptor(3)) },
+            Message::Accept(descriptor(site), vec![descriptor(4)]),
+            Message::Disconnect(Some(descriptor(site))),
+            Message::Shuffle(vec![descriptor(site), descriptor(9)], 2),
         ]);
     }
     samples
 }
 
 #[test]
-fn all_laws_hold() {
+fn hyparview_passes_the_conformance_tests() {
     let (config, samples) = (Arc::new(Config { active: 3, passive: 10, ..Config::default() }), samples());
     Subject {
         ids: (1..=5).map(id).collect(),
-        make: &|site| HyParView::new(config.clone(), record(site)).expect("settings in their bounds"),
+        make: &|site| HyParView::new(config.clone(), record(site)).expect("the settings are valid"),
         greet: &|site, node, cx| {
             if site > 1 {
                 node.join(cx, &[PeerId::contact(1)]);
@@ -53,7 +53,7 @@ fn all_laws_hold() {
 }
 
 #[test]
-fn messages_are_read_as_they_were_written() {
+fn messages_round_trip() {
     round_trips(&samples());
     reads_alike(&samples());
 }
