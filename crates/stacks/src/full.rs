@@ -202,18 +202,20 @@ impl Full {
                 _ => None,
             },
             shared_keys: SharedKeyHooks {
-                take_writes: |state| (state.take_fresh().into_iter().map(path::to_store).collect(), state.wants_all()),
-                apply_changes: |state, cx, writes, all| {
-                    state.keep_common(cx, writes.into_iter().filter_map(path::from_store), all)
+                take_writes: |state| {
+                    (state.take_shared_writes().into_iter().map(path::to_store).collect(), state.take_reload_request())
+                },
+                apply_changes: |state, cx, writes, is_reload| {
+                    state.apply_store_changes(cx, writes.into_iter().filter_map(path::from_store), is_reload)
                 },
                 set_store_status: |state, cx, without, full, settled| {
-                    state.set_home(cx, state::Home { without, mark: KV_KEY, full, settled })
+                    state.set_store_status(cx, state::StoreStatus { without, mark: KV_KEY, full, settled })
                 },
             },
         };
         let state = State::new(me, config).with_session(self.swim().me().record.session());
         self.install_state(
-            state.with_internal_values(crate::internal_keys::is_internal).keep(&restored.part::<at::Also<Full>>()),
+            state.with_internal_values(crate::internal_keys::is_internal).with_persistence(&restored.part::<at::Also<Full>>()),
             state_hooks,
         );
         self
@@ -230,7 +232,7 @@ impl Full {
         }
         let value = mutation.value.as_ref().map(|value| std::str::from_utf8(value)).transpose();
         let value = value.map_err(|_| format!("invalid value for shared key {key}: must be UTF-8 text"))?;
-        self.in_also(cx, |state, cx| state.may_keep(cx, &key, value)).unwrap_or(Ok(()))
+        self.in_also(cx, |state, cx| state.check_shared_write(cx, &key, value)).unwrap_or(Ok(()))
     }
 
     /// Returns endpoint state, if it is enabled. Use [`in_also`](Beside::in_also) to run commands on it.

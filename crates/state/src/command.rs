@@ -1,58 +1,62 @@
-//! What the user of a node may ask for.
+//! The commands that an application can run on endpoint state.
 
-use crate::common::Kept;
 use crate::endpoint::Status;
 use crate::event::{Event, Refused};
 use crate::message::Message;
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
-use crate::table::Quiet;
+use crate::store_cache::SharedWrite;
+use crate::table::LastSeen;
 use crate::value::{Key, Value};
 use bruit_proto::{Context, Duration, PeerId, mutant};
 
-/// Peers that are told of a shutdown at once: 1,000; they tell the rest.
-const FAREWELLS: usize = 1_000;
-/// After this an announcement is repeated: on a LAN it has been everywhere for long.
-const REPEAT: Duration = Duration::from_millis(100);
+/// The maximum number of peers that are notified of a shutdown directly. They forward it to the rest.
+const MAX_SHUTDOWN_NOTICES: usize = 1_000;
+/// The delay before an announcement is repeated. On a LAN, the first copy has reached every node well before then.
+const ANNOUNCE_REPEAT_DELAY: Duration = Duration::from_millis(100);
 
 impl<S: Spread> State<S> {
-    /// Says something under one of this node's own keys; its version.
+    /// Sets one of this node's own keys, and returns the version of the value.
     ///
     /// # Errors
-    /// [`Refused`] when key or value are out of bounds, or when this node has stopped; nothing changed.
+    /// Returns [`Refused`] if the key or value is invalid, the node's state is full, or the node has stopped. Nothing is changed.
     pub fn set(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
         check_name(key)?;
         self.write(cx, Key::own(key), value)
     }
 
-    /// As [`set`](State::set), of what all must know soon: it is said twice, and so goes other ways, too. Where 5 % of all packets are
-    /// lost, a change misses one node in 3,000, which has it a second later by the exchange; both miss one in ten million.
+    /// Sets a key like [`set`](State::set), but disseminates the value twice, so that it takes different paths.
+    ///
+    /// Use this for values that all nodes need quickly. At 5 % packet loss a single dissemination misses one node in 3,000, which
+    /// then receives the value a second later through the exchange. Both disseminations miss one node in ten million.
     ///
     /// # Errors
-    /// As [`set`](State::set).
+    /// Fails in the same cases as [`set`](State::set).
     pub fn announce(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
         let version = self.set(cx, key, value)?;
         if self.is_running() {
             self.announced.insert(Key::own(key));
-            cx.set(Timer::Shadow, REPEAT);
+            cx.set(Timer::Shadow, ANNOUNCE_REPEAT_DELAY);
         }
         Ok(version)
     }
 
     pub(crate) fn announce_again(&mut self, cx: &mut Context<'_, Self>) {
         for key in std::mem::take(&mut self.announced) {
-            if let Some(value) = self.own().get(&key).map(|said| said.value.clone()) {
-                // Refused, it was said once.
+            if let Some(value) = self.own().get(&key).map(|current| current.value.clone()) {
+                // If the repeat is refused, the value has still been disseminated once.
                 _ = self.write(cx, key, &value);
             }
         }
     }
 
-    /// Writes a key of the cluster: all nodes show the latest value, whoever wrote it. It lives in this node's state;
-    /// when that is about to be forgotten, in another's.
+    /// Sets a shared key, and returns the version of the value.
+    ///
+    /// Any node can write a shared key, and the last write wins. Without a key-value store, the value is held in the writer's
+    /// state, and another node takes it over before that state expires.
     ///
     /// # Errors
-    /// As [`set`](State::set).
+    /// Fails in the same cases as [`set`](State::set).
     pub fn set_in(&mut self, cx: &mut Context<'_, Self>, namespace: &str, key: &str, value: &str) -> Result<u64, Refused> {
         check_name(namespace)?;
         check_name(key)?;
@@ -63,19 +67,21 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
-        let (me, above, version) = (self.me, self.own().max_version(), self.clock + 1);
-        let stamp = key.is_shared().then(|| self.stamps.tick(cx.wall));
+        let (me, above, version) = (self.me, self.own().max_version(), self.last_version + 1);
+        let stamp = key.is_shared().then(|| self.hlc.tick(cx.wall));
         let value = Value { value: text.into(), version, stamp };
         self.check(cx, &key, &value)?;
-        if let Some(stamp) = stamp.filter(|_| self.is_homed()) {
-            return self.write_common(cx, key, Kept { stamp, writer: me, value: Some(value.value) }).ok_or(Refused::Full);
+        if let Some(stamp) = stamp.filter(|_| self.uses_store_only()) {
+            return self
+                .write_to_store(cx, key, SharedWrite { stamp, writer: me, value: Some(value.value) })
+                .ok_or(Refused::Full);
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
         self.table.put(me, &key, value.clone()).map_err(|_| Refused::Full)?;
-        self.tick();
+        self.next_version();
         self.removed.remove(&key);
-        self.keep_shared(cx, &key);
-        self.news = Some(cx.now);
+        self.persist_shared(cx, &key);
+        self.last_change = Some(cx.now);
         if !same {
             cx.notify(Event::Changed { node: me, key, value: value.value });
         }
@@ -85,17 +91,18 @@ impl<S: Spread> State<S> {
         Ok(version)
     }
 
-    /// Whether a value is within its bounds.
+    /// Validates a local write against the size limit and the key's schema.
     pub(crate) fn check(&mut self, cx: &Context<'_, Self>, key: &Key, value: &Value) -> Result<(), Refused> {
         let size = value.value.len();
         if size > self.config.value {
             return Err(Refused::Value { size, limit: self.config.value });
         }
-        let fine = self.validator.check(self.me, key, value, cx.now, true);
-        fine.map_err(|breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach })
+        let result = self.validator.check(self.me, key, value, cx.now, true);
+        result.map_err(|breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach })
     }
 
-    /// Says goodbye: peers hold this node for dead at once, and believe no later word of this life. Then stop it.
+    /// Announces a graceful shutdown and stops the protocol. Peers mark this node as dead immediately, and only a higher
+    /// generation can bring it back.
     pub fn shutdown(&mut self, cx: &mut Context<'_, Self>) {
         if !self.is_running() {
             return self.stop(cx);
@@ -104,17 +111,18 @@ impl<S: Spread> State<S> {
         self.beat();
         self.table.change(me, |own| own.status = Status::Shutdown);
         if let Some(delta) = self.table.delta(me, above, cx.now) {
-            for peer in self.live.iter().take(FAREWELLS) {
+            for peer in self.live.iter().take(MAX_SHUTDOWN_NOTICES) {
                 cx.send(*peer, Message::News(delta.clone()));
             }
         }
         self.stop(cx);
     }
 
-    /// Removes a node that is dead, from here and everywhere: only another life of it comes back.
+    /// Removes a dead node from the state of all nodes. Only a higher generation of it can return.
     ///
     /// # Errors
-    /// [`Refused`] when nobody knows it, when it is alive or this node itself, or when membership decides.
+    /// Returns [`Refused`] if the node is unknown, alive or the local node, if the local node has stopped, or if the membership
+    /// protocol decides liveness.
     pub fn assassinate(&mut self, cx: &mut Context<'_, Self>, node: PeerId) -> Result<(), Refused> {
         self.liveness().may_remove()?;
         if node == self.me {
@@ -134,8 +142,8 @@ impl<S: Spread> State<S> {
         if mutant("a removal is a drop") {
             self.table.remove(node);
         } else {
-            self.table.bury(node, generation);
-            self.table.grow_old(node, Quiet::from(cx.now));
+            self.table.mark_removed(node, generation);
+            self.table.set_last_seen(node, LastSeen::from(cx.now));
         }
         self.validator.forget(node);
         self.spread.forget(node);

@@ -8,102 +8,107 @@ use bruit_proto::Duration;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Who says who is alive.
+/// The failure detector that decides which nodes are alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Detector {
-    /// The membership protocol that this one is composed with: no heartbeats, no echoes, no seeds.
+    /// The membership protocol of the stack decides. Endpoint state uses no heartbeats, echoes or seeds.
     #[default]
     Swim,
-    /// Heartbeats and accrued suspicion, as Cassandra does it.
+    /// Heartbeats and phi accrual failure detection decide, as in Cassandra.
     Phi,
-    /// Membership decides, heartbeats are watched, and where they disagree is kept.
+    /// The membership protocol decides. Phi is also computed, and disagreements between the two are recorded.
     Both,
 }
 
-/// How gaps between heartbeats are taken to be distributed.
+/// The distribution that phi assumes for the intervals between heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub enum Form {
-    /// Exponentially, as in Cassandra.
+pub enum PhiDistribution {
+    /// The exponential distribution, as in Cassandra.
     #[default]
     Exponential,
-    /// Normally, as in Hayashibara's paper.
+    /// The normal distribution, as in Hayashibara's paper.
     Normal,
 }
 
-/// The settings of endpoint state. Nodes of one cluster may differ in any but `detector`.
+/// The settings of endpoint state. All nodes of a cluster must use the same `detector`; the other settings may differ.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Who says who is alive.
+    /// The failure detector that decides which nodes are alive.
     pub detector: Detector,
-    /// How long a round lasts; Cassandra's is a second.
+    /// The length of a gossip round. The default is one second, as in Cassandra.
     pub every: Duration,
-    /// Whom a round talks to.
+    /// How the peers of a round are selected.
     pub round: Round,
-    /// Whose news goes first when a packet does not hold all of it.
+    /// Which updates are sent first when they do not all fit into a packet.
     pub order: Order,
-    /// The most bytes of one message. 1,150 leaves 50 of a packet of 1,200 to its envelope and to the sum.
+    /// The maximum size of a message, in bytes. The default of 1,150 leaves 50 bytes of a 1,200-byte packet for the envelope and
+    /// the checksum.
     pub packet: usize,
-    /// The most values of one message beside that: any number. Papers that count a message in values are run again with it.
+    /// The maximum number of values in a message, unlimited by default. It serves to reproduce papers that measure messages in
+    /// values.
     #[doc(hidden)]
     pub values: usize,
-    /// Whether a change also leaves at once, or by the exchange alone.
+    /// Whether changes are pushed to peers immediately, in addition to being picked up by the exchange.
     pub spread: bool,
-    /// The suspicion that convicts. 8 is Cassandra's: one mistake in 10^8 gaps, were they independent.
+    /// The phi above which a node is declared dead. Cassandra's default of 8 means one false positive in 10^8 intervals, if they
+    /// were independent.
     pub threshold: f64,
-    /// How phi is computed.
-    pub form: Form,
-    /// How many gaps between heartbeats are kept of each node, a twentieth more or less.
+    /// The distribution from which phi is computed.
+    pub form: PhiDistribution,
+    /// The number of heartbeat intervals kept per node, to within 5 %.
     pub window: usize,
-    /// After this node stood still, nobody is convicted for so long. Cassandra's 5 s.
+    /// How long phi declares no node dead after the local node was paused. The default is 5 s, as in Cassandra.
     pub guard: Duration,
-    /// How often the shadow round asks again. Cassandra's 5 s.
+    /// The retry interval of the shadow round, in which a starting node looks up its previous generation. The default is 5 s, as
+    /// in Cassandra.
     pub shadow_every: Duration,
-    /// How long the shadow round lasts at most; then this node goes on alone. Cassandra's ring delay, 30 s.
+    /// The timeout of the shadow round, after which the node starts alone. The default is 30 s, Cassandra's ring delay.
     pub shadow_limit: Duration,
-    /// How long a node that was dropped is not heard of. Cassandra's 60 s: twice what news of the drop may take.
+    /// How long updates about a dropped node are ignored. The default is 60 s, as in Cassandra: twice the time that the drop may
+    /// take to propagate.
     pub quarantine: Duration,
-    /// How long after its last sign of life a node is dropped, and a removal with it. Cassandra's 'very long time' of
-    /// three days: a weekend, and whoever was cut off longer begins again.
+    /// How long after its last sign of life a node, or the tombstone of a removed node, is dropped. The default is three days,
+    /// Cassandra's "very long time", which covers a weekend. A node that is partitioned for longer starts afresh.
     pub expire: Duration,
-    /// The longest value that may be set, at most [`Value::MAX`].
+    /// The maximum length of a value in bytes, at most [`Value::MAX`].
     pub value: usize,
-    /// The most nodes that are kept, itself included, at most [`Config::MAX_NODES`].
+    /// The maximum number of nodes that are tracked, including the local node. At most [`Config::MAX_NODES`].
     pub nodes: usize,
-    /// What values keys may take.
+    /// The schemas that restrict the values of keys.
     pub schemas: BTreeMap<Key, Schema>,
-    /// Whether the last exchange is kept to look at.
+    /// Whether the last exchange is recorded for [`State::trace`](crate::State::trace).
     pub trace: bool,
 }
 
-/// The caller's mistake: a setting is out of its bounds.
+/// The error for a setting of [`Config`] that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum BadConfig {
     /// `every` is below 10 ms.
     Every(Duration),
-    /// `round.live` is none of 1, 2, 3.
+    /// `round.live` is not 1, 2 or 3.
     Live(u32),
-    /// `packet` does not hold the largest value with its header, or is above 8 KiB.
+    /// `packet` is too small for the largest value and its header, or is above 8 KiB.
     Packet(usize),
-    /// `threshold` is not in 0.1 to 100.
+    /// `threshold` is not between 0.1 and 100.
     Threshold(f64),
-    /// `window` is not in 1 to 10,000.
+    /// `window` is not between 1 and 10,000.
     Window(usize),
     /// `value` is above [`Value::MAX`].
     Value(usize),
     /// `nodes` is zero or above [`Config::MAX_NODES`].
-    Nodes(usize),
+    NodeMap(usize),
 }
 
 impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadConfig::Every(d) => write!(f, "state rounds of {d:?}; give at least 10 ms"),
-            BadConfig::Live(n) => write!(f, "{n} live peers a round; give 1, 2 or 3"),
-            BadConfig::Packet(n) => write!(f, "state messages of {n} bytes; give {} to 8192", Config::MIN_PACKET),
-            BadConfig::Threshold(x) => write!(f, "a phi threshold of {x}; give 0.1 to 100"),
-            BadConfig::Window(n) => write!(f, "a window of {n} heartbeats; give 1 to 10000"),
-            BadConfig::Value(n) => write!(f, "state values of {n} bytes; allow at most {}", Value::MAX),
-            BadConfig::Nodes(n) => write!(f, "state of {n} nodes; give 1 to {}", Config::MAX_NODES),
+            BadConfig::Every(d) => write!(f, "invalid state round interval {d:?}: must be at least 10 ms"),
+            BadConfig::Live(n) => write!(f, "invalid number of live peers per round {n}: must be 1, 2 or 3"),
+            BadConfig::Packet(n) => write!(f, "invalid state message size {n}: must be {} to 8192 bytes", Config::MIN_PACKET),
+            BadConfig::Threshold(x) => write!(f, "invalid phi threshold {x}: must be between 0.1 and 100"),
+            BadConfig::Window(n) => write!(f, "invalid heartbeat window {n}: must be between 1 and 10000"),
+            BadConfig::Value(n) => write!(f, "invalid state value limit {n}: must be at most {} bytes", Value::MAX),
+            BadConfig::NodeMap(n) => write!(f, "invalid state node limit {n}: must be between 1 and {}", Config::MAX_NODES),
         }
     }
 }
@@ -111,15 +116,15 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// The most nodes: 10,000, whose digests fill 130 packets.
+    /// The upper bound of [`Config::nodes`]. The digests of 10,000 nodes fill 130 packets.
     pub const MAX_NODES: usize = 10_000;
-    /// What the smallest packet must hold: the head of a message, 26 bytes, a delta's header and the largest value, 947.
+    /// The lower bound of [`Config::packet`]: the message header (26 bytes), a delta header and the largest value (947 bytes).
     pub const MIN_PACKET: usize = 26 + Delta::HEADER + 947;
 
-    /// Checks the bounds.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`BadConfig`] names the setting that is out of them.
+    /// Returns [`BadConfig`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), BadConfig> {
         let bounds = [
             (self.every >= Duration::from_millis(10), BadConfig::Every(self.every)),
@@ -128,17 +133,17 @@ impl Config {
             ((0.1..=100.0).contains(&self.threshold), BadConfig::Threshold(self.threshold)),
             ((1..=10_000).contains(&self.window), BadConfig::Window(self.window)),
             (self.value <= Value::MAX, BadConfig::Value(self.value)),
-            ((1..=Config::MAX_NODES).contains(&self.nodes), BadConfig::Nodes(self.nodes)),
+            ((1..=Config::MAX_NODES).contains(&self.nodes), BadConfig::NodeMap(self.nodes)),
         ];
-        bounds.into_iter().find(|(fine, _)| !fine).map_or(Ok(()), |(_, bad)| Err(bad))
+        bounds.into_iter().find(|(is_valid, _)| !is_valid).map_or(Ok(()), |(_, bad)| Err(bad))
     }
 
-    /// Heartbeats and phi, as in Cassandra.
+    /// Returns the default settings with heartbeats and phi as the failure detector, as in Cassandra.
     pub fn phi() -> Config {
         Config { detector: Detector::Phi, ..Config::default() }
     }
 
-    /// Whether this node's heart beats.
+    /// Returns whether this node sends heartbeats.
     pub(crate) fn beats(&self) -> bool {
         self.detector != Detector::Swim
     }
@@ -155,7 +160,7 @@ impl Default for Config {
             values: usize::MAX,
             spread: true,
             threshold: 8.0,
-            form: Form::default(),
+            form: PhiDistribution::default(),
             window: Arrivals::WINDOW,
             guard: Duration::from_secs(5),
             shadow_every: Duration::from_secs(5),
@@ -175,12 +180,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_are_within_their_bounds_and_each_bound_is_checked() {
+    fn defaults_are_valid_and_invalid_settings_are_rejected() {
         assert_eq!(Config::default().check(), Ok(()));
         assert_eq!(Config { packet: 900, ..Config::default() }.check(), Err(BadConfig::Packet(900)));
         assert_eq!(Config { value: 801, ..Config::default() }.check(), Err(BadConfig::Value(801)));
         assert!(Config { threshold: f64::NAN, ..Config::default() }.check().is_err());
-        assert_eq!(Config { nodes: 0, ..Config::default() }.check(), Err(BadConfig::Nodes(0)));
+        assert_eq!(Config { nodes: 0, ..Config::default() }.check(), Err(BadConfig::NodeMap(0)));
         let dozen = Round { live: 12, others: true };
         assert_eq!(Config { round: dozen, ..Config::default() }.check(), Err(BadConfig::Live(12)));
     }

@@ -1,7 +1,7 @@
-/// What happened so far, in whole numbers that only grow.
+/// Cumulative counters of endpoint state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Counters {
-    /// Rounds.
+    /// Gossip rounds started.
     pub rounds: u64,
     /// SYNs sent.
     pub syns: u64,
@@ -9,42 +9,42 @@ pub struct Counters {
     pub acks: u64,
     /// ACK2s sent.
     pub ack2s: u64,
-    /// Changes sent at once to whoever should know.
+    /// Updates pushed directly to peers.
     pub relayed: u64,
-    /// Changes sent in the spare room of packets.
+    /// Updates piggybacked on other packets.
     pub piggybacked: u64,
-    /// Sums heard that were not ours.
+    /// Received checksums that differed from the local one.
     pub differing: u64,
-    /// Deltas that were news.
+    /// Received deltas that contained new information.
     pub news: u64,
-    /// Deltas that were none.
+    /// Received deltas that contained nothing new.
     pub same: u64,
-    /// Deltas before which something was missing: it was asked for.
+    /// Received deltas that skipped versions, which were then requested.
     pub gaps: u64,
-    /// Deltas of nodes that were dropped a moment ago.
+    /// Deltas ignored because their node was recently dropped.
     pub quarantined: u64,
-    /// Deltas of nodes that have been silent for too long.
+    /// Deltas ignored because their node had been silent for too long.
     pub expired: u64,
-    /// Deltas out of bounds.
+    /// Deltas rejected because they exceeded a limit.
     pub refused: u64,
-    /// Values that broke their schema, over all nodes and keys.
+    /// Received values that violated their schema, over all nodes and keys.
     pub breaches: u64,
-    /// Of these, beyond the 256 pairs of node and key that are counted by name.
+    /// Schema violations that were not attributed, because 256 pairs of node and key were already being counted.
     pub unnamed: u64,
-    /// Stamps from too far ahead.
+    /// Values rejected because their timestamp was too far in the future.
     pub too_far: u64,
-    /// Nodes that found no room.
+    /// Nodes or shared keys that were not stored because their table was full.
     pub full: u64,
-    /// Changes dropped from what waits to be sent: there were too many.
+    /// Updates dropped because the piggyback queue was full.
     pub backlog_dropped: u64,
-    /// Rows of an earlier process that could not be read.
+    /// Stored rows of an earlier process that could not be decoded.
     pub unreadable: u64,
-    /// Writes that the disk lost.
+    /// Disk writes that failed.
     pub unsaved: u64,
-    /// Times that membership and phi were of two minds about a node.
+    /// Disagreements between membership and phi about a node.
     pub disagreements: u64,
-    /// Nodes that phi convicted.
+    /// Nodes that phi declared dead.
     pub convicted: u64,
-    /// Times that this node began a life above one that was held of it.
+    /// Generations that this node started in order to supersede a peer's copy of its state.
     pub renewed: u64,
 }

@@ -8,34 +8,34 @@ use bruit_kit::Hlc;
 use bruit_proto::{PeerId, Rng, mutant, varint_size};
 use std::fmt;
 
-/// News of one node: values in the order in which they were set, for whoever has everything up to `above`.
+/// An update to the state of one node: its values in version order, for a receiver that has all versions up to `above`.
 ///
-/// What fits into no packet is cut off at the end, and the heartbeat with it, so that a version number always means
-/// that everything up to there is held.
+/// A delta that does not fit into a packet is truncated at the end and loses its heartbeat. A version therefore always implies
+/// that all earlier versions are present.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Delta {
-    /// Of whom.
+    /// The node whose state this is.
     pub node: PeerId,
-    /// In which life.
+    /// The node's generation.
     pub generation: u64,
-    /// Running, or how it ended.
+    /// Whether the node is running, has shut down or was removed.
     pub status: Status,
-    /// Who lacks something up to this version would not notice: it must ask for that instead.
+    /// The version that the delta builds on. A receiver that is behind it must request the missing versions instead.
     pub above: u64,
-    /// The heartbeat's version; zero if the values were cut off before it.
+    /// The version of the heartbeat, or zero if the delta was truncated.
     pub heartbeat: u64,
-    /// Seconds since its last sign of life, if the sender does not hold it for alive.
+    /// The seconds since the node's last sign of life, or zero if the sender considers it alive.
     pub age: u32,
-    /// What it said.
+    /// The values, in ascending version order.
     pub values: Vec<(Key, Value)>,
 }
 
 impl Delta {
-    /// The most bytes of a delta without its values: node 8, flags 1, generation and above and heartbeat 7 each, age 5,
+    /// The maximum size of a delta without its values, in bytes: node 8, flags 1, generation, above and heartbeat 7 each, age 5,
     /// count 2.
     pub(crate) const HEADER: usize = 37;
 
-    /// Bytes before the values, in a message with this base, which is at most the generation.
+    /// Returns the encoded size of the header in a message whose base generation is `base`, at most this delta's generation.
     pub(crate) fn header(&self, base: u64) -> usize {
         let optional = |n: u64| if n == 0 { 0 } else { varint_size(n) };
         let Delta { generation, above, heartbeat, age, values, .. } = self;
@@ -43,15 +43,15 @@ impl Delta {
         9 + always.iter().sum::<usize>() + optional(u64::from(*age)) + optional(values.len() as u64)
     }
 
-    /// How far whoever takes it knows the node.
+    /// Returns the digest that a receiver has for the node after applying this delta.
     pub fn digest(&self) -> Digest {
         let last = self.values.last().map_or(0, |x| x.1.version);
         let version = if self.status == Status::Removed { HeartBeat::REMOVED } else { self.heartbeat.max(last) };
         Digest { node: self.node, generation: self.generation, version }
     }
 
-    /// All that `endpoint` has above a version.
-    pub(crate) fn of(node: PeerId, endpoint: &Endpoint, above: u64, age: u32) -> Delta {
+    /// Returns a delta with all values of `endpoint` above the version `above`.
+    pub(crate) fn from_endpoint(node: PeerId, endpoint: &Endpoint, above: u64, age: u32) -> Delta {
         Delta {
             node,
             generation: endpoint.heart_beat.generation,
@@ -63,7 +63,7 @@ impl Delta {
         }
     }
 
-    fn cut(&mut self, len: usize) {
+    fn truncate(&mut self, len: usize) {
         if len < self.values.len() {
             self.values.truncate(len);
             self.heartbeat = if mutant("a delta that was cut keeps its heartbeat") { self.heartbeat } else { 0 };
@@ -74,7 +74,7 @@ impl Delta {
 
 impl fmt::Debug for Delta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", notation::news(self, &|peer| format!("{peer:?}")))?;
+        write!(f, "{}", notation::delta(self, &|peer| format!("{peer:?}")))?;
         if self.above > 0 {
             write!(f, " above {}", self.above)?;
         }
@@ -82,49 +82,49 @@ impl fmt::Debug for Delta {
     }
 }
 
-/// Whose news goes first when not all of it fits (van Renesse et al. 2008, section 3.2).
+/// The order in which updates are sent when they do not all fit into a packet (van Renesse et al. 2008, section 3.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-#[allow(clippy::manual_non_exhaustive, reason = "the hidden order is one like the others: the lab runs it")]
+#[allow(clippy::manual_non_exhaustive, reason = "the hidden variant is a real order, which the lab uses")]
 pub enum Order {
-    /// The first of every node, then the second of every node; nodes in random order.
+    /// The first value of every node, then the second of every node, and so on. Nodes are taken in random order.
     Breadth,
-    /// All of a node, the one with most of it first.
+    /// All values of one node before the next, starting with the node that has the most.
     #[default]
     Depth,
-    /// The value that was written first, of all nodes, by its stamp: what precise reconciliation sends, oldest first. Own
-    /// keys bear no stamp, so it serves the lab alone.
+    /// The oldest value first, by timestamp across all nodes, as in precise reconciliation. Only shared keys have timestamps, so
+    /// this order is only useful in the lab.
     #[doc(hidden)]
     Oldest,
 }
 
-/// As much of `all` as fits into `room` bytes, by node; whether something was left out of one.
+/// Selects as much of `all` as fits into `room` bytes. Returns the deltas sorted by node, and whether any of them was truncated.
 ///
-/// Each node's values stay in order and without a gap, whatever the order of nodes. `base` is at most the least generation
-/// in the message.
-pub(crate) fn bound(mut all: Vec<Delta>, base: u64, room: usize, config: &Config, rng: &mut Rng) -> (Vec<Delta>, bool) {
+/// Each node's values stay in order and without gaps, whatever the order of nodes. `base` is at most the lowest generation in
+/// the message.
+pub(crate) fn fit(mut all: Vec<Delta>, base: u64, room: usize, config: &Config, rng: &mut Rng) -> (Vec<Delta>, bool) {
     for i in (1..all.len()).rev() {
         all.swap(i, rng.below(i as u32 + 1) as usize);
     }
-    let mut bound = Bound { taken: vec![None; all.len()], left: room, values: config.values, base };
+    let mut budget = Budget { taken: vec![None; all.len()], left: room, values: config.values, base };
     match config.order {
         Order::Depth => {
             all.sort_by_key(|delta| std::cmp::Reverse(delta.values.len()));
             for (i, delta) in all.iter().enumerate() {
-                while bound.take(i, delta) {}
+                while budget.take(i, delta) {}
             }
         }
-        Order::Breadth => while all.iter().enumerate().filter(|(i, delta)| bound.take(*i, delta)).count() > 0 {},
+        Order::Breadth => while all.iter().enumerate().filter(|(i, delta)| budget.take(*i, delta)).count() > 0 {},
         Order::Oldest => {
             for i in by_stamp(&all) {
-                bound.take(i, &all[i]);
+                budget.take(i, &all[i]);
             }
         }
     }
     let mut more = false;
-    let taken = all.into_iter().zip(bound.taken).filter_map(|(mut delta, taken)| {
+    let taken = all.into_iter().zip(budget.taken).filter_map(|(mut delta, taken)| {
         let len = taken?;
         more |= len < delta.values.len();
-        delta.cut(len);
+        delta.truncate(len);
         Some(delta)
     });
     let mut kept: Vec<Delta> = taken.collect();
@@ -132,7 +132,7 @@ pub(crate) fn bound(mut all: Vec<Delta>, base: u64, room: usize, config: &Config
     (kept, more)
 }
 
-/// Which delta each value belongs to, from the earliest stamp to the latest; those without values at the end.
+/// Returns, for each value in timestamp order, the index of its delta. Deltas without values come last.
 fn by_stamp(all: &[Delta]) -> Vec<usize> {
     let of = |(i, delta): (usize, &Delta)| {
         let stamps = delta.values.iter().map(|(_, value)| value.stamp);
@@ -144,17 +144,20 @@ fn by_stamp(all: &[Delta]) -> Vec<usize> {
     pieces.into_iter().map(|(_, _, i)| i).collect()
 }
 
-struct Bound {
-    /// How many values of each; none if not even its header.
+/// The remaining capacity of a message, and the values selected for it so far.
+struct Budget {
+    /// The number of values selected from each delta, or `None` if not even its header is included.
     taken: Vec<Option<usize>>,
-    /// Bytes, and values, that there is room for.
+    /// The remaining bytes.
     left: usize,
+    /// The remaining number of values.
     values: usize,
     base: u64,
 }
 
-impl Bound {
-    /// Takes the next piece of one node: its header with the first value, if it has any, then a value each.
+impl Budget {
+    /// Selects the next piece of a delta: first its header with the first value, then one value per call. Returns `false` if the
+    /// delta is complete or the piece does not fit.
     fn take(&mut self, i: usize, delta: &Delta) -> bool {
         let next = self.taken[i].unwrap_or(0);
         let piece = delta.values.get(next);
@@ -180,7 +183,7 @@ mod tests {
 
     fn endpoint(values: u64) -> Endpoint {
         let mut endpoint = Endpoint::default();
-        endpoint.begin(7, false);
+        endpoint.start_generation(7, false);
         for version in 1..=values {
             let key = Key::own(&format!("k{version:02}"));
             endpoint.put(key, Value { value: "x".repeat(20).into(), version, stamp: None }).unwrap();
@@ -189,15 +192,15 @@ mod tests {
         endpoint
     }
 
-    /// Nodes 1, 2, 3 with 2, 5 and 9 values; what is sent of each.
+    /// Checks how many values are sent of three nodes that have 2, 5 and 9 values.
     fn check(order: Order, room: usize, expect: [usize; 3]) {
         check_config(&Config { order, ..Config::default() }, room, expect);
     }
 
     fn check_config(config: &Config, room: usize, expect: [usize; 3]) {
         let order = config.order;
-        let all = [(1, 2), (2, 5), (3, 9)].map(|(node, n)| Delta::of(PeerId(node), &endpoint(n), 0, 0)).to_vec();
-        let (deltas, more) = bound(all, 0, room, config, &mut Rng::seeded(3));
+        let all = [(1, 2), (2, 5), (3, 9)].map(|(node, n)| Delta::from_endpoint(PeerId(node), &endpoint(n), 0, 0)).to_vec();
+        let (deltas, more) = fit(all, 0, room, config, &mut Rng::seeded(3));
         let sent = [1, 2, 3].map(|node| deltas.iter().find(|d| d.node.0 == node).map_or(0, |d| d.values.len()));
         assert_eq!(sent, expect, "{order:?} in {room}");
         assert_eq!(more, sent != [2, 5, 9] && deltas.iter().any(|d| d.heartbeat == 0));
@@ -210,7 +213,7 @@ mod tests {
 
     /// A value takes 27 bytes, a header 13.
     #[test]
-    fn breadth_gives_each_node_a_share_and_depth_the_one_that_lacks_most() {
+    fn breadth_shares_the_packet_and_depth_prefers_the_largest_delta() {
         check(Order::Breadth, 1000, [2, 5, 9]);
         check(Order::Depth, 1000, [2, 5, 9]);
         check(Order::Breadth, 3 * 13 + 6 * 27, [2, 2, 2]);
@@ -220,16 +223,16 @@ mod tests {
     }
 
     #[test]
-    fn a_number_of_values_bounds_them_and_not_the_headers() {
+    fn value_limit_does_not_count_headers() {
         let of = |order, values| Config { order, values, ..Config::default() };
         check_config(&of(Order::Depth, 10), 1000, [0, 1, 9]);
         check_config(&of(Order::Breadth, 7), 1000, [2, 2, 3]);
         check_config(&of(Order::Depth, 0), 1000, [0, 0, 0]);
     }
 
-    /// Nodes 1 and 2 wrote in turn, node 3 beats and wrote nothing.
+    /// Nodes 1 and 2 wrote alternately. Node 3 has only a heartbeat.
     #[test]
-    fn oldest_goes_by_stamps_over_all_nodes() {
+    fn oldest_orders_by_timestamp_across_nodes() {
         let node = |id: u64, stamps: &[u64]| {
             let mut endpoint = endpoint(0);
             for (version, stamp) in (1..).zip(stamps) {
@@ -237,20 +240,20 @@ mod tests {
                 endpoint.put(Key::shared("n", &format!("k{version}")), value).unwrap();
             }
             endpoint.heart_beat.version = 9;
-            Delta::of(PeerId(id), &endpoint, 0, 0)
+            Delta::from_endpoint(PeerId(id), &endpoint, 0, 0)
         };
         let all = vec![node(1, &[10, 30, 50]), node(2, &[20, 21, 22, 60]), node(3, &[])];
         let config = Config { order: Order::Oldest, values: 5, ..Config::default() };
-        let (deltas, more) = bound(all, 0, 1000, &config, &mut Rng::seeded(3));
+        let (deltas, more) = fit(all, 0, 1000, &config, &mut Rng::seeded(3));
         let sent: Vec<_> = deltas.iter().map(|d| (d.node.0, d.values.len(), d.heartbeat)).collect();
         assert_eq!((sent, more), (vec![(1, 2, 0), (2, 3, 0), (3, 0, 9)], true));
     }
 
     #[test]
-    fn a_delta_holds_for_whoever_has_the_value_before_it() {
-        let delta = Delta::of(PeerId(1), &endpoint(5), 3, 0);
+    fn delta_builds_on_the_preceding_value() {
+        let delta = Delta::from_endpoint(PeerId(1), &endpoint(5), 3, 0);
         assert_eq!((delta.above, delta.values.len(), delta.digest().version), (3, 2, 6));
-        let beats = Delta::of(PeerId(1), &endpoint(5), 5, 0);
-        assert_eq!((beats.above, beats.values.len()), (5, 0), "heartbeats between values are nothing that one could miss");
+        let beats = Delta::from_endpoint(PeerId(1), &endpoint(5), 5, 0);
+        assert_eq!((beats.above, beats.values.len()), (5, 0), "heartbeats between values do not count as gaps");
     }
 }

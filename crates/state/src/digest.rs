@@ -2,15 +2,15 @@ use crate::heart_beat::HeartBeat;
 use bruit_proto::PeerId;
 use std::fmt;
 
-/// How far somebody's knowledge of a node goes.
+/// A summary of one copy of a node's state: its generation and highest version.
 #[doc(alias = "GossipDigest")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest {
-    /// Of whom.
+    /// The node whose state is summarised.
     pub node: PeerId,
-    /// In which of its lives.
+    /// The generation of the copy.
     pub generation: u64,
-    /// Up to which version; [`HeartBeat::REMOVED`] if it was removed.
+    /// The highest version in the copy, or [`HeartBeat::REMOVED`] if the node was removed.
     pub version: u64,
 }
 
@@ -21,18 +21,18 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// What a digest calls for.
+/// The result of comparing a peer's digest with the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Both know the same.
+    /// The copies are equal.
     Equal,
-    /// They know more: ask for what is above this version of their generation.
+    /// The peer's copy is newer. Request everything above this version of the peer's generation.
     Ask(u64),
-    /// I know more: tell what is above this version of my generation.
+    /// The local copy is newer. Send everything above this version of the local generation.
     Tell(u64),
 }
 
-/// The comparison of section 4 of the Cassandra notes: my digest of a node, if I have one, against theirs.
+/// Compares the local digest of a node, if there is one, with a peer's digest, as in section 4 of the Cassandra notes.
 pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
     let Some(mine) = mine else { return Verdict::Ask(0) };
     if theirs.generation > mine.generation {
@@ -52,7 +52,7 @@ pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
 mod tests {
     use super::*;
 
-    /// Theirs and mine as (generation, version).
+    /// Each digest is given as (generation, version).
     fn check(theirs: (u64, u64), mine: Option<(u64, u64)>, verdict: Verdict) {
         let digest = |(generation, version)| Digest { node: PeerId(1), generation, version };
         assert_eq!(compare(mine.map(digest), digest(theirs)), verdict, "theirs {theirs:?}, mine {mine:?}");
@@ -60,22 +60,22 @@ mod tests {
 
     #[test]
     fn every_line_of_the_comparison_table() {
-        // unknown endpoint: ask for everything
+        // unknown endpoint: request everything
         check((5, 9), None, Verdict::Ask(0));
-        // their generation is later: ask for everything
+        // their generation is later: request everything
         check((6, 1), Some((5, 9)), Verdict::Ask(0));
         // their generation is earlier: send everything
         check((4, 99), Some((5, 9)), Verdict::Tell(0));
-        // equal generations, their version is higher: ask for what is above mine
+        // equal generations, their version is higher: request the versions above mine
         check((5, 12), Some((5, 9)), Verdict::Ask(9));
-        // equal generations, their version is lower: send what is above theirs
+        // equal generations, their version is lower: send the versions above theirs
         check((5, 3), Some((5, 9)), Verdict::Tell(3));
         // all equal: skip
         check((5, 9), Some((5, 9)), Verdict::Equal);
-        // known by name only, here or there
+        // one side has only the node's id
         check((5, 9), Some((0, 0)), Verdict::Ask(0));
         check((0, 0), Some((5, 9)), Verdict::Tell(0));
-        // ours: a removal is above every version of its generation, and below the next generation
+        // unlike in Cassandra, a removal ranks above every version of its generation and below the next generation
         check((5, HeartBeat::REMOVED), Some((5, 9)), Verdict::Ask(9));
         check((5, 9), Some((5, HeartBeat::REMOVED)), Verdict::Tell(9));
         check((6, 1), Some((5, HeartBeat::REMOVED)), Verdict::Ask(0));

@@ -4,52 +4,53 @@ use crate::value::{Key, Value};
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 
-/// What a node last said of its own life.
+/// The lifecycle status of a node in its current generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Status {
-    /// It runs.
+    /// The node is running.
     #[default]
     Running,
-    /// It said goodbye; only a higher generation comes back.
+    /// The node shut down gracefully. Only a higher generation can return.
     Shutdown,
-    /// Somebody removed it; only a higher generation comes back.
+    /// Another node removed it. Only a higher generation can return.
     Removed,
 }
 
-/// All that is known of one node, as its owner said it.
+/// The state that one node has published.
 #[doc(alias = "EndpointState")]
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Endpoint {
-    /// Which life, and how far.
+    /// The node's generation and heartbeat version.
     pub heart_beat: HeartBeat,
-    /// Running, or how it ended.
+    /// Whether the node is running, has shut down or was removed.
     pub status: Status,
-    /// Most say nothing, most of the time.
+    /// Boxed and optional, because most nodes publish no values.
     values: Option<Box<Values>>,
 }
 
-/// What a node said, beside that it is there.
+/// The values that a node has published.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 struct Values {
     by_key: BTreeMap<Key, Value>,
     bytes: usize,
-    /// The highest version of a value; values are replaced by later ones alone.
+    /// The highest version of any value. A value is only ever replaced by a later one.
     latest: u64,
-    /// Whether some are of the last life, in version 0: they hold until this one has said all that it says.
-    earlier: bool,
+    /// Whether some values are carried over from the previous generation. They have version 0, and remain until the current
+    /// generation has arrived completely.
+    has_carried_over: bool,
 }
 
-/// The endpoint would hold more than it may.
+/// The error for a write that would exceed the limits of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Overfull;
+pub(crate) struct EndpointFull;
 
 impl Endpoint {
-    /// The most values of one node: 256.
+    /// The maximum number of values per node.
     pub const MAX_VALUES: usize = 256;
-    /// The most bytes of the values of one node, encoded: 64 KiB, sixty packets.
+    /// The maximum encoded size of a node's values: 64 KiB, or about sixty packets.
     pub const MAX_BYTES: usize = 64 << 10;
 
-    /// The number up to which everything is here: the heartbeat's or the latest value's.
+    /// Returns the version up to which this copy is complete: that of the heartbeat or of the latest value.
     pub fn max_version(&self) -> u64 {
         if self.status == Status::Removed {
             return HeartBeat::REMOVED;
@@ -57,17 +58,17 @@ impl Endpoint {
         self.heart_beat.version.max(self.values.as_ref().map_or(0, |values| values.latest))
     }
 
-    /// Whether nothing was ever said: a peer that is known by name only.
+    /// Returns whether no state of the node has arrived yet, so that only its id is known.
     pub fn is_blank(&self) -> bool {
         self.heart_beat.generation == 0 || self.max_version() == 0
     }
 
-    /// What stands under a key; in version 0 what the last life said, while this one says all again.
+    /// Returns the value of `key`. Version 0 marks a value of the previous generation that has not been republished yet.
     pub fn get(&self, key: &Key) -> Option<&Value> {
         self.values.as_ref()?.by_key.get(key)
     }
 
-    /// All values, by key.
+    /// Returns all values, sorted by key.
     pub fn values(&self) -> impl ExactSizeIterator<Item = (&Key, &Value)> {
         self.by_key().iter()
     }
@@ -77,35 +78,35 @@ impl Endpoint {
         self.values.as_ref().map_or(&NONE, |values| &values.by_key)
     }
 
-    /// This endpoint in a digest list.
+    /// Returns the digest of this endpoint, which belongs to `node`.
     pub fn digest(&self, node: PeerId) -> Digest {
         Digest { node, generation: self.heart_beat.generation, version: self.max_version() }
     }
 
-    /// The latest version of a value that is not above `version`: whoever has everything up to there misses nothing.
+    /// Returns the highest value version that is at most `version`. A peer that has it lacks no value up to `version`.
     pub(crate) fn floor(&self, version: u64) -> u64 {
         self.by_key().values().map(|value| value.version).filter(|v| *v <= version).max().unwrap_or(0)
     }
 
-    /// Values above a version, in the order in which they were set.
+    /// Returns the values above `version`, in ascending version order.
     pub(crate) fn above(&self, version: u64) -> Vec<(&Key, &Value)> {
         let mut newer: Vec<_> = self.by_key().iter().filter(|x| x.1.version > version).collect();
         newer.sort_by_key(|x| x.1.version);
         newer
     }
 
-    /// With a value that its owner does not say here.
-    pub(crate) fn show(&mut self, key: &Key, value: &Value) {
+    /// Adds a value from the key-value store to a snapshot, without checking limits or updating versions.
+    pub(crate) fn insert_unchecked(&mut self, key: &Key, value: &Value) {
         self.values.get_or_insert_default().by_key.insert(key.clone(), value.clone());
     }
 
-    pub(crate) fn put(&mut self, key: Key, value: Value) -> Result<(), Overfull> {
+    pub(crate) fn put(&mut self, key: Key, value: Value) -> Result<(), EndpointFull> {
         let (had, held) = (self.by_key().len(), self.values.as_ref().map_or(0, |values| values.bytes));
         let old = self.get(&key).map_or(0, |old| old.size(&key));
         let bytes = held - old + value.size(&key);
         let len = had + usize::from(old == 0);
         if bytes > Endpoint::MAX_BYTES || len > Endpoint::MAX_VALUES {
-            return Err(Overfull);
+            return Err(EndpointFull);
         }
         let values = self.values.get_or_insert_default();
         values.bytes = bytes;
@@ -114,42 +115,43 @@ impl Endpoint {
         Ok(())
     }
 
-    /// Forgets the values of a namespace, but not how far it knew; whether there were any.
+    /// Drops the values of a namespace, but keeps the highest version. Returns whether any were dropped.
     pub(crate) fn forget(&mut self, namespace: &str) -> bool {
         let Some(values) = &mut self.values else { return false };
         values.retain(|key, _| &*key.namespace != namespace)
     }
 
-    /// Nothing is said under this key any more.
+    /// Removes the value of `key`.
     pub(crate) fn remove(&mut self, key: &Key) {
         if let Some(values) = &mut self.values {
             values.retain(|held, _| held != key);
         }
     }
 
-    /// Another life: nothing of the last one holds, or with `goes_on` what it said until this one has said all.
-    pub(crate) fn begin(&mut self, generation: u64, goes_on: bool) {
-        let mut values = self.values.take().filter(|_| goes_on);
+    /// Starts a new generation. The values are dropped unless it belongs to the `same_process`, in which case they are carried
+    /// over.
+    pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
+        let mut values = self.values.take().filter(|_| same_process);
         if let Some(values) = &mut values {
             values.by_key.values_mut().for_each(|value| value.version = 0);
-            (values.latest, values.earlier) = (0, true);
+            (values.latest, values.has_carried_over) = (0, true);
             values.retain(|_, _| true);
         }
         *self = Endpoint { heart_beat: HeartBeat { generation, version: 0 }, status: Status::Running, values };
     }
 
-    /// This life has said all that it says: what the last one said beside that is void.
-    pub(crate) fn end_earlier(&mut self) -> Vec<Key> {
-        let Some(values) = self.values.as_mut().filter(|values| values.earlier) else { return Vec::new() };
-        let void = values.by_key.iter().filter(|x| x.1.version == 0).map(|x| x.0.clone()).collect();
-        values.earlier = false;
+    /// Drops the carried-over values that the current generation did not republish, and returns their keys.
+    pub(crate) fn drop_carried_over(&mut self) -> Vec<Key> {
+        let Some(values) = self.values.as_mut().filter(|values| values.has_carried_over) else { return Vec::new() };
+        let dropped = values.by_key.iter().filter(|x| x.1.version == 0).map(|x| x.0.clone()).collect();
+        values.has_carried_over = false;
         values.retain(|_, value| value.version > 0);
-        void
+        dropped
     }
 }
 
 impl Values {
-    /// Keeps some; whether others are gone.
+    /// Keeps the values for which `keep` is true. Returns whether any were dropped.
     fn retain(&mut self, keep: impl Fn(&Key, &Value) -> bool) -> bool {
         let before = self.by_key.len();
         self.by_key.retain(|key, value| keep(key, value));

@@ -4,66 +4,65 @@ use bruit_proto::{PeerId, Time};
 use std::fmt;
 use std::sync::Arc;
 
-/// What listeners are told: of each key the latest value for certain, those between not.
+/// An event of endpoint state. The latest value of each key is always reported, but intermediate values may be skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Somebody was heard of for the first time.
+    /// A node was seen for the first time.
     Joined(PeerId),
-    /// It is alive.
+    /// A node became alive.
     Alive(PeerId),
-    /// It is not.
+    /// A node was declared dead.
     Dead(PeerId),
-    /// It said something else under a key; of a shared key, this is what is shown now. The value is empty also if it removed
-    /// the key: then nothing stands there.
+    /// The value of a key changed. For a shared key, this is the value that is now visible. A removed key is reported with an
+    /// empty value.
     Changed {
-        /// Who.
+        /// The node that owns or wrote the key.
         node: PeerId,
-        /// Under what.
+        /// The key.
         key: Key,
-        /// What.
+        /// The new value.
         value: Arc<str>,
     },
-    /// It began another life: what it said in the last is void.
+    /// A node restarted in a new generation, which discards its previous values.
     Restarted(PeerId),
-    /// It was removed, or silent for too long. If it is this node, it is out of the cluster, and begins again by a
-    /// restart alone.
+    /// A node was removed or has expired. If it is the local node, it has stopped and must be restarted to rejoin.
     Removed(PeerId),
 }
 
-/// The caller's mistake; nothing changed.
+/// The reason why a command was refused. A refused command changes nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Refused {
-    /// A name or namespace has 1 to [`Key::MAX`] bytes; this one has another number.
+    /// A key name or namespace has this length, which is not between 1 and [`Key::MAX`] bytes.
     Name(usize),
-    /// The value has `size` bytes, the configured limit is `limit`.
+    /// The value is too long.
     Value {
-        /// Bytes given.
+        /// The length of the value, in bytes.
         size: usize,
-        /// Bytes allowed: [`Config::value`](crate::Config::value).
+        /// The limit in bytes, [`Config::value`](crate::Config::value).
         limit: usize,
     },
-    /// The value breaks the schema of its key.
+    /// The value violates the schema of its key.
     Schema {
         /// The key.
         key: Key,
-        /// What was to be said under it.
+        /// The rejected value.
         value: Arc<str>,
-        /// What is wrong.
+        /// The violated constraint.
         breach: Breach,
     },
-    /// This node holds as many values, or bytes of them, as one may.
+    /// This node's state has reached its limit on the number or total size of values.
     Full,
-    /// No such node.
+    /// The node is unknown.
     Unknown(PeerId),
-    /// A node does not remove itself: it shuts down.
+    /// A node cannot remove itself. Shut it down instead.
     Own,
-    /// It is alive.
+    /// The node cannot be removed because it is alive.
     Alive(PeerId),
-    /// Nobody has written in this namespace.
+    /// The namespace has no keys.
     Namespace(String),
-    /// This namespace is being rebuilt; one at a time.
+    /// This namespace is being rebuilt, and only one can be rebuilt at a time.
     Rebuilding(String),
-    /// Who is a member the membership protocol says: force it to leave there.
+    /// The membership protocol decides which nodes are members. Use its force-leave instead.
     Membership,
     /// This node has shut down or was removed.
     Stopped,
@@ -72,41 +71,41 @@ pub enum Refused {
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(n) => write!(f, "key or namespace of {n} bytes; give one of 1 to {}", Key::MAX),
-            Refused::Value { size, limit } => write!(f, "value of {size} bytes; the limit is {limit}"),
+            Refused::Name(n) => write!(f, "invalid key or namespace of {n} bytes: must be 1 to {} bytes", Key::MAX),
+            Refused::Value { size, limit } => write!(f, "value of {size} bytes is too long: the limit is {limit}"),
             Refused::Schema { key, value, breach } => write!(f, "{value:?} for {key} {breach}"),
-            Refused::Full => f.write_str("this node holds as many values as one may; remove a key first"),
-            Refused::Unknown(node) => write!(f, "no node {node:?} is known"),
-            Refused::Own => f.write_str("a node does not remove itself; shut it down"),
-            Refused::Alive(node) => write!(f, "node {node:?} is alive; shut it down"),
-            Refused::Namespace(namespace) => write!(f, "nobody has written in namespace {namespace:?}"),
-            Refused::Rebuilding(namespace) => write!(f, "namespace {namespace:?} is being rebuilt; wait for it"),
-            Refused::Membership => f.write_str("membership decides who is a member; force it to leave"),
-            Refused::Stopped => f.write_str("this node has left the exchange; start it again"),
+            Refused::Full => f.write_str("this node's state is full; remove a key first"),
+            Refused::Unknown(node) => write!(f, "unknown node {node:?}"),
+            Refused::Own => f.write_str("a node cannot remove itself; shut it down instead"),
+            Refused::Alive(node) => write!(f, "cannot remove node {node:?} because it is alive; shut it down instead"),
+            Refused::Namespace(namespace) => write!(f, "namespace {namespace:?} has no keys"),
+            Refused::Rebuilding(namespace) => write!(f, "namespace {namespace:?} is being rebuilt; wait for that to finish"),
+            Refused::Membership => f.write_str("members are managed by the membership protocol; use force-leave instead"),
+            Refused::Stopped => f.write_str("this node has shut down or was removed; restart it"),
         }
     }
 }
 
 impl std::error::Error for Refused {}
 
-/// A shared value, and who wrote it last.
+/// The visible value of a shared key, and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shown<'a> {
-    /// Who.
+pub struct SharedValue<'a> {
+    /// The node that wrote the value.
     pub writer: PeerId,
-    /// What.
+    /// The value.
     pub value: &'a Value,
 }
 
-/// Membership and phi were of two minds about a node.
+/// A disagreement between membership and phi about whether a node is alive.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Disagreement {
-    /// About whom.
+    /// The node in question.
     pub node: PeerId,
-    /// When it was seen.
+    /// The time at which the disagreement was detected.
     pub at: Time,
-    /// What membership said; phi said the opposite.
+    /// Whether membership considered the node alive. Phi indicated the opposite.
     pub alive: bool,
-    /// The suspicion.
+    /// The node's phi at that time.
     pub phi: f64,
 }

@@ -1,60 +1,61 @@
-//! SYN, ACK, ACK2; and how two that differ find out where.
+//! The SYN, ACK and ACK2 exchange, and the range checksums by which two nodes locate their differences.
 //!
-//! By heartbeats each round's SYN lists whose heart may beat. Whoever is gone for good or for long is left out: one sum before
-//! the SYN stands for all of these, and only where sums differ are they listed. Agents of 0.1.0 pass over that sum, and answer
-//! for all who are not listed: they get complete lists.
+//! With heartbeats, each round's SYN lists only the nodes that may still be running. Dormant nodes, which have left or have long
+//! been dead, are covered by one checksum that precedes the SYN, and are listed only if the checksums differ. Agents of version
+//! 0.1.0 ignore that checksum and send the state of every unlisted node, so they receive complete lists.
 
-use crate::delta::{Delta, bound};
+use crate::delta::{Delta, fit};
 use crate::digest::{Digest, Verdict, compare};
 use crate::liveness::Liveness;
 use crate::message::{Ack, Ack2, Message, Sums, Syn};
 use crate::notation::Exchange;
 use crate::spread::Spread;
 use crate::state::State;
-use crate::table::{Entry, sum_of};
+use crate::table::{Entry, checksum_of};
 use crate::wire::{SUM_MASK, base, digest_size};
 use bruit_proto::{Context, Origin, Path, PeerId, Time};
 
-/// The least id and the greatest.
-const LOW: PeerId = PeerId(1);
-const HIGH: PeerId = PeerId(u64::MAX >> 1);
-/// Nodes of which digests are compared one by one: 16, a message of 200 bytes; sums of more are split first.
-const LEAF: usize = 16;
-/// The head of a SYN: tag, range, base, count. That of an ACK is smaller: tag, flags, base, two counts.
-const HEAD: usize = 1 + 16 + 7 + 2;
-/// A sum before it.
-const SUM: usize = 1 + 6;
+/// The bounds of the node id range.
+const MIN_ID: PeerId = PeerId(1);
+const MAX_ID: PeerId = PeerId(u64::MAX >> 1);
+/// The largest range that is compared by digests: 16 nodes, a message of 200 bytes. Larger ranges are split first.
+const MAX_LEAF_NODES: usize = 16;
+/// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base, two counts.
+const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
+/// The size of the checksum message that may precede a SYN.
+const CHECKSUM_SIZE: usize = 1 + 6;
 
-/// Where a SYN goes.
+/// The destination of a SYN.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum To {
+pub(crate) enum Destination {
     Peer(PeerId),
-    Back(Origin),
+    Reply(Origin),
 }
 
 impl<S: Spread> State<S> {
-    /// All that this node knows of a range, in as many SYNs as that takes; of whom `left_out` is true, but for a sum.
+    /// Sends the digests of an id range, in as many SYNs as needed. Nodes for which `omit` is true are only covered by a
+    /// checksum.
     pub(crate) fn send_syns(
         &mut self,
         cx: &mut Context<'_, Self>,
-        to: To,
+        to: Destination,
         mut from: PeerId,
         last: PeerId,
-        left_out: impl Fn(&Entry) -> bool,
+        omit: impl Fn(&Entry) -> bool,
     ) {
-        let (mut digests, mut resting) = (Vec::new(), Vec::new());
+        let (mut digests, mut dormant) = (Vec::new(), Vec::new());
         for (node, entry) in self.table.known(from, last) {
-            if left_out(entry) { &mut resting } else { &mut digests }.push(entry.endpoint.digest(node));
+            if omit(entry) { &mut dormant } else { &mut digests }.push(entry.endpoint.digest(node));
         }
-        let head = if resting.is_empty() { HEAD } else { SUM + HEAD };
-        let mut resting = resting.into_iter().peekable();
+        let head = if dormant.is_empty() { SYN_HEADER_SIZE } else { CHECKSUM_SIZE + SYN_HEADER_SIZE };
+        let mut dormant = dormant.into_iter().peekable();
         if self.config.trace
             && let Some(with) = match to {
-                To::Peer(peer) => Some(peer),
-                To::Back(origin) => origin.peer,
+                Destination::Peer(peer) => Some(peer),
+                Destination::Reply(origin) => origin.peer,
             }
         {
-            self.open = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
+            self.pending_trace = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
         }
         let (base, mut rest) = (base(&digests, &[]), &digests[..]);
         loop {
@@ -66,12 +67,12 @@ impl<S: Spread> State<S> {
             let (digests, later) = rest.split_at(fits.count());
             let end = if later.is_empty() { last } else { digests.last().map_or(last, |digest| digest.node) };
             self.counters.syns += 1;
-            let others: Vec<Digest> = std::iter::from_fn(|| resting.next_if(|digest| digest.node <= end)).collect();
-            let sum = (!others.is_empty()).then(|| Message::Sum(sum_of(others.into_iter()) & SUM_MASK));
+            let others: Vec<Digest> = std::iter::from_fn(|| dormant.next_if(|digest| digest.node <= end)).collect();
+            let sum = (!others.is_empty()).then(|| Message::Sum(checksum_of(others.into_iter()) & SUM_MASK));
             for message in sum.into_iter().chain([Message::Syn(Syn { from, to: end, digests: digests.to_vec() })]) {
                 match to {
-                    To::Peer(peer) => cx.send(peer, message),
-                    To::Back(origin) => cx.reply(origin.path, message),
+                    Destination::Peer(peer) => cx.send(peer, message),
+                    Destination::Reply(origin) => cx.reply(origin.path, message),
                 }
             }
             if later.is_empty() {
@@ -82,15 +83,15 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// A round's SYNs.
+    /// Sends the SYNs of a round, which cover the whole id range.
     pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
-        let brief = self.table.get(to).is_none_or(|entry| !entry.plain);
-        let rests = self.rests(cx.now);
-        self.send_syns(cx, To::Peer(to), LOW, HIGH, |entry| brief && rests(entry));
+        let may_omit = self.table.get(to).is_none_or(|entry| !entry.needs_all_digests);
+        let is_dormant = self.dormant_filter(cx.now);
+        self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, |entry| may_omit && is_dormant(entry));
     }
 
-    /// Whom rounds leave out.
-    pub(crate) fn rests<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
+    /// Returns a predicate for dormant nodes, which rounds omit.
+    pub(crate) fn dormant_filter<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
     where
         S: 'a,
     {
@@ -98,52 +99,56 @@ impl<S: Spread> State<S> {
         move |entry| liveness.is_gone(entry, now, quarantine)
     }
 
-    /// The sum over a range, by heartbeats over those alone who are left out of rounds: the others change every sum.
-    fn sum_over(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
-        let (beats, rests) = (self.config.beats(), self.rests(now));
-        let compared = self.table.known(from, to).filter(|x| !beats || rests(x.1));
-        (sum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
+    /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because the others change constantly.
+    fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
+        let (beats, is_dormant) = (self.config.beats(), self.dormant_filter(now));
+        let compared = self.table.known(from, to).filter(|x| !beats || is_dormant(x.1));
+        (checksum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
     }
 
-    /// A peer knows something else. While news is on its way that is no reason to ask; once a round is often enough.
+    /// Handles a peer's checksum. With heartbeats, it covers the nodes that the following SYN omits. Otherwise a mismatch starts
+    /// an exchange, at most twice per round, and not while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         if self.config.beats() {
-            self.left_out = from.peer.map(|peer| (peer, sum));
-            return from.peer.and_then(|peer| self.table.get_mut(peer)).into_iter().for_each(|entry| entry.plain = false);
+            self.omitted_checksum = from.peer.map(|peer| (peer, sum));
+            if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
+                entry.needs_all_digests = false;
+            }
+            return;
         }
-        if sum == self.table.sum() & SUM_MASK {
+        if sum == self.table.checksum() & SUM_MASK {
             return;
         }
         self.counters.differing += 1;
-        let fresh = self.config.spread && self.news.is_some_and(|news| cx.now.since(news) < self.config.every / 5);
-        if !fresh && cx.now >= self.next {
-            self.next = cx.now + self.config.every / 2;
-            self.differ(cx, from, LOW, HIGH);
+        let is_propagating = self.config.spread && self.last_change.is_some_and(|at| cx.now.since(at) < self.config.every / 5);
+        if !is_propagating && cx.now >= self.next_exchange {
+            self.next_exchange = cx.now + self.config.every / 2;
+            self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
     }
 
     pub(crate) fn on_sums(&mut self, cx: &mut Context<'_, Self>, from: Origin, sums: &Sums) {
         let mut low = sums.from;
         for (last, sum) in &sums.parts {
-            if self.sum_over(cx.now, low, *last) != *sum {
-                self.differ(cx, from, low, *last);
+            if self.range_checksum(cx.now, low, *last) != *sum {
+                self.reconcile_range(cx, from, low, *last);
             }
             low = PeerId(last.0 + 1);
         }
     }
 
-    /// We differ in this range: digests if there are few, sums over parts of it if there are many.
-    fn differ(&mut self, cx: &mut Context<'_, Self>, from: Origin, low: PeerId, high: PeerId) {
+    /// Narrows down a range that differs: replies with its digests if it has few nodes, or else with checksums of its subranges.
+    fn reconcile_range(&mut self, cx: &mut Context<'_, Self>, from: Origin, low: PeerId, high: PeerId) {
         let nodes: Vec<PeerId> = self.table.digests(low, high).map(|digest| digest.node).collect();
-        if nodes.len() <= LEAF {
-            return self.send_syns(cx, To::Back(from), low, high, |_| false);
+        if nodes.len() <= MAX_LEAF_NODES {
+            return self.send_syns(cx, Destination::Reply(from), low, high, |_| false);
         }
         let mut ends: Vec<PeerId> = nodes.chunks(nodes.len().div_ceil(Sums::PARTS)).map(|part| part[part.len() - 1]).collect();
         ends.pop();
         ends.push(high);
         let mut start = low;
         let part = |end: PeerId| {
-            let sum = self.sum_over(cx.now, start, end);
+            let sum = self.range_checksum(cx.now, start, end);
             start = PeerId(end.0 + 1);
             (end, sum)
         };
@@ -152,35 +157,35 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
-        let (mut wants, mut tells) = (Vec::new(), Vec::new());
-        let left_out = self.left_out.take().filter(|(peer, _)| Some(*peer) == from.peer);
+        let (mut wants, mut to_send) = (Vec::new(), Vec::new());
+        let omitted_checksum = self.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
-        let (mut resting, rests) = (Vec::new(), self.rests(cx.now));
+        let (mut dormant, is_dormant) = (Vec::new(), self.dormant_filter(cx.now));
         for (node, entry) in self.table.known(syn.from, syn.to) {
             while listed.next_if(|listed| *listed < node).is_some() {}
             if listed.peek() == Some(&node) {
                 continue;
             }
-            if left_out.is_some() && rests(entry) {
-                resting.push(entry.endpoint.digest(node));
+            if omitted_checksum.is_some() && is_dormant(entry) {
+                dormant.push(entry.endpoint.digest(node));
             } else {
-                tells.push((node, 0));
+                to_send.push((node, 0));
             }
         }
-        let differs = left_out.is_some_and(|(_, sum)| sum_of(resting.into_iter()) & SUM_MASK != sum);
+        let differs = omitted_checksum.is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         for digest in &syn.digests {
-            self.hear_of_me(cx, *digest);
+            self.on_own_digest(cx, *digest);
             let mine = self.table.get(digest.node).filter(|entry| !entry.endpoint.is_blank());
             match compare(mine.map(|entry| entry.endpoint.digest(digest.node)), *digest) {
                 Verdict::Ask(version) if digest.generation > 0 && digest.node != self.me => {
                     wants.push(Digest { version, ..*digest });
                 }
-                Verdict::Tell(above) => tells.push((digest.node, above)),
+                Verdict::Tell(above) => to_send.push((digest.node, above)),
                 Verdict::Ask(_) | Verdict::Equal => {}
             }
         }
         wants.retain(|want| !self.is_quarantined(cx, want.node, want.generation));
-        let (deltas, more) = self.deltas(cx, &wants, &tells);
+        let (deltas, more) = self.deltas(cx, &wants, &to_send);
         if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
             return;
         }
@@ -188,35 +193,35 @@ impl<S: Spread> State<S> {
         cx.reply(from.path, Message::Ack(Ack { wants, deltas, more, shadow: false }));
         if differs {
             self.counters.differing += 1;
-            self.differ(cx, from, syn.from, syn.to);
+            self.reconcile_range(cx, from, syn.from, syn.to);
         }
     }
 
-    /// What is above these versions, as much as fits beside these wants; whether something was left out.
-    fn deltas(&mut self, cx: &mut Context<'_, Self>, wants: &[Digest], tells: &[(PeerId, u64)]) -> (Vec<Delta>, bool) {
-        let all: Vec<Delta> = tells.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
+    /// Returns the deltas above the given versions that fit into a message next to `wants`, and whether any data was left out.
+    fn deltas(&mut self, cx: &mut Context<'_, Self>, wants: &[Digest], to_send: &[(PeerId, u64)]) -> (Vec<Delta>, bool) {
+        let all: Vec<Delta> = to_send.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
         let (base, count) = (base(wants, &all), all.len());
-        let size = HEAD + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
-        let (deltas, cut) = bound(all, base, self.config.packet.saturating_sub(size), &self.config, cx.rng);
+        let size = SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
+        let (deltas, cut) = fit(all, base, self.config.packet.saturating_sub(size), &self.config, cx.rng);
         let more = cut || deltas.len() < count;
         (deltas, more)
     }
 
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let mut tells = Vec::new();
+        let mut to_send = Vec::new();
         for want in &ack.wants {
             let Some(entry) = self.table.get(want.node) else { continue };
-            // A life that began meanwhile is told from its start.
+            // If the node has started a new generation since, send all of it.
             let held = entry.endpoint.heart_beat.generation;
             if held >= want.generation {
-                tells.push((want.node, if held == want.generation { want.version } else { 0 }));
+                to_send.push((want.node, if held == want.generation { want.version } else { 0 }));
             }
         }
-        self.look_for_answers_unasked(cx, from, &ack.deltas);
-        let progress = self.learn_all(cx, from, &ack.deltas);
-        let (deltas, more) = self.deltas(cx, &[], &tells);
-        if self.open.as_ref().is_some_and(|open| Some(open.with) == from.peer)
-            && let Some(open) = self.open.take()
+        self.detect_legacy_peer(cx, from, &ack.deltas);
+        let progress = self.apply_deltas(cx, from, &ack.deltas);
+        let (deltas, more) = self.deltas(cx, &[], &to_send);
+        if self.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
+            && let Some(open) = self.pending_trace.take()
         {
             let Ack { wants, deltas: ack, .. } = ack;
             self.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
@@ -225,54 +230,54 @@ impl<S: Spread> State<S> {
             self.counters.ack2s += 1;
             cx.reply(from.path, Message::Ack2(Ack2 { deltas, more }));
         }
-        self.go_on(cx, from, ack.more && progress);
+        self.continue_exchange(cx, from, ack.more && progress);
     }
 
-    /// Who tells what was left out, and is the same here, does not know of sums.
-    fn look_for_answers_unasked(&mut self, cx: &Context<'_, Self>, from: Origin, deltas: &[Delta]) {
-        let rests = self.rests(cx.now);
+    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is identical to the local copy.
+    fn detect_legacy_peer(&mut self, cx: &Context<'_, Self>, from: Origin, deltas: &[Delta]) {
+        let is_dormant = self.dormant_filter(cx.now);
         let known = |delta: &Delta| {
             let entry = self.table.get(delta.node);
-            delta.age > 0 && entry.is_some_and(|entry| rests(entry) && entry.endpoint.digest(delta.node) == delta.digest())
+            delta.age > 0 && entry.is_some_and(|entry| is_dormant(entry) && entry.endpoint.digest(delta.node) == delta.digest())
         };
         if self.config.beats()
             && deltas.iter().any(known)
             && let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer))
         {
-            entry.plain = true;
+            entry.needs_all_digests = true;
         }
     }
 
     pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
-        let progress = self.learn_all(cx, from, &ack2.deltas);
-        self.go_on(cx, from, ack2.more && progress);
+        let progress = self.apply_deltas(cx, from, &ack2.deltas);
+        self.continue_exchange(cx, from, ack2.more && progress);
     }
 
-    /// More is there than fitted. With heartbeats the next round has it; without, nobody else would ask.
-    fn go_on(&mut self, cx: &mut Context<'_, Self>, from: Origin, more: bool) {
+    /// Continues an exchange that did not fit into one packet. With heartbeats the next round does that instead.
+    fn continue_exchange(&mut self, cx: &mut Context<'_, Self>, from: Origin, more: bool) {
         if more && !self.config.beats() {
-            self.differ(cx, from, LOW, HIGH);
+            self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
     }
 
-    /// Takes all news of a message, asks for what is missing before some of it; whether anything was news.
-    fn learn_all(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) -> bool {
+    /// Applies the deltas of a message, and requests any versions that they skip. Returns whether any delta was new.
+    fn apply_deltas(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) -> bool {
         let mut gaps = Vec::new();
-        let mut news = false;
+        let mut is_new = false;
         for delta in deltas {
-            news |= self.learn(cx, from, delta, false, &mut gaps);
+            is_new |= self.apply_delta(cx, from, delta, false, &mut gaps);
         }
-        self.ask_for(cx, from.path, gaps);
-        news
+        self.request_missing(cx, from.path, gaps);
+        is_new
     }
 
-    pub(crate) fn on_news(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
+    pub(crate) fn on_push(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
         let mut gaps = Vec::new();
-        self.learn(cx, from, delta, true, &mut gaps);
-        self.ask_for(cx, from.path, gaps);
+        self.apply_delta(cx, from, delta, true, &mut gaps);
+        self.request_missing(cx, from.path, gaps);
     }
 
-    fn ask_for(&mut self, cx: &mut Context<'_, Self>, path: Path, wants: Vec<Digest>) {
+    fn request_missing(&mut self, cx: &mut Context<'_, Self>, path: Path, wants: Vec<Digest>) {
         if !wants.is_empty() {
             self.counters.acks += 1;
             cx.reply(path, Message::Ack(Ack { wants, ..Ack::default() }));
@@ -283,38 +288,38 @@ impl<S: Spread> State<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wiki::{hold, node, turn};
+    use crate::wiki::{insert_endpoint, node, turn};
     use bruit_proto::Wire;
 
     const NODES: u64 = 5_000;
 
     fn large() -> State {
         let mut state = node(1, &[(1, 1_900_000_000, 600_000)]);
-        (2..=NODES).for_each(|id| hold(&mut state.table, PeerId(id * 7_919), 1_900_000_000 + id % 90_000, 600_000));
+        (2..=NODES).for_each(|id| insert_endpoint(&mut state.table, PeerId(id * 7_919), 1_900_000_000 + id % 90_000, 600_000));
         state
     }
 
-    /// Digests of 5,000 nodes: several SYNs that cover all ids without a gap, none larger than a packet.
+    /// The digests of 5,000 nodes are split into SYNs that cover all ids without a gap, and each fit into a packet.
     #[test]
-    fn a_syn_larger_than_a_packet_is_several_each_of_its_own() {
+    fn large_syn_is_split_into_packets() {
         let mut state = large();
-        let said = turn(&mut state, |state, cx| state.send_all_syns(cx, PeerId(2)));
-        let (mut next, mut listed) = (LOW, 0);
-        for message in &said {
+        let sent = turn(&mut state, |state, cx| state.send_all_syns(cx, PeerId(2)));
+        let (mut next, mut listed) = (MIN_ID, 0);
+        for message in &sent {
             assert!(message.size() <= state.config.packet, "{} bytes", message.size());
             let Message::Syn(syn) = message else { panic!("{message:?}") };
             assert_eq!(syn.from, next);
             next = PeerId(syn.to.0 + 1);
             listed += syn.digests.len() as u64;
         }
-        assert_eq!((next.0 - 1, listed), (HIGH.0, NODES));
+        assert_eq!((next.0 - 1, listed), (MAX_ID.0, NODES));
         let full = NODES as usize * 13 / state.config.packet;
-        assert!((full..full + 8).contains(&said.len()), "{} packets, {full} of them full", said.len());
+        assert!((full..full + 8).contains(&sent.len()), "{} packets, {full} of them full", sent.len());
     }
 
-    /// One who knows nothing asks one who knows 5,000: each answer is one packet.
+    /// A new node exchanges state with a node that tracks 5,000.
     #[test]
-    fn no_answer_is_larger_than_a_packet() {
+    fn no_response_exceeds_a_packet() {
         let (mut small, mut large) = (node(2, &[(2, 1_900_000_000, 5)]), large());
         let packet = large.config.packet;
         let from = |id| Origin { peer: Some(PeerId(id)), path: Path::new(id, None) };

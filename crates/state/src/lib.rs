@@ -1,60 +1,59 @@
-//! Endpoint state: what each node says of itself, known to all by the three-way exchange.
+//! Endpoint state: key-value pairs that each node publishes about itself, replicated to all nodes by a three-way exchange.
 //!
 //! ```text
-//!   a node      HeartBeat { generation, version }   which life, and how far it has come
-//!               key -> Value { value, version }     what it says; one counter numbers heartbeats and values
+//!   per node    HeartBeat { generation, version }   the incarnation, and its last heartbeat
+//!               key -> Value { value, version }     published values; one counter numbers heartbeats and values
 //!
-//!   A ── SYN: of each node its generation and the highest version that I have ──> B
-//!   A <── ACK: what I have that is newer; what I want of what you have ────────── B
-//!   A ── ACK2: what you wanted ─────────────────────────────────────────────────> B
+//!   A ── SYN: the generation and highest version that A has of each node ──> B
+//!   A <── ACK: the state that is newer at B; requests for the rest ───────── B
+//!   A ── ACK2: the requested state ────────────────────────────────────────> B
 //! ```
 //!
-//! A version number means that everything up to it is held. So news goes in the order in which it was said, without a
-//! gap, and what fits into no packet is left out at the end; whose news goes first is [`Order`].
+//! A version implies that all earlier versions are present. Values are therefore sent in version order without gaps, and a
+//! delta that does not fit into a packet is truncated at the end. [`Order`] selects which nodes' deltas are sent first.
 //!
-//! * **By heartbeats** ([`Detector::Phi`]): each round ([`Config::every`]) the heart beats, and a SYN of all nodes goes to
-//!   one live peer, sometimes to one that is unreachable, sometimes to a seed ([`Round`]). Heartbeats arrive from
-//!   anybody, and their silence accrues suspicion ([`bruit_kit::Arrivals`]). A node is alive once it has answered an
-//!   echo; a start asks first who it was (shadow round), and lives above that. Beside a membership protocol that one is
-//!   the way in: whom it finds is called until it answers, whoever says goodbye there is dead here.
-//! * **By membership** ([`Detector::Swim`], the default): peers come from [`on_peer`](bruit_proto::Protocol::on_peer), no
-//!   heart beats, and a sum of six bytes rides in every packet. Equal views cost nothing more; different ones find out
-//!   where they differ, by sums over ranges, and exchange that.
-//! * **A change** also leaves at once, ahead of the exchange, unless [`Config::spread`] is off.
-//! * **A removal** is a fact of its own, above every version of its generation: nobody forges what an owner never said,
-//!   and only another life comes back. It grows old with its copies, as the dead do, and all drop it at about the same
-//!   time; what comes late is too old for everybody.
-//! * **A key is removed** by another life of its node, which says all but that again: whoever hears of a later life drops what
-//!   the last one said. So nobody needs to remember what is gone.
-//! * **No clock is compared with another**: a generation is above the last known; a node that finds itself known in a
-//!   later life goes above that.
-//! * **Two kinds of keys**: a node's own, and shared ones in a namespace, of which the latest value by hybrid logical
-//!   clock is shown. They live in a database beside this, and are said here for members without one ([`Home`]); where there is none,
-//!   another node says them before their writer is forgotten. [`Schema`]s say what a key may be: breaches are refused where they are
-//!   set and dropped where they arrive.
+//! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat and sends a SYN to one live
+//!   peer, and sometimes to an unreachable peer and a seed ([`Round`]). Heartbeats may arrive through any peer, and phi grows
+//!   while none arrives ([`bruit_kit::Arrivals`]). A node is alive once it has answered an echo. A starting node first looks up
+//!   its previous generation (the shadow round), and starts a higher one. If the stack has a membership protocol, the members
+//!   that it discovers are contacted until they respond, and those that leave are marked as dead.
+//! * **With membership** ([`Detector::Swim`], the default), peers come from [`on_peer`](bruit_proto::Protocol::on_peer) and
+//!   there are no heartbeats. A six-byte checksum is piggybacked on every packet, which is the only cost while states are equal.
+//!   Nodes whose checksums differ locate the difference with range checksums, and exchange only those ranges.
+//! * **Changes** are also pushed to peers immediately, unless [`Config::spread`] is off.
+//! * **Removing a node** leaves a tombstone that ranks above every version of its generation. No node has to forge a version
+//!   that the owner never published, and only a higher generation can return. Copies of tombstones and dead nodes carry their
+//!   age, so all nodes drop them at about the same time and reject late copies.
+//! * **Removing a key** starts a new generation that republishes all other keys. Peers drop the previous generation, so keys
+//!   need no tombstones.
+//! * **Clocks are never compared.** A new generation is higher than the last known one, and a node that finds a higher
+//!   generation of itself at a peer moves above it.
+//! * **There are two kinds of keys**: a node's own, and shared keys in a namespace, for which the last write wins by hybrid
+//!   logical clock. Shared keys are held in the key-value store, and are published here for members that lack it
+//!   ([`StoreStatus`]). Without a store, another node republishes them before their writer expires.
+//! * **[`Schema`]s** restrict the values of a key. Local writes that violate them are refused, and received values are dropped.
 //!
-//! `docs/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` say where each rule is from, and where it differs.
+//! `docs/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` give the source of each rule and the deviations from it.
 
+mod apply;
 mod command;
-mod common;
 mod config;
 mod counters;
 mod delta;
+mod deprecated;
 mod detect;
 mod digest;
 mod endpoint;
 mod event;
 mod exchange;
 mod heart_beat;
-mod home;
+mod heartbeat_stats;
 mod inherit;
-mod learn;
 mod liveness;
 mod message;
-mod nodes;
+mod node_map;
 pub mod notation;
 mod persistence;
-mod pulse;
 mod rebuild;
 mod remove;
 mod repair;
@@ -62,6 +61,8 @@ mod round;
 mod shadow;
 mod spread;
 mod state;
+mod store;
+mod store_cache;
 mod table;
 mod validator;
 mod value;
@@ -69,20 +70,22 @@ pub mod wiki;
 mod wire;
 
 pub use bruit_kit::{Breach, Schema};
-pub use common::Kept;
-pub use config::{BadConfig, Config, Detector, Form};
+pub use config::{BadConfig, Config, Detector, PhiDistribution};
 pub use counters::Counters;
 pub use delta::{Delta, Order};
+#[allow(deprecated)]
+pub use deprecated::{Doubt, Form, Home, Kept, Pulse, Shown};
 pub use digest::{Digest, Verdict, compare};
 pub use endpoint::{Endpoint, Status};
-pub use event::{Disagreement, Event, Refused, Shown};
+pub use event::{Disagreement, Event, Refused, SharedValue};
 pub use heart_beat::HeartBeat;
-pub use home::Home;
+pub use heartbeat_stats::{HeartbeatStats, SuspicionRecord};
 pub use message::{Ack, Ack2, Message, Sums, Syn};
 pub use notation::Exchange;
-pub use pulse::{Doubt, Pulse};
 pub use remove::NotRemoved;
 pub use round::{Candidates, Round};
 pub use spread::{Relay, Spread};
 pub use state::{State, Timer};
+pub use store::StoreStatus;
+pub use store_cache::SharedWrite;
 pub use value::{Key, Value};

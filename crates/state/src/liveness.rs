@@ -1,5 +1,7 @@
-//! All that depends on who decides who is alive, as one set of questions. Whether hearts beat is a question apart,
-//! [`Config::beats`](crate::Config::beats): with [`Detector::Both`] they do, and membership decides.
+//! The behaviour that depends on which failure detector decides liveness.
+//!
+//! Whether heartbeats are sent is a separate matter ([`Config::beats`](crate::Config::beats)): with [`Detector::Both`] they
+//! are, but membership decides.
 
 mod by_membership;
 mod by_phi;
@@ -12,37 +14,37 @@ use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
-/// A failure detector, as endpoint state asks it.
+/// The interface between endpoint state and the failure detector that decides liveness.
 pub(crate) trait Liveness<S: Spread> {
-    /// Whom to gossip with: those that are `live` here, or the `members`.
+    /// Selects the peers to gossip with: the nodes that are `live` in endpoint state, or the `members`.
     fn peers<'a>(&self, live: &'a dyn Peers, members: &'a dyn Peers) -> &'a dyn Peers;
-    /// Whether this node talks with `peer` at all.
+    /// Returns whether this node exchanges messages with `peer`.
     fn admits(&self, peer: Option<PeerId>, members: &dyn Peers) -> bool;
-    /// Whether rounds call a node that is not alive.
-    fn calls(&self, entry: &Entry) -> bool;
-    /// Whether a node's heartbeats are timed.
-    fn watches(&self, entry: &Entry) -> bool;
-    /// Whether a node is gone for good or for long, so that rounds leave it out.
+    /// Returns whether rounds keep contacting a node that is not alive.
+    fn keeps_contacting(&self, entry: &Entry) -> bool;
+    /// Returns whether the arrival times of a node's heartbeats are recorded.
+    fn tracks_heartbeats(&self, entry: &Entry) -> bool;
+    /// Returns whether a node has left or has long been dead, so that rounds omit it.
     fn is_gone(&self, entry: &Entry, now: Time, quarantine: Duration) -> bool;
-    /// Whether a node is alive by phi, which is `below` its threshold or not.
+    /// Returns whether phi considers a node alive. `below` is whether its phi is within the threshold.
     fn is_alive_by_phi(&self, entry: &Entry, below: bool) -> bool;
-    /// Whether a user may remove dead nodes here.
+    /// Checks whether the application may remove dead nodes from endpoint state.
     fn may_remove(&self) -> Result<(), Refused>;
 
-    /// This node starts.
+    /// Handles the start of the local node.
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>);
-    /// Membership has news of a node.
+    /// Handles a membership change.
     fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change);
-    /// Phi has begun to contradict what is held of a node.
+    /// Handles a node whose phi has begun to contradict its recorded liveness.
     fn on_disagreement(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, disagreement: Disagreement);
-    /// A node's heart beats; `began`: in a generation that is new here.
+    /// Handles a heartbeat. `is_new_generation` is set if it is the first of a new generation.
     fn on_heartbeat(&self, _: &mut State<S>, _: &mut Context<'_, State<S>>, _node: PeerId, _began: bool) {}
-    /// A node is in another generation.
+    /// Handles a new generation of a node.
     fn on_generation(&self, _: &mut State<S>, _: &mut Context<'_, State<S>>, _node: PeerId, _: Status) {}
 }
 
 impl<S: Spread> State<S> {
-    /// The detector that decides.
+    /// Returns the failure detector that decides liveness.
     pub(crate) fn liveness<'a>(&self) -> &'a dyn Liveness<S> {
         match self.config.detector {
             Detector::Swim | Detector::Both => &by_membership::ByMembership,

@@ -2,77 +2,77 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use bruit_proto::PeerId;
 
-/// What copies of [`State`](crate::State) say to each other, all of it by datagram.
+/// A message of [`State`](crate::State). All messages are sent as datagrams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// The sum over what I know, on any packet that has room: equal knowledge is an equal sum. 48 bits.
+    /// A 48-bit checksum of the sender's digests, piggybacked on any packet that has room.
     Sum(u64),
-    /// The same, piece by piece: where do we differ?
+    /// Checksums of id ranges, which locate a difference.
     Sums(Sums),
-    /// Opens an exchange.
+    /// The first message of an exchange.
     Syn(Syn),
-    /// Answers it.
+    /// The response to a SYN.
     Ack(Ack),
-    /// Ends it: what was asked for.
+    /// The last message of an exchange, with the requested state.
     Ack2(Ack2),
-    /// A change, told as soon as it is news.
+    /// An update that is pushed ahead of the exchange.
     News(Delta),
-    /// Are you there, in this generation?
+    /// A request to confirm that the receiver is running in this generation.
     Echo(u64),
-    /// I am.
+    /// The reply to [`Echo`](Message::Echo).
     Echoed(u64),
 }
 
-/// All that I know of the nodes from `from` to `to`; whom I do not list I have not heard of.
+/// The sender's digests for the node ids from `from` to `to`. A node in that range that is not listed is unknown to the sender.
 ///
-/// A list that is larger than a packet is cut into several of these, each an exchange of its own. One about the sender
-/// that lists nothing is the question of the shadow round: who was I?
+/// A list that exceeds a packet is split into several SYNs, each of which starts its own exchange. An empty SYN whose range is
+/// the sender's id requests the receiver's copy of the sender's state, as in the shadow round.
 #[doc(alias = "GossipDigestSyn")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Syn {
-    /// The least id that this is about.
+    /// The lowest id of the range.
     pub from: PeerId,
-    /// The greatest.
+    /// The highest id of the range.
     pub to: PeerId,
-    /// By id.
+    /// The digests, sorted by node id.
     pub digests: Vec<Digest>,
 }
 
-/// What the receiver of a [`Syn`] wants, and what it has that is newer.
+/// The response to a [`Syn`]: requests for the state that the responder lacks, and the state that the initiator lacks.
 #[doc(alias = "GossipDigestAck")]
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Ack {
-    /// I want what is above these.
+    /// Requests for everything above these digests.
     pub wants: Vec<Digest>,
-    /// You lack this.
+    /// The state that the initiator lacks.
     pub deltas: Vec<Delta>,
-    /// More is there than fitted.
+    /// Whether more state is available than fitted into the message.
     pub more: bool,
-    /// I have just started, and know nothing yet.
+    /// Whether the responder is in its own shadow round, and so has no state to offer.
     pub shadow: bool,
 }
 
-/// What was wanted.
+/// The response to an [`Ack`].
 #[doc(alias = "GossipDigestAck2")]
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Ack2 {
-    /// You wanted this.
+    /// The requested state.
     pub deltas: Vec<Delta>,
-    /// More is there than fitted.
+    /// Whether more state is available than fitted into the message.
     pub more: bool,
 }
 
-/// Sums over adjacent ranges of ids (Meyer 2023, "Range-based set reconciliation"): the first from `from`, each next one
-/// from behind the last.
+/// Checksums of adjacent id ranges (Meyer 2023, "Range-based set reconciliation"). The first range starts at `from`, and each
+/// further one starts after the end of its predecessor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sums {
-    /// The least id that this is about.
+    /// The lowest id of the first range.
     pub from: PeerId,
-    /// The last id of each range, and the sum over what I know of those in it.
+    /// The last id of each range, and the checksum of the sender's digests in it.
     pub parts: Vec<(PeerId, u32)>,
 }
 
 impl Sums {
-    /// Ranges in one message at most: 8, so that a difference among 1,000 nodes is found in three packets of 106 bytes.
+    /// The maximum number of ranges in a message. With 8, three packets of 106 bytes locate a difference among 1,000 nodes.
     pub const PARTS: usize = 8;
 }

@@ -1,4 +1,7 @@
-//! How an exchange is written down.
+//! Human-readable notation for messages and exchanges.
+
+#[allow(deprecated)]
+pub use crate::deprecated::news;
 
 use crate::delta::Delta;
 use crate::digest::Digest;
@@ -8,38 +11,39 @@ use crate::message::{Ack, Ack2, Message, Syn};
 use bruit_proto::{Notation, PeerId, Wire};
 use std::fmt::Write;
 
-/// One exchange as its initiator saw it.
+/// A record of one exchange, as seen by its initiator.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Exchange {
-    /// With whom.
+    /// The peer.
     pub with: PeerId,
-    /// What I said I know.
+    /// The digests sent in the SYN.
     pub syn: Vec<Digest>,
-    /// What they wanted.
+    /// The requests received in the ACK.
     pub wants: Vec<Digest>,
-    /// What they told me.
+    /// The deltas received in the ACK.
     pub ack: Vec<Delta>,
-    /// What I told them.
+    /// The deltas sent in the ACK2.
     pub ack2: Vec<Delta>,
 }
 
 impl Exchange {
-    /// The three messages, a line each: [`cards`](Exchange::cards), joined; what an ACK wants and what it tells apart by a bar.
+    /// Formats the three messages as one line each, by joining their [`items`](Exchange::items). A bar separates the ACK's
+    /// requests from its deltas.
     pub fn lines(&self, name: &dyn Fn(PeerId) -> String) -> [String; 3] {
-        let [syn, mut ack, ack2] = self.cards(name);
+        let [syn, mut ack, ack2] = self.items(name);
         if !self.wants.is_empty() && !self.ack.is_empty() {
             ack.insert(self.wants.len(), "|".into());
         }
-        [syn, ack, ack2].map(|card| card.join(" "))
+        [syn, ack, ack2].map(|items| items.join(" "))
     }
 
-    /// The three messages, what each says piece by piece, in the notation of Cassandra's architecture wiki: digests and wants
-    /// as `node:generation:version`, news as `node:generation` with values as `key=value:version` and the heartbeat.
-    pub fn cards(&self, name: &dyn Fn(PeerId) -> String) -> [Vec<String>; 3] {
-        [digests(&self.syn, name), [digests(&self.wants, name), told(&self.ack, name)].concat(), told(&self.ack2, name)]
+    /// Formats the items of the three messages in the notation of Cassandra's architecture wiki: digests and requests as
+    /// `node:generation:version`, and deltas as `node:generation` followed by each `key=value:version` and the heartbeat.
+    pub fn items(&self, name: &dyn Fn(PeerId) -> String) -> [Vec<String>; 3] {
+        [digests(&self.syn, name), [digests(&self.wants, name), deltas(&self.ack, name)].concat(), deltas(&self.ack2, name)]
     }
 
-    /// How many bytes each of the three messages takes, without its envelope; a SYN that was cut into packets as if it were one.
+    /// Returns the encoded sizes of the three messages in bytes, without envelopes. A SYN that was split counts as one message.
     pub fn sizes(&self) -> [usize; 3] {
         let syn = Syn { from: PeerId::NONE, to: PeerId::NONE, digests: self.syn.clone() };
         let ack = Ack { wants: self.wants.clone(), deltas: self.ack.clone(), ..Ack::default() };
@@ -70,31 +74,31 @@ impl Notation for Message {
             Message::Syn(syn) => listed("SYN", digests(&syn.digests, name)),
             Message::Ack(ack) => {
                 let bar = if ack.wants.is_empty() || ack.deltas.is_empty() { Vec::new() } else { vec!["|".into()] };
-                listed("ACK", [digests(&ack.wants, name), bar, told(&ack.deltas, name)].concat())
+                listed("ACK", [digests(&ack.wants, name), bar, deltas(&ack.deltas, name)].concat())
             }
-            Message::Ack2(ack2) => listed("ACK2", told(&ack2.deltas, name)),
-            Message::News(delta) => format!("state {}", news(delta, name)),
+            Message::Ack2(ack2) => listed("ACK2", deltas(&ack2.deltas, name)),
+            Message::News(update) => format!("state {}", delta(update, name)),
             Message::Echo(generation) => format!("echo {generation}"),
             Message::Echoed(generation) => format!("echoed {generation}"),
         }
     }
 }
 
-fn digests(of: &[Digest], name: &dyn Fn(PeerId) -> String) -> Vec<String> {
-    of.iter().map(|one| digest(one, name)).collect()
+fn digests(list: &[Digest], name: &dyn Fn(PeerId) -> String) -> Vec<String> {
+    list.iter().map(|item| digest(item, name)).collect()
 }
 
-fn told(of: &[Delta], name: &dyn Fn(PeerId) -> String) -> Vec<String> {
-    of.iter().map(|one| news(one, name)).collect()
+fn deltas(list: &[Delta], name: &dyn Fn(PeerId) -> String) -> Vec<String> {
+    list.iter().map(|item| delta(item, name)).collect()
 }
 
-/// A digest as `node:generation:version`.
+/// Formats a digest as `node:generation:version`.
 pub fn digest(digest: &Digest, name: &dyn Fn(PeerId) -> String) -> String {
     format!("{}:{:?}", name(digest.node), HeartBeat { generation: digest.generation, version: digest.version })
 }
 
-/// News as `node:generation key=value:version heartbeat:version`.
-pub fn news(delta: &Delta, name: &dyn Fn(PeerId) -> String) -> String {
+/// Formats a delta as `node:generation key=value:version heartbeat:version`.
+pub fn delta(delta: &Delta, name: &dyn Fn(PeerId) -> String) -> String {
     let mut out = format!("{}:{}", name(delta.node), delta.generation);
     // Writing to a string does not fail.
     let _ = delta.values.iter().try_for_each(|(key, value)| write!(out, " {key}={}:{}", value.value, value.version));

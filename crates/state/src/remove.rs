@@ -1,8 +1,8 @@
-//! A key is removed.
+//! Key removal.
 //!
-//! The exchange has no word for a key that is gone. But whoever hears of a later life drops what the last one said: so the node
-//! goes on in another life, and says all again but that. Its versions go on, too, by which others see that no process
-//! restarted: they keep what it said until it has said all again, and tell of what is missing then.
+//! The exchange cannot express the removal of a key, but a new generation replaces all values of the previous one. So the node
+//! starts a new generation that contains all its other keys. Its version counter continues, which shows peers that the process
+//! has not restarted. They keep the old values until the new generation is complete, and then report the missing keys as removed.
 
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
@@ -13,28 +13,28 @@ use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
 use std::fmt;
 
-/// Removed keys that are remembered, the latest: 1,024, at most 140 kB. Whoever was cut off before all of these were removed
-/// could bring back an earlier one.
+/// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that was partitioned before all of
+/// these removals could restore a key that was removed earlier.
 const MAX_REMOVED: usize = 1_024;
 
-/// Why a key was not removed; nothing changed.
+/// The reason why a key was not removed. A failed removal changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NotRemoved {
-    /// Nothing is said under it.
+    /// The key has no value.
     Unknown(Key),
-    /// This node did not write it: it is removed where it was written.
+    /// Another node wrote the key, and it must be removed there.
     Elsewhere {
         /// The key.
         key: Key,
-        /// Who wrote it last.
+        /// The node that wrote it last.
         writer: PeerId,
     },
-    /// Another node wrote it, too, and its older value would be shown again: that one is removed first.
+    /// Another node has an older value for the key, which would become visible again. That value must be removed first.
     Older {
         /// The key.
         key: Key,
-        /// Whose value would be shown.
+        /// The node whose value would become visible.
         writer: PeerId,
     },
     /// This node has shut down or was removed.
@@ -44,12 +44,12 @@ pub enum NotRemoved {
 impl fmt::Display for NotRemoved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NotRemoved::Unknown(key) => write!(f, "nothing is said under {key}"),
+            NotRemoved::Unknown(key) => write!(f, "key {key} not found"),
             NotRemoved::Elsewhere { key, writer } => write!(f, "{writer:?} wrote {key}; remove it at that node"),
             NotRemoved::Older { key, writer } => {
-                write!(f, "an older value of {key} by {writer:?} would be shown again; remove it at that node first")
+                write!(f, "an older value of {key} by {writer:?} would become visible again; remove it at that node first")
             }
-            NotRemoved::Stopped => f.write_str("this node has left the exchange; start it again"),
+            NotRemoved::Stopped => f.write_str("this node has shut down or was removed; restart it"),
         }
     }
 }
@@ -57,32 +57,34 @@ impl fmt::Display for NotRemoved {
 impl std::error::Error for NotRemoved {}
 
 impl<S: Spread> State<S> {
-    /// Says nothing any more under one of this node's own keys, whose room is free at once. All others see it go as soon as they
-    /// hear of the node's next life, in which it says the rest again.
+    /// Removes one of this node's own keys, which frees its space immediately. Peers see the removal when they receive the node's
+    /// next generation, which republishes the remaining keys.
     ///
     /// # Errors
-    /// [`NotRemoved`] when nothing is said under it, or when this node has stopped; nothing changed.
+    /// Returns [`NotRemoved`] if the key has no value or this node has stopped.
     pub fn remove(&mut self, cx: &mut Context<'_, Self>, key: &str) -> Result<(), NotRemoved> {
-        self.unsay(cx, Key::own(key))
+        self.remove_key(cx, Key::own(key))
     }
 
-    /// Takes back what this node wrote under a key of the cluster. If another has written it since, that value stays.
+    /// Removes a shared key. Without the key-value store, this only withdraws the value that this node wrote, and a later value
+    /// from another node stays.
     ///
     /// # Errors
-    /// As [`remove`](State::remove); and when only others wrote it, or when another's older value would be shown again.
+    /// Returns [`NotRemoved`] if the key has no value, this node has stopped, the key must be removed at another node, or another
+    /// node's older value would become visible again.
     pub fn remove_in(&mut self, cx: &mut Context<'_, Self>, namespace: &str, key: &str) -> Result<(), NotRemoved> {
-        self.unsay(cx, Key::shared(namespace, key))
+        self.remove_key(cx, Key::shared(namespace, key))
     }
 
-    fn unsay(&mut self, cx: &mut Context<'_, Self>, key: Key) -> Result<(), NotRemoved> {
+    fn remove_key(&mut self, cx: &mut Context<'_, Self>, key: Key) -> Result<(), NotRemoved> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(NotRemoved::Stopped);
         }
-        if key.is_shared() && self.home.is_some() {
-            if self.table.shown(&key).is_none() {
+        if key.is_shared() && self.store_status.is_some() {
+            if self.table.visible(&key).is_none() {
                 return Err(NotRemoved::Unknown(key));
             }
-            return self.remove_common(cx, &key).map_err(|writer| NotRemoved::Elsewhere { key, writer });
+            return self.remove_from_store(cx, &key).map_err(|writer| NotRemoved::Elsewhere { key, writer });
         }
         let writers = if key.is_shared() { self.table.writers(&key) } else { vec![] };
         let wrote = self.own().get(&key).is_some();
@@ -92,48 +94,49 @@ impl<S: Spread> State<S> {
             [] if !wrote => return Err(NotRemoved::Unknown(key)),
             _ => {}
         }
-        let shown = self.table.is_shown(self.me, &key);
+        let visible = self.table.is_visible(self.me, &key);
         if key.is_shared() {
-            self.take_back(cx, std::slice::from_ref(&key));
+            self.withdraw_with_tombstones(cx, std::slice::from_ref(&key));
         } else {
-            self.say_no_more(cx, std::slice::from_ref(&key));
+            self.withdraw(cx, std::slice::from_ref(&key));
         }
-        if shown {
-            self.tell_gone(cx, self.me, key);
+        if visible {
+            self.notify_key_removed(cx, self.me, key);
         }
         Ok(())
     }
 
-    /// As [`say_no_more`](State::say_no_more), of shared keys that were removed, which nobody may hand back.
-    pub(crate) fn take_back(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
+    /// Withdraws shared keys like [`withdraw`](State::withdraw), and records tombstones so that peers cannot restore them.
+    pub(crate) fn withdraw_with_tombstones(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
         for key in keys {
-            self.table.unsay(self.me, key);
-            self.remember_removed(cx, key.clone());
+            self.table.remove_key(self.me, key);
+            self.add_tombstone(cx, key.clone());
         }
-        self.live_on(cx, keys);
+        self.advance_generation(cx, keys);
     }
 
-    /// Goes on in a life that says all that the last one did but these.
-    pub(crate) fn say_no_more(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
+    /// Stops publishing `keys`, by starting a generation without them.
+    pub(crate) fn withdraw(&mut self, cx: &mut Context<'_, Self>, keys: &[Key]) {
         for key in keys {
-            self.table.unsay(self.me, key);
-            self.keep_shared(cx, key);
+            self.table.remove_key(self.me, key);
+            self.persist_shared(cx, key);
         }
-        self.live_on(cx, keys);
+        self.advance_generation(cx, keys);
     }
 
-    fn live_on(&mut self, cx: &mut Context<'_, Self>, without: &[Key]) {
-        // In the shadow round no life has begun that others know.
-        if !without.is_empty() && self.is_running() {
-            self.live_in(cx, HeartBeat::begin(Some(self.own().heart_beat.generation), None, 0));
-            self.news = Some(cx.now);
+    fn advance_generation(&mut self, cx: &mut Context<'_, Self>, withdrawn: &[Key]) {
+        // During the shadow round, peers have not seen any generation of this process.
+        if !withdrawn.is_empty() && self.is_running() {
+            self.switch_generation(cx, HeartBeat::next_generation(Some(self.own().heart_beat.generation), None, 0));
+            self.last_change = Some(cx.now);
         }
     }
 
-    /// Whoever was cut off hands back what this node shared: not this, as long as anybody may still have it.
-    fn remember_removed(&mut self, cx: &mut Context<'_, Self>, key: Key) {
-        self.removed.insert(key.clone(), self.stamps.tick(cx.wall));
-        self.keep_shared(cx, &key);
+    /// Records a tombstone for a shared key, because a partitioned peer may later send the old value back. The tombstone expires
+    /// when no peer can still hold that value.
+    fn add_tombstone(&mut self, cx: &mut Context<'_, Self>, key: Key) {
+        self.removed.insert(key.clone(), self.hlc.tick(cx.wall));
+        self.persist_shared(cx, &key);
         let oldest = Hlc::at(Wall(cx.wall.0.saturating_sub(self.config.expire.as_millis() as u64)));
         let mut forgotten: Vec<Key> = self.removed.iter().filter(|x| *x.1 < oldest).map(|x| x.0.clone()).collect();
         if self.removed.len() > MAX_REMOVED {
@@ -141,19 +144,19 @@ impl<S: Spread> State<S> {
         }
         for key in forgotten {
             self.removed.remove(&key);
-            self.keep_shared(cx, &key);
+            self.persist_shared(cx, &key);
         }
     }
 
-    /// Whether this node removed a key after it had written this value.
+    /// Returns whether this node removed `key` after `value` was written.
     pub(crate) fn was_removed(&self, key: &Key, value: &Value) -> bool {
         self.removed.get(key).is_some_and(|at| value.stamp <= Some(*at))
     }
 
-    /// Tells that a node says nothing more under a key; of a shared one, what is shown instead.
-    pub(crate) fn tell_gone(&self, cx: &mut Context<'_, Self>, node: PeerId, key: Key) {
-        let shown = self.table.shown(&key).map(|(writer, value)| (writer, value.value.clone()));
-        let (node, value) = shown.unwrap_or_else(|| (node, "".into()));
+    /// Emits the event for a key that `node` no longer publishes. For a shared key, it contains the value that is now visible.
+    pub(crate) fn notify_key_removed(&self, cx: &mut Context<'_, Self>, node: PeerId, key: Key) {
+        let visible = self.table.visible(&key).map(|(writer, value)| (writer, value.value.clone()));
+        let (node, value) = visible.unwrap_or_else(|| (node, "".into()));
         cx.notify(Event::Changed { node, key, value });
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the copies of a node's state equal to the original where digests cannot tell them apart.
+//! Keeps the copies of a node's state equal to the original where digests cannot distinguish them.
 //!
 //! Equal digests imply equal values only if no two processes share a generation and no receiver has dropped a value. Both cases
 //! have one remedy: the owner starts a new generation, which replaces every copy.
@@ -11,17 +11,17 @@ use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Message, Syn};
 use crate::spread::Spread;
 use crate::state::State;
-use crate::table::Quiet;
+use crate::table::LastSeen;
 use crate::value::{Key, Value};
 use bruit_proto::{Context, Origin, PeerId, Time, mix, mutant};
 use std::collections::BTreeMap;
 
-/// The range of the random step between generations. [`HeartBeat::JUMP`] allows for 131,072 of the largest.
+/// The range of the random step between generations. [`HeartBeat::MAX_GENERATION_JUMP`] allows for 131,072 of the largest.
 const GENERATION_SPREAD: u64 = 1 << 16;
 /// How far above its last generation a pruned node is removed. A removal of its current generation would stop a node that is
 /// still running; a removal of a later one makes it start a new generation.
 const PRUNE_OFFSET: u64 = 1 << 24;
-/// Audits after the start. More than one, because a packet may be lost and a peer may lack the copy of an earlier process.
+/// The number of audits after the start. One is not enough: a packet may be lost, and a peer may lack an earlier process's state.
 const INITIAL_AUDITS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -51,20 +51,20 @@ impl<S: Spread> State<S> {
         self
     }
 
-    /// A generation of at least `least` that another process is unlikely to choose.
+    /// Returns a generation of at least `least` that another process is unlikely to choose.
     pub(crate) fn unique_generation(&self, least: u64) -> u64 {
         let session = self.repair.session.filter(|_| !mutant("restarted process reuses its generation"));
         let step = session.map_or(0, |session| mix(session ^ mix(least)) % GENERATION_SPREAD);
         (least + step).min(HeartBeat::MAX_GENERATION)
     }
 
-    /// A peer that joins or returns may hold the copy of an earlier process.
+    /// Audits a peer that joins or returns, because it may hold the state of an earlier process.
     pub(crate) fn audit_new_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.repair.audits_due = self.repair.audits_due.max(self.repair.session.is_some().into());
         self.audit(cx, peer);
     }
 
-    /// If an audit is due, asks a peer for its copy of this node's state. At most once a round.
+    /// If an audit is due, requests a peer's copy of this node's state. At most once per round.
     pub(crate) fn audit(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let repair = &mut self.repair;
         if repair.audits_due == 0 || cx.now < repair.next_audit || mutant("restarted process reuses its generation") {
@@ -86,7 +86,7 @@ impl<S: Spread> State<S> {
         let is_ours = |(key, value): &(Key, Value)| own.get(key).is_some_and(|own| own.version > value.version || own == value);
         if !copy.values.iter().all(is_ours) {
             self.counters.renewed += 1;
-            self.live_in(cx, self.unique_generation(copy.generation + 1));
+            self.switch_generation(cx, self.unique_generation(copy.generation + 1));
         } else if copy.heartbeat == 0 && !copy.values.is_empty() {
             // The copy did not fit into one packet.
             self.counters.acks += 1;
@@ -110,8 +110,8 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Once a round, asks the owners of stale copies for a new generation. The request is a digest with a version that the owner
-    /// has not reached, which every release answers that way.
+    /// Once per round, requests a new generation from the owners of stale copies. The request is a digest with a version that the
+    /// owner has not reached, to which every release responds by starting a new generation.
     pub(crate) fn request_renewals(&mut self, cx: &mut Context<'_, Self>) {
         let State { repair, table, counters, config, .. } = self;
         if repair.stale.is_empty() || cx.now < repair.next_request {
@@ -122,27 +122,28 @@ impl<S: Spread> State<S> {
             .stale
             .retain(|node, generation| table.get(*node).is_some_and(|entry| entry.endpoint.heart_beat.generation == *generation));
         let live = repair.stale.iter().filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
-        for (&node, &generation) in live.take(crate::detect::MAX_JUDGED) {
+        for (&node, &generation) in live.take(crate::detect::MAX_NODES_PER_ROUND) {
             counters.syns += 1;
             let digests = vec![Digest { node, generation, version: HeartBeat::MAX_VERSION }];
             cx.send(node, Message::Syn(Syn { from: node, to: node, digests }));
         }
     }
 
-    /// Removes the state of a member that an operator has pruned, on all nodes. Shared keys that it wrote remain. If the member is
-    /// still running, or restarts, it publishes its state again.
+    /// Removes the state of a member that an operator has pruned, on all nodes. Shared keys that it wrote remain. If the member
+    /// is still running, or restarts, it publishes its state again.
     pub fn prune(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         let Some(endpoint) = self.endpoint(node).filter(|endpoint| endpoint.status != Status::Removed) else { return };
         if node == self.me || !self.is_running() {
             return;
         }
         let generation = (endpoint.heart_beat.generation + PRUNE_OFFSET).min(HeartBeat::MAX_GENERATION);
-        let shared = endpoint.values().filter(|(key, _)| key.is_shared() && self.table.is_shown(node, key) && !self.is_homed());
+        let shared =
+            endpoint.values().filter(|(key, _)| key.is_shared() && self.table.is_visible(node, key) && !self.uses_store_only());
         let shared: Vec<(Key, Value)> = shared.map(|(key, value)| (key.clone(), value.clone())).collect();
-        self.say_again(cx, &shared);
-        self.down(cx, node);
-        self.table.bury(node, generation);
-        self.table.grow_old(node, Quiet::from(cx.now));
+        self.republish_all(cx, &shared);
+        self.on_member_down(cx, node);
+        self.table.mark_removed(node, generation);
+        self.table.set_last_seen(node, LastSeen::from(cx.now));
         self.validator.forget(node);
         self.spread.forget(node);
         cx.notify(Event::Removed(node));

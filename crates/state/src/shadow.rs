@@ -1,4 +1,5 @@
-//! The shadow round: who was I? Nothing that is heard in it is applied, but for the generation.
+//! The shadow round, in which a starting node requests its previous generation and shared values from the seeds. No other state
+//! is applied until it ends.
 
 use crate::message::{Ack, Message, Syn};
 use crate::spread::Spread;
@@ -7,25 +8,25 @@ use crate::value::{Key, Value};
 use bruit_proto::{Context, Origin, PeerId, Time};
 use std::collections::BTreeSet;
 
-/// What a node in its shadow round knows.
+/// The progress of the shadow round.
 #[derive(Debug)]
 pub(crate) struct Shadow {
     until: Time,
     seen: Option<u64>,
-    /// Shared values of its last life: one packet of them, from whoever answers first.
+    /// The shared values of the node's previous generation: one packet of them, from the first seed that responds.
     values: Vec<(Key, Value)>,
-    /// Who knows nothing either: at most one each seed.
-    clueless: BTreeSet<PeerId>,
+    /// The seeds that are in their own shadow round.
+    starting_seeds: BTreeSet<PeerId>,
 }
 
 impl<S: Spread> State<S> {
     pub(crate) fn begin_shadow(&mut self, cx: &mut Context<'_, Self>) {
         let until = cx.now + self.config.shadow_limit;
-        self.phase = Phase::Shadow(Shadow { until, seen: None, values: Vec::new(), clueless: BTreeSet::new() });
-        self.ask_seeds(cx);
+        self.phase = Phase::Shadow(Shadow { until, seen: None, values: Vec::new(), starting_seeds: BTreeSet::new() });
+        self.query_seeds(cx);
     }
 
-    fn ask_seeds(&mut self, cx: &mut Context<'_, Self>) {
+    fn query_seeds(&mut self, cx: &mut Context<'_, Self>) {
         cx.set(Timer::Shadow, self.config.shadow_every);
         for seed in &self.seeds {
             self.counters.syns += 1;
@@ -33,12 +34,12 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Nobody who knows has answered: again, or alone. One that may not start without its seeds is a trap
-    /// (cadence#4359: all of them had to answer).
-    pub(crate) fn ask_again(&mut self, cx: &mut Context<'_, Self>) {
+    /// Retries the request, or starts alone after the timeout. A node must be able to start without its seeds (cadence#4359,
+    /// where all of them had to respond).
+    pub(crate) fn retry_shadow(&mut self, cx: &mut Context<'_, Self>) {
         match &self.phase {
             Phase::Shadow(shadow) if cx.now >= shadow.until => self.end_shadow(cx),
-            Phase::Shadow(_) => self.ask_seeds(cx),
+            Phase::Shadow(_) => self.query_seeds(cx),
             Phase::Running | Phase::Stopped => {}
         }
     }
@@ -46,7 +47,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn in_shadow(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
             Message::Ack(ack) => self.on_shadow_answer(cx, from, ack),
-            // Two that start at once: neither knows anything.
+            // The sender is in its own shadow round, so neither node has any state yet.
             Message::Syn(syn) if syn.digests.is_empty() && Some(syn.from) == from.peer && syn.from == syn.to => {
                 self.counters.acks += 1;
                 cx.reply(from.path, Message::Ack(Ack { shadow: true, ..Ack::default() }));
@@ -62,8 +63,8 @@ impl<S: Spread> State<S> {
             shadow.seen = shadow.seen.max(Some(delta.generation));
             shadow.values = delta.values;
         }
-        shadow.clueless.extend(from.peer.filter(|_| ack.shadow && shadow.clueless.len() < seeds));
-        if !ack.shadow || shadow.clueless.len() == seeds {
+        shadow.starting_seeds.extend(from.peer.filter(|_| ack.shadow && shadow.starting_seeds.len() < seeds));
+        if !ack.shadow || shadow.starting_seeds.len() == seeds {
             self.end_shadow(cx);
         }
     }
@@ -71,7 +72,7 @@ impl<S: Spread> State<S> {
     fn end_shadow(&mut self, cx: &mut Context<'_, Self>) {
         cx.cancel(Timer::Shadow);
         if let Phase::Shadow(shadow) = std::mem::replace(&mut self.phase, Phase::Running) {
-            self.begin(cx, shadow.seen);
+            self.start(cx, shadow.seen);
             self.adopt(cx, &shadow.values);
         }
     }

@@ -1,10 +1,12 @@
 use bruit_kit::{Backlog, Offered, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 
-/// How changes travel ahead of the exchange; what is news is decided elsewhere.
+/// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides which changes are new.
 pub trait Spread {
-    /// `node` said something above version `above`, told by `from`: adds to `out` whom to tell at once, and returns from
-    /// where on: further back, if an earlier change still waits.
+    /// Handles a `change`: a node has values above a version. `from` is the peer that sent it.
+    ///
+    /// Adds the peers to push it to immediately to `out`. Returns the version above which to send, which is lower than the given
+    /// one if an earlier change is still queued.
     fn news(
         &mut self,
         change: (PeerId, u64),
@@ -15,26 +17,26 @@ pub trait Spread {
         out: &mut Vec<PeerId>,
     ) -> u64;
 
-    /// Somebody told the same of `node`: one copy less is needed.
+    /// Records that a duplicate of the change to `node` arrived, so that one fewer transmission is needed.
     fn again(&mut self, node: PeerId, peers: u32);
 
-    /// `node` begins another life, or is gone: what waits of it is moot.
+    /// Drops the queued change of a node that has started a new generation or was removed.
     fn forget(&mut self, node: PeerId);
 
-    /// A packet to `to` has room: names nodes, and from which version on, until `offer` takes no more.
+    /// Fills a packet to `to`: calls `offer` with each queued node and its base version, until `offer` returns `false`.
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(PeerId, u64) -> bool);
 
-    /// Whether nothing is left to say.
+    /// Returns whether no change is queued.
     fn is_quiet(&self) -> bool;
 
-    /// Changes dropped for want of room so far.
+    /// Returns the number of changes dropped so far because the queue was full.
     fn dropped(&self) -> u64;
 }
 
-/// The default: at once to both ring neighbours and a few others ([`bruit_kit::targets`]), then in the spare room of
-/// packets, least sent first, until copies sent and heard reach a limit that grows with log n.
+/// The default [`Spread`]. It pushes a change to both ring neighbours and a few random peers ([`bruit_kit::targets`]), then
+/// piggybacks it, least transmitted first, until the copies sent and received reach a limit that grows with log n.
 ///
-/// One entry a node: a later change of it replaces what waits, and reaches back to where that began.
+/// The queue has one entry per node. A later change replaces the queued one and keeps its base version.
 #[derive(Clone, Debug)]
 pub struct Relay {
     backlog: Backlog<PeerId, Piggyback>,
@@ -43,16 +45,16 @@ pub struct Relay {
 #[derive(Clone, Debug)]
 struct Piggyback {
     node: PeerId,
-    /// What is told is what the node said above this version.
+    /// The base version: the values above it are sent.
     above: u64,
-    told: Vec<PeerId>,
+    recipients: Vec<PeerId>,
 }
 
-/// Random targets beside the two ring neighbours; see `bruit-events`, whose figures are the same.
-const RANDOM: u32 = 2;
-/// Copies sent or heard until a node falls silent, as a multiple of ceil(log10(n + 1)).
-const MULT: u32 = 2;
-/// The most nodes whose changes wait to be sent: 512, eight packets of values of a hundred bytes.
+/// The number of random targets in addition to the two ring neighbours. `bruit-events` uses the same parameters.
+const RANDOM_TARGETS: u32 = 2;
+/// The number of copies sent or received before a change is retired, as a multiple of ceil(log10(n + 1)).
+const RETRANSMIT_MULT: u32 = 2;
+/// The maximum number of nodes with queued changes: 512, eight packets of values of a hundred bytes.
 const CAPACITY: usize = 512;
 
 impl Default for Relay {
@@ -72,12 +74,12 @@ impl Spread for Relay {
         out: &mut Vec<PeerId>,
     ) -> u64 {
         let above = self.backlog.get(&node).map_or(above, |piece| piece.above.min(above));
-        targets(peers, rng, me, RANDOM, from, out);
+        targets(peers, rng, me, RANDOM_TARGETS, from, out);
         out.retain(|peer| *peer != node);
-        let told: Vec<PeerId> = out.iter().copied().chain(from).chain([node]).collect();
-        let copies = told.len() as u32 - 1;
-        self.backlog.put(node, Piggyback { node, above, told });
-        self.backlog.count(&node, copies, transmit_limit(MULT, peers.cluster_size()));
+        let recipients: Vec<PeerId> = out.iter().copied().chain(from).chain([node]).collect();
+        let copies = recipients.len() as u32 - 1;
+        self.backlog.put(node, Piggyback { node, above, recipients });
+        self.backlog.count(&node, copies, transmit_limit(RETRANSMIT_MULT, peers.cluster_size()));
         above
     }
 
@@ -86,12 +88,12 @@ impl Spread for Relay {
     }
 
     fn again(&mut self, node: PeerId, peers: u32) {
-        self.backlog.count(&node, 1, transmit_limit(MULT, peers));
+        self.backlog.count(&node, 1, transmit_limit(RETRANSMIT_MULT, peers));
     }
 
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(PeerId, u64) -> bool) {
-        self.backlog.offer(transmit_limit(MULT, peers), |piece| {
-            if piece.told.contains(&to) {
+        self.backlog.offer(transmit_limit(RETRANSMIT_MULT, peers), |piece| {
+            if piece.recipients.contains(&to) {
                 Offered::Skipped
             } else if offer(piece.node, piece.above) {
                 Offered::Taken
@@ -116,17 +118,17 @@ mod tests {
     use bruit_proto::Sorted;
 
     #[test]
-    fn a_later_change_reaches_back_to_where_the_first_began() {
+    fn later_change_keeps_the_queued_base_version() {
         let ids: Vec<PeerId> = (1..=200).map(PeerId).collect();
         let (mut relay, mut rng) = (Relay::default(), Rng::seeded(1));
-        let mut news = |above| relay.news((PeerId(9), above), None, PeerId(9), &Sorted(&ids), &mut rng, &mut Vec::new());
-        assert_eq!(news(4), 4);
-        assert_eq!(news(7), 4);
-        let mut told = Vec::new();
+        let mut queue = |above| relay.news((PeerId(9), above), None, PeerId(9), &Sorted(&ids), &mut rng, &mut Vec::new());
+        assert_eq!(queue(4), 4);
+        assert_eq!(queue(7), 4);
+        let mut recipients = Vec::new();
         relay.fill(PeerId(150), 199, &mut |node, above| {
-            told.push((node.0, above));
+            recipients.push((node.0, above));
             true
         });
-        assert_eq!(told, [(9, 4)]);
+        assert_eq!(recipients, [(9, 4)]);
     }
 }

@@ -1,19 +1,19 @@
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::delta::{Delta, bound};
-use crate::detect::MAX_JUDGED;
+use crate::delta::{Delta, fit};
+use crate::detect::MAX_NODES_PER_ROUND;
 use crate::endpoint::{Endpoint, Status};
-use crate::event::{Disagreement, Event, Shown};
+use crate::event::{Disagreement, Event, SharedValue};
 use crate::heart_beat::HeartBeat;
-use crate::home::Home;
+use crate::heartbeat_stats::SuspicionRecord;
 use crate::message::Message;
 use crate::notation::Exchange;
 use crate::persistence::Persistence;
-use crate::pulse::Doubt;
 use crate::rebuild::Rebuild;
 use crate::repair::Repair;
 use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
+use crate::store::StoreStatus;
 use crate::table::Table;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
@@ -22,113 +22,114 @@ use bruit_proto::{Change, Context, Duration, Lost, Origin, Outlet, PeerId, Proto
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The names of its timers.
+/// A timer of [`State`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The heart beats, peers are picked, suspicions are looked at.
+    /// Runs the next step of a gossip round.
     Round,
-    /// Something is said again: the question who this node was or, once it runs, what it has announced. One name for both, because
-    /// programs match on these.
+    /// Retries the shadow round's request or, once the node is running, repeats its announcements. One variant serves both
+    /// purposes because programs match on this enum exhaustively.
     Shadow,
-    /// Whoever was silent for too long is dropped.
+    /// Drops expired nodes.
     Sweep,
-    /// Some of a namespace that is being rebuilt is asked for.
+    /// Sends the next request of a namespace rebuild.
     Rebuild,
-    /// What the disk lost is written again.
+    /// Retries a failed disk write.
     Keep,
 }
 
-/// How far this node is in its own life.
+/// The lifecycle phase of the local node.
 #[derive(Debug)]
 pub(crate) enum Phase {
-    /// It asks who it was.
+    /// The node is looking up its previous generation.
     Shadow(Shadow),
-    /// It takes part.
+    /// The node takes part in the exchange.
     Running,
-    /// It has said goodbye, or was removed.
+    /// The node has shut down or was removed.
     Stopped,
 }
 
-/// How often a node without rounds looks for who was silent for too long: a minute, of three days.
-const SWEEP: Duration = Duration::from_secs(60);
-/// Room for the sum, left beside piggybacked changes.
+/// The interval at which a node without rounds checks for expired nodes. It is short compared with the expiry of three days.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The bytes reserved for the checksum when changes are piggybacked.
 const SUM_ROOM: usize = 8;
 
-/// Endpoint state.
+/// The endpoint state protocol of one node. `S` disseminates changes ahead of the exchange.
 #[derive(Debug)]
 pub struct State<S: Spread = Relay> {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
     pub(crate) table: Table,
-    /// The last version given out; it never falls, whatever the generation.
-    pub(crate) clock: u64,
-    /// The greatest generation that this node is known to have had.
-    pub(crate) stored: Option<u64>,
-    pub(crate) kept: Option<Box<Persistence>>,
-    pub(crate) stamps: Hlc,
-    /// The database that keeps shared keys, if there is one.
-    pub(crate) home: Option<Home>,
-    /// Up to which key this node has looked what must be said for those without it.
-    pub(crate) said_upto: Option<Key>,
-    /// The shared keys that this node removed, and when.
+    /// The last version issued. It never decreases, even across generations.
+    pub(crate) last_version: u64,
+    /// The highest generation that this node is known to have had.
+    pub(crate) last_generation: Option<u64>,
+    pub(crate) persistence: Option<Box<Persistence>>,
+    pub(crate) hlc: Hlc,
+    /// The status of the key-value store that holds shared keys, if there is one.
+    pub(crate) store_status: Option<StoreStatus>,
+    /// The last key that was checked for mirroring to members without the store.
+    pub(crate) mirror_cursor: Option<Key>,
+    /// The tombstones of the shared keys that this node removed, with their timestamps.
     pub(crate) removed: BTreeMap<Key, Hlc>,
     pub(crate) validator: Validator,
-    /// How changes travel ahead of the exchange.
+    /// The strategy that disseminates changes ahead of the exchange.
     pub(crate) spread: S,
     pub(crate) seeds: Vec<PeerId>,
     pub(crate) phase: Phase,
-    /// Who is alive by phi, by id.
+    /// The remote nodes that are alive, sorted by id.
     pub(crate) live: Vec<PeerId>,
-    /// Who was dropped, in which generation, and until when it is not heard of: no more than there may be nodes.
+    /// The recently dropped nodes, with their generation and the end of their quarantine. Bounded by [`Config::nodes`].
     pub(crate) quarantine: BTreeMap<PeerId, (u64, Time)>,
-    /// Which live peer of a round is next.
-    pub(crate) part: u32,
-    /// Before this nobody is convicted.
-    pub(crate) guarded: Time,
-    /// When something was news last, and before when no exchange is begun because of a sum.
-    pub(crate) news: Option<Time>,
-    pub(crate) next: Time,
+    /// The index of the next step within the current round.
+    pub(crate) round_step: u32,
+    /// The time before which phi is not evaluated, after a local pause.
+    pub(crate) phi_suspended_until: Time,
+    /// The time of the last local or received change.
+    pub(crate) last_change: Option<Time>,
+    /// The earliest time at which a checksum mismatch may start another exchange.
+    pub(crate) next_exchange: Time,
     sweeping: bool,
-    /// Own keys that are to be said a second time.
+    /// The announced keys that are waiting for their second dissemination.
     pub(crate) announced: BTreeSet<Key>,
     pub(crate) rebuild: Option<Rebuild>,
     pub(crate) repair: Repair,
-    /// The sum over those whom a peer leaves out of the SYN that it sends now.
-    pub(crate) left_out: Option<(PeerId, u64)>,
-    pub(crate) open: Option<Exchange>,
+    /// A peer, and its checksum of the nodes that its next SYN omits.
+    pub(crate) omitted_checksum: Option<(PeerId, u64)>,
+    pub(crate) pending_trace: Option<Exchange>,
     pub(crate) trace: Option<Exchange>,
     pub(crate) disagreements: VecDeque<Disagreement>,
-    /// What phi said when membership suspected somebody, the latest of each.
-    pub(crate) doubts: VecDeque<Doubt>,
+    /// The latest suspicion record of each recently suspected node.
+    pub(crate) suspicions: VecDeque<SuspicionRecord>,
     pub(crate) counters: Counters,
 }
 
 impl<S: Spread + Default> State<S> {
-    /// One node.
+    /// Creates the protocol for the node `me`.
     ///
     /// # Panics
-    /// If `config` is out of its bounds: [`Config::check`] it first.
+    /// Panics if `config` fails [`Config::check`].
     pub fn new(me: PeerId, config: Arc<Config>) -> Self {
         State::with(me, config, S::default())
     }
 }
 
 impl<S: Spread> State<S> {
-    /// As [`new`](State::new), with a way of spreading that has settings of its own.
+    /// Creates the protocol for the node `me`, with the given dissemination strategy.
     ///
     /// # Panics
-    /// If `config` is out of its bounds.
+    /// Panics if `config` fails [`Config::check`].
     pub fn with(me: PeerId, config: Arc<Config>, spread: S) -> Self {
-        config.check().expect("a checked configuration");
+        config.check().expect("the configuration is valid");
         State {
             me,
             table: Table::new(config.nodes),
-            clock: 0,
-            stored: None,
-            kept: None,
-            stamps: Hlc::default(),
-            home: None,
-            said_upto: None,
+            last_version: 0,
+            last_generation: None,
+            persistence: None,
+            hlc: Hlc::default(),
+            store_status: None,
+            mirror_cursor: None,
             removed: BTreeMap::new(),
             validator: Validator::new(config.schemas.clone()),
             spread,
@@ -136,25 +137,25 @@ impl<S: Spread> State<S> {
             phase: Phase::Running,
             live: Vec::new(),
             quarantine: BTreeMap::new(),
-            part: 0,
-            guarded: Time::ZERO,
-            news: None,
-            next: Time::ZERO,
+            round_step: 0,
+            phi_suspended_until: Time::ZERO,
+            last_change: None,
+            next_exchange: Time::ZERO,
             sweeping: false,
             announced: BTreeSet::new(),
             rebuild: None,
             repair: Repair::default(),
-            left_out: None,
-            open: None,
+            omitted_checksum: None,
+            pending_trace: None,
             trace: None,
             disagreements: VecDeque::new(),
-            doubts: VecDeque::new(),
+            suspicions: VecDeque::new(),
             counters: Counters::default(),
             config,
         }
     }
 
-    /// Whom to ask for the way into the cluster, before the start; heeded with phi alone.
+    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides liveness.
     pub fn set_seeds(&mut self, seeds: &[PeerId]) {
         self.seeds = seeds.iter().copied().filter(|seed| *seed != self.me).collect();
         self.seeds.sort();
@@ -165,114 +166,114 @@ impl<S: Spread> State<S> {
     /// fetched again. Values that are already held stay until their namespace is [`reset`](State::reset) or they are overwritten.
     pub fn set_schemas(&mut self, schemas: BTreeMap<Key, Schema>) {
         let Some(owners) = self.validator.replace(schemas) else { return };
-        self.table.common.wants_all = true;
+        self.table.store_cache.needs_reload = true;
         for owner in owners {
             self.mark_stale(owner);
         }
     }
 
-    /// What a node says under one of its own keys.
+    /// Returns the value of one of `node`'s own keys.
     pub fn get(&self, node: PeerId, key: &str) -> Option<&Value> {
         self.table.get(node)?.endpoint.get(&Key::own(key))
     }
 
-    /// The latest value of a shared key.
-    pub fn get_in(&self, namespace: &str, key: &str) -> Option<Shown<'_>> {
-        let (writer, value) = self.table.shown(&Key::shared(namespace, key))?;
-        Some(Shown { writer, value })
+    /// Returns the latest value of a shared key.
+    pub fn get_in(&self, namespace: &str, key: &str) -> Option<SharedValue<'_>> {
+        let (writer, value) = self.table.visible(&Key::shared(namespace, key))?;
+        Some(SharedValue { writer, value })
     }
 
-    /// All shared keys.
+    /// Returns all shared keys.
     pub fn shared(&self) -> impl Iterator<Item = &Key> {
         self.table.shared()
     }
 
-    /// All nodes that were ever heard of and not dropped, this one included, by id.
+    /// Returns all tracked nodes, including the local node, sorted by id.
     pub fn nodes(&self) -> impl Iterator<Item = (PeerId, &Endpoint)> {
         self.table.iter().map(|(node, entry)| (node, &entry.endpoint))
     }
 
-    /// All that is known of one.
+    /// Returns the local copy of the state of `node`.
     pub fn endpoint(&self, node: PeerId) -> Option<&Endpoint> {
         self.table.get(node).map(|entry| &entry.endpoint)
     }
 
-    /// Whether a node is alive, by whoever decides that.
+    /// Returns whether the configured failure detector considers `node` alive.
     pub fn is_alive(&self, node: PeerId) -> bool {
         self.table.get(node).is_some_and(|entry| entry.alive)
     }
 
-    /// Whether this node takes part: it has found out who it was, and has not left.
+    /// Returns whether this node takes part in the exchange: its shadow round is over, and it has not stopped.
     pub fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running)
     }
 
-    /// The last exchange that this node began.
+    /// Returns the last exchange that this node initiated.
     pub fn trace(&self) -> Option<&Exchange> {
         self.trace.as_ref()
     }
 
-    /// Where membership and phi were of two minds, the latest last: 256 of them.
+    /// Returns the last 256 disagreements between membership and phi, oldest first.
     pub fn disagreements(&self) -> impl Iterator<Item = &Disagreement> {
         self.disagreements.iter()
     }
 
-    /// Who said what that broke its schema, and how often.
+    /// Returns the number of schema violations by node and key.
     pub fn refusals(&self) -> impl Iterator<Item = (PeerId, &Key, u64)> {
         self.validator.refused()
     }
 
-    /// The sum over all that is known: equal knowledge is an equal sum.
-    pub fn sum(&self) -> u64 {
-        self.table.sum()
+    /// Returns the checksum of all digests. Nodes with equal state have equal checksums.
+    pub fn checksum(&self) -> u64 {
+        self.table.checksum()
     }
 
-    /// Whether no change waits to be sent.
+    /// Returns whether no change is waiting to be sent.
     pub fn is_quiet(&self) -> bool {
         self.spread.is_quiet()
     }
 
-    /// How many pieces are held: nodes, numbers and refusals, quarantines.
-    pub fn held(&self) -> usize {
-        self.table.len() + self.validator.len() + self.quarantine.len() + self.removed.len() + self.table.common.len()
+    /// Returns the total number of entries in the internal tables, as a measure of memory use.
+    pub fn tracked_entries(&self) -> usize {
+        self.table.len() + self.validator.len() + self.quarantine.len() + self.removed.len() + self.table.store_cache.len()
     }
 
-    /// What happened so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         Counters {
             full: self.table.full,
-            unnamed: self.validator.beyond(),
+            unnamed: self.validator.unattributed(),
             backlog_dropped: self.spread.dropped(),
             ..self.counters
         }
     }
 
-    /// How many there are to tell.
-    pub(crate) fn peers(&self, cx: &Context<'_, Self>) -> u32 {
+    /// Returns the cluster size, from which transmission limits are derived.
+    pub(crate) fn cluster_size(&self, cx: &Context<'_, Self>) -> u32 {
         self.liveness().peers(&Sorted(&self.live), cx.peers).cluster_size()
     }
 
-    /// This node's own endpoint.
+    /// Returns this node's own endpoint.
     pub(crate) fn own(&self) -> &Endpoint {
-        &self.table.get(self.me).expect("a node knows itself from its start").endpoint
+        &self.table.get(self.me).expect("the local node's entry is created at the start").endpoint
     }
 
-    /// The next version, for a heartbeat or a value.
-    pub(crate) fn tick(&mut self) -> u64 {
-        self.clock += 1;
-        self.clock
+    /// Issues the next version, for a heartbeat or a value.
+    pub(crate) fn next_version(&mut self) -> u64 {
+        self.last_version += 1;
+        self.last_version
     }
 
     pub(crate) fn beat(&mut self) {
-        let version = self.tick();
+        let version = self.next_version();
         self.table.change(self.me, |own| own.heart_beat.version = version);
     }
 
-    /// A life begins, above all that are known of.
-    pub(crate) fn begin(&mut self, cx: &mut Context<'_, Self>, seen: Option<u64>) {
+    /// Starts running in a generation above all known ones. `seen` is the generation that the shadow round found.
+    pub(crate) fn start(&mut self, cx: &mut Context<'_, Self>, seen: Option<u64>) {
         self.phase = Phase::Running;
-        let generation = self.unique_generation(HeartBeat::begin(self.stored, seen, cx.wall.0 / 1000));
-        self.live_in(cx, generation);
+        let generation = self.unique_generation(HeartBeat::next_generation(self.last_generation, seen, cx.wall.0 / 1000));
+        self.switch_generation(cx, generation);
         self.restore_shared(cx);
         if self.config.beats() {
             let first = cx.rng.between(Duration::ZERO, self.config.every);
@@ -280,17 +281,17 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// This node's life is this one from now on. Its values keep their versions, for the counter never falls.
-    pub(crate) fn live_in(&mut self, cx: &mut Context<'_, Self>, generation: u64) {
-        self.stored = Some(generation);
+    /// Switches to `generation` and disseminates the whole state. Values keep their versions, because the counter never resets.
+    pub(crate) fn switch_generation(&mut self, cx: &mut Context<'_, Self>, generation: u64) {
+        self.last_generation = Some(generation);
         self.table.change(self.me, |own| own.heart_beat.generation = generation);
-        self.keep_generation(cx);
+        self.persist_generation(cx);
         self.beat();
         self.spread.forget(self.me);
         self.disseminate(cx, self.me, 0, None);
     }
 
-    /// Tells some peers at once what `node` said above a version; others in the spare room of packets.
+    /// Pushes the state of `node` above a version to a few peers, and queues it for piggybacking.
     pub(crate) fn disseminate(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
         if !self.config.spread {
             return;
@@ -299,7 +300,7 @@ impl<S: Spread> State<S> {
         let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
         let Some(delta) = self.table.delta(node, above, cx.now) else { return };
-        let (deltas, _) = bound(vec![delta], 0, self.config.packet - 1, &self.config, cx.rng);
+        let (deltas, _) = fit(vec![delta], 0, self.config.packet - 1, &self.config, cx.rng);
         for delta in deltas {
             for peer in &out {
                 self.counters.relayed += 1;
@@ -308,10 +309,10 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Whoever was silent for too long will be dropped.
+    /// Schedules a sweep for expired nodes, unless one is scheduled or rounds perform it.
     pub(crate) fn sweep_later(&mut self, cx: &mut Context<'_, Self>) {
         if !self.config.beats() && !std::mem::replace(&mut self.sweeping, true) {
-            cx.set(Timer::Sweep, SWEEP);
+            cx.set(Timer::Sweep, SWEEP_INTERVAL);
         }
     }
 
@@ -319,32 +320,34 @@ impl<S: Spread> State<S> {
         let (now, expire) = (cx.now, self.config.expire);
         self.inherit(cx);
         self.quarantine.retain(|_, (_, until)| now < *until);
-        let (mut gone, mut left) = (Vec::new(), false);
-        for (node, entry) in self.silent() {
-            left = true;
-            if entry.quiet.age(now) >= expire && gone.len() < MAX_JUDGED {
+        let (mut gone, mut has_dead) = (Vec::new(), false);
+        for (node, entry) in self.dead_nodes() {
+            has_dead = true;
+            if entry.last_seen.age(now) >= expire && gone.len() < MAX_NODES_PER_ROUND {
                 gone.push(node);
             }
         }
         for node in gone {
             self.drop_node(cx, node);
         }
-        if !self.config.beats() && (left || !self.quarantine.is_empty()) {
+        if !self.config.beats() && (has_dead || !self.quarantine.is_empty()) {
             self.sweep_later(cx);
         }
     }
 
-    /// For a node that is new, and lives: where all room is taken, whoever is gone for the longest time is dropped.
+    /// Makes room for a new live node if the table is full, by dropping the node that has been dormant longest.
     pub(crate) fn make_room(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         if self.table.len() < self.config.nodes || self.table.get(node).is_some() {
             return;
         }
-        let rests = self.rests(cx.now);
-        let gone = self.silent().filter(|x| rests(x.1)).max_by_key(|x| x.1.quiet.age(cx.now)).map(|x| x.0);
-        gone.into_iter().for_each(|gone| self.drop_node(cx, gone));
+        let is_dormant = self.dormant_filter(cx.now);
+        let gone = self.dead_nodes().filter(|x| is_dormant(x.1)).max_by_key(|x| x.1.last_seen.age(cx.now)).map(|x| x.0);
+        if let Some(gone) = gone {
+            self.drop_node(cx, gone);
+        }
     }
 
-    /// Forgets a node, and does not hear of it until everybody has.
+    /// Drops a node, and quarantines it so that peers that have not dropped it yet cannot bring it back.
     fn drop_node(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         let Some(entry) = self.table.remove(node) else { return };
         self.validator.forget(node);
@@ -359,7 +362,7 @@ impl<S: Spread> State<S> {
     }
 
     fn piggyback(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
-        let peers = self.peers(cx);
+        let peers = self.cluster_size(cx);
         if !self.liveness().admits(Some(to), cx.peers) {
             return;
         }
@@ -367,7 +370,7 @@ impl<S: Spread> State<S> {
         spread.fill(to, peers, &mut |node, above| {
             let Some(delta) = table.delta(node, above, cx.now) else { return true };
             let left = room.left().saturating_sub(SUM_ROOM + 1).min(config.packet - 1);
-            let (deltas, _) = bound(vec![delta], 0, left, config, cx.rng);
+            let (deltas, _) = fit(vec![delta], 0, left, config, cx.rng);
             let fits = deltas.into_iter().next().is_some_and(|delta: Delta| {
                 let message = Message::News(delta);
                 message.size() + SUM_ROOM <= room.left() && room.offer(message).is_ok()
@@ -375,9 +378,10 @@ impl<S: Spread> State<S> {
             counters.piggybacked += u64::from(fits);
             fits
         });
-        // Last: whoever lacks the changes before it has them when it compares. Heartbeats make every sum another.
+        // The checksum goes last, so that the receiver applies the changes before comparing. Heartbeats would make it always
+        // differ.
         if !config.beats() && !mutant("no sum is said") {
-            let _ = room.offer(Message::Sum(table.sum() & crate::wire::SUM_MASK));
+            let _ = room.offer(Message::Sum(table.checksum() & crate::wire::SUM_MASK));
         }
     }
 
@@ -388,7 +392,7 @@ impl<S: Spread> State<S> {
             Message::Syn(syn) => self.on_syn(cx, from, &syn),
             Message::Ack(ack) => self.on_ack(cx, from, ack),
             Message::Ack2(ack2) => self.on_ack2(cx, from, ack2),
-            Message::News(delta) => self.on_news(cx, from, &delta),
+            Message::News(delta) => self.on_push(cx, from, &delta),
             Message::Echo(generation) => self.on_echo(cx, from, generation),
             Message::Echoed(generation) => self.on_echoed(cx, from, generation),
         }
@@ -433,7 +437,7 @@ impl<S: Spread> Protocol for State<S> {
         match timer {
             Timer::Round => self.round(cx),
             Timer::Shadow if self.is_running() => self.announce_again(cx),
-            Timer::Shadow => self.ask_again(cx),
+            Timer::Shadow => self.retry_shadow(cx),
             Timer::Keep => self.flush(cx),
             Timer::Rebuild => self.rebuild(cx),
             Timer::Sweep => {
@@ -453,11 +457,11 @@ impl<S: Spread> Protocol for State<S> {
     }
 
     fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
-        self.stored(cx, receipt, outcome);
+        self.on_write_complete(cx, receipt, outcome);
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.guarded = cx.now + self.config.guard;
+        self.phi_suspended_until = cx.now + self.config.guard;
         self.table.iter_mut().filter_map(|(_, entry)| entry.arrivals.as_mut()).for_each(|arrivals| arrivals.pause(lost));
     }
 

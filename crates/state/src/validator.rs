@@ -4,7 +4,7 @@ use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The schemas of a node, what numbers moved last, and who broke what.
+/// Validates values against schemas, tracks the rate of change of numbers, and counts violations.
 #[derive(Debug)]
 pub(crate) struct Validator {
     schemas: BTreeMap<Key, Schema>,
@@ -14,13 +14,14 @@ pub(crate) struct Validator {
     rejected: BTreeMap<(PeerId, Key), Arc<str>>,
     /// Recognises values that no schema applies to.
     pub(crate) is_internal: fn(&Key, &str) -> bool,
-    /// Refusals that found the table full.
-    beyond: u64,
+    /// The violations that were not attributed because `refused` was full.
+    unattributed: u64,
 }
 
-/// How much longer a receiver lets a number move than it waited for it: news may have been on its way for five rounds.
-const LATE: Duration = Duration::from_secs(5);
-/// Node and key of refusals counted by name: 256, after which they are counted together.
+/// The extra time that a receiver allows when checking a rate of change, because a value may have been in transit for five
+/// rounds.
+const TRANSIT_ALLOWANCE: Duration = Duration::from_secs(5);
+/// The maximum number of pairs of node and key whose violations are counted separately.
 const MAX_NAMED: usize = 256;
 
 impl Validator {
@@ -31,7 +32,7 @@ impl Validator {
             refused: BTreeMap::new(),
             rejected: BTreeMap::new(),
             is_internal: |_, _| false,
-            beyond: 0,
+            unattributed: 0,
         }
     }
 
@@ -60,14 +61,15 @@ impl Validator {
         }
     }
 
-    /// Whether a node may set this now. Of itself, `own`, a node knows when it was; of others when it came here.
+    /// Checks a value against the schema of its key. For a local write (`own`), `now` is the time of the write. For a remote one
+    /// it is the time of arrival, so the rate limit includes [`TRANSIT_ALLOWANCE`].
     pub(crate) fn check(&mut self, node: PeerId, key: &Key, value: &Value, now: Time, own: bool) -> Result<(), Breach> {
         let Some(schema) = self.schemas.get(key).filter(|_| !(self.is_internal)(key, &value.value)) else { return Ok(()) };
         let number = schema.check(&value.value)?;
         let (Some(number), Some(rate)) = (number, schema.rate()) else { return Ok(()) };
         let at = (node, key.clone());
         if let Some((last, when)) = self.last.get(&at) {
-            let since = now.since(*when) + if own { Duration::ZERO } else { LATE };
+            let since = now.since(*when) + if own { Duration::ZERO } else { TRANSIT_ALLOWANCE };
             let (by, most) = ((number - last).abs(), rate * since.as_micros() as f64 / 1e6);
             if by > most {
                 return Err(Breach::Change { by, most });
@@ -77,13 +79,13 @@ impl Validator {
         Ok(())
     }
 
-    /// As [`check`](Validator::check), for what others say: counted and named if it breaks its schema.
+    /// Returns whether a received value satisfies its schema, and counts the violation if it does not.
     pub(crate) fn admits(&mut self, node: PeerId, key: &Key, value: &Value, now: Time) -> bool {
-        let fine = self.check(node, key, value, now, false).is_ok();
-        if !fine {
+        let is_valid = self.check(node, key, value, now, false).is_ok();
+        if !is_valid {
             self.count(node, key);
         }
-        fine
+        is_valid
     }
 
     pub(crate) fn count(&mut self, node: PeerId, key: &Key) {
@@ -91,11 +93,11 @@ impl Validator {
         if self.refused.len() < MAX_NAMED || self.refused.contains_key(&at) {
             *self.refused.entry(at).or_default() += 1;
         } else {
-            self.beyond += 1;
+            self.unattributed += 1;
         }
     }
 
-    /// A node is gone, or begins again: its numbers may begin anywhere.
+    /// Drops the records of a node that was removed or has restarted. Its next values are not rate-limited.
     pub(crate) fn forget(&mut self, node: PeerId) {
         self.last.retain(|(owner, _), _| *owner != node);
         self.rejected.retain(|(owner, _), _| *owner != node);
@@ -105,11 +107,11 @@ impl Validator {
         self.refused.iter().map(|((node, key), count)| (*node, key, *count))
     }
 
-    pub(crate) fn beyond(&self) -> u64 {
-        self.beyond
+    pub(crate) fn unattributed(&self) -> u64 {
+        self.unattributed
     }
 
-    /// How many numbers and refusals are kept.
+    /// Returns the number of tracked numbers and violation counters.
     pub(crate) fn len(&self) -> usize {
         self.last.len() + self.refused.len()
     }
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_moves_no_faster_than_it_may() {
+    fn rate_of_change_is_limited() {
         let key = Key::own("load");
         let mut validator = Validator::new(BTreeMap::from([(key.clone(), load())]));
         let mut check = |value: &str, millis: u64, own: bool| {
@@ -136,17 +138,17 @@ mod tests {
         assert_eq!(check("51", 1000, true), Err(Breach::Change { by: 51.0, most: 50.0 }));
         assert_eq!(check("49", 1000, true), Ok(()));
         assert_eq!(check("99", 2000, true), Ok(()));
-        // From others, at the latest five seconds after it was set.
+        // A remote value is allowed five seconds of transit time.
         assert_eq!(check("0", 0, false), Ok(()));
         assert_eq!(check("100", 10, false), Ok(()));
     }
 
     #[test]
-    fn refusals_are_named_within_a_bound() {
+    fn violation_counters_are_bounded() {
         let mut validator = Validator::new(BTreeMap::new());
         (0..2).for_each(|_| validator.count(PeerId(1), &Key::own("load")));
         (0..400).for_each(|node| validator.count(PeerId(node), &Key::own("load")));
         assert_eq!(validator.refused().map(|x| x.2).max(), Some(3));
-        assert_eq!((validator.len(), validator.beyond()), (MAX_NAMED, 400 - 256));
+        assert_eq!((validator.len(), validator.unattributed()), (MAX_NAMED, 400 - 256));
     }
 }

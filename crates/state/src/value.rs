@@ -3,31 +3,31 @@ use bruit_proto::varint_size;
 use std::fmt;
 use std::sync::Arc;
 
-/// A key: a node's own, or one of a namespace, which is the whole cluster's.
+/// A key of endpoint state: either a node's own key, or a shared key in a cluster-wide namespace.
 #[doc(alias = "ApplicationState")]
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// The namespace; empty for a node's own keys.
     pub namespace: Arc<str>,
-    /// The name.
+    /// The name of the key.
     pub name: Arc<str>,
 }
 
 impl Key {
-    /// The longest namespace and the longest name, in bytes of UTF-8: 64 each.
+    /// The maximum length of a namespace and of a name, in bytes of UTF-8.
     pub const MAX: usize = 64;
 
-    /// A node's own key: only its owner writes it.
+    /// Creates a node's own key, which only that node can write.
     pub fn own(name: &str) -> Key {
         Key { namespace: "".into(), name: name.into() }
     }
 
-    /// A key of the cluster: anybody writes it, the latest value is shown.
+    /// Creates a shared key, which any node can write. The last write wins.
     pub fn shared(namespace: &str, name: &str) -> Key {
         Key { namespace: namespace.into(), name: name.into() }
     }
 
-    /// Whether it is the cluster's.
+    /// Returns whether this is a shared key.
     pub fn is_shared(&self) -> bool {
         !self.namespace.is_empty()
     }
@@ -45,24 +45,24 @@ impl fmt::Debug for Key {
     }
 }
 
-/// What an owner says under a key, and when in its life.
+/// A published value and its version.
 #[doc(alias = "VersionedValue")]
 #[derive(Clone, PartialEq, Eq)]
 pub struct Value {
-    /// What it says.
+    /// The text of the value.
     pub value: Arc<str>,
-    /// Its number in the owner's life; heartbeats and values share one counter.
+    /// The version within the owner's generation. Heartbeats and values share one counter.
     pub version: u64,
-    /// Of a shared key: when it was written, to tell whose value is the latest.
+    /// For a shared key, the timestamp of the write, which determines the latest value.
     pub stamp: Option<Hlc>,
 }
 
 impl Value {
-    /// The longest value that any configuration may allow: 800 bytes. With the longest key, lengths, version and stamp
-    /// that is 800 + 128 + 4 + 7 + 8 = 947 bytes, and with a delta's header of 50 it fits into every packet.
+    /// The upper bound of [`Config::value`](crate::Config::value), in bytes. With the longest key, lengths, version and
+    /// timestamp, a value takes 800 + 128 + 4 + 7 + 8 = 947 bytes, so with a delta header of 50 it fits into every packet.
     pub const MAX: usize = 800;
 
-    /// Bytes of the layout, under this key.
+    /// Returns the encoded size of this value together with `key`.
     pub(crate) fn size(&self, key: &Key) -> usize {
         let text = |n: usize| varint_size(n as u64) + n;
         let stamp = if key.is_shared() { 8 } else { 0 };

@@ -1,5 +1,4 @@
-//! The worked example of Cassandra's architecture wiki ("ArchitectureGossip"): both nodes, the exchange, and what was
-//! published of it.
+//! The worked example from Cassandra's architecture wiki ("ArchitectureGossip"), run on this implementation.
 
 use crate::config::{Config, Detector};
 use crate::message::Message;
@@ -11,38 +10,39 @@ use bruit_proto::{Batch, Class, Context, Duration, Nobody, Origin, Path, PeerId,
 use bruit_proto::{StreamId, Time, Wall};
 use std::sync::Arc;
 
-/// What the wiki prints: the SYN; the ACK's requests and node .2's news; the ACK2's news.
+/// The expected notation of the SYN, the ACK and the ACK2, based on the wiki.
 ///
-/// The token that is the value of `normal` is left out. The last line is ours. The published one repeats values of .1 that nobody asked for and misprints a heartbeat; what is
-/// above the asked version 324 is the heartbeat 325, and of .3 and .4 everything, which the wiki does not detail.
+/// The token that is the value of `normal` is abbreviated. The third line deviates from the wiki, which repeats values of .1 that
+/// were not requested and misprints a heartbeat. Above the requested version 324 there is only the heartbeat 325. Nodes .3 and .4
+/// are sent in full, which the wiki does not detail.
 pub const PUBLISHED: [&str; 3] = [
     "10.0.0.1:1259909635:325 10.0.0.2:1259911052:61 10.0.0.3:1259912238:5 10.0.0.4:1259912942:18",
     "10.0.0.1:1259909635:324 10.0.0.3:1259912238:0 10.0.0.4:1259912942:0 | 10.0.0.2:1259911052 normal=token:62 heartbeat:63",
     "10.0.0.1:1259909635 heartbeat:325 10.0.0.3:1259912238 heartbeat:5 10.0.0.4:1259912942 heartbeat:18",
 ];
 
-/// What each node holds before: node, generation, heartbeat.
-const HELD_BY_1: [(u64, u64, u64); 4] =
+/// The initial state of each node, as (node, generation, heartbeat).
+const STATE_OF_1: [(u64, u64, u64); 4] =
     [(1, 1_259_909_635, 325), (2, 1_259_911_052, 61), (3, 1_259_912_238, 5), (4, 1_259_912_942, 18)];
-const HELD_BY_2: [(u64, u64, u64); 3] = [(1, 1_259_909_635, 324), (2, 1_259_911_052, 63), (3, 1_259_812_143, 2_142)];
+const STATE_OF_2: [(u64, u64, u64); 3] = [(1, 1_259_909_635, 324), (2, 1_259_911_052, 63), (3, 1_259_812_143, 2_142)];
 
-/// The address that the wiki gives a node.
+/// Returns the address that the wiki uses for a node.
 pub fn name(node: PeerId) -> String {
     format!("10.0.0.{}", node.0)
 }
 
-/// Builds both nodes, lets .1 begin an exchange with .2, and returns it as .1 saw it.
+/// Builds both nodes, runs an exchange from .1 to .2, and returns it as seen by .1.
 pub fn run() -> Exchange {
-    let (mut one, mut two) = (node(1, &HELD_BY_1), node(2, &HELD_BY_2));
+    let (mut one, mut two) = (node(1, &STATE_OF_1), node(2, &STATE_OF_2));
     let normal = Value { value: "token".into(), version: 62, stamp: None };
-    two.table.put(PeerId(2), &Key::own("normal"), normal).expect("one value is within every bound");
-    let mut said = turn(&mut one, |state, cx| state.send_all_syns(cx, PeerId(2)));
+    two.table.put(PeerId(2), &Key::own("normal"), normal).expect("a single value is within the limits");
+    let mut sent = turn(&mut one, |state, cx| state.send_all_syns(cx, PeerId(2)));
     let (mut from, mut to) = (1, 2);
-    while let Some(message) = said.pop() {
+    while let Some(message) = sent.pop() {
         let receiver = if to == 1 { &mut one } else { &mut two };
         let origin = Origin { peer: Some(PeerId(from)), path: Path::new(from, None) };
-        said = turn(receiver, |state, cx| state.on_message(cx, origin, message));
-        said.retain(|message| !matches!(message, Message::Echo(_)));
+        sent = turn(receiver, |state, cx| state.on_message(cx, origin, message));
+        sent.retain(|message| !matches!(message, Message::Echo(_)));
         (from, to) = (to, from);
     }
     one.trace().cloned().unwrap_or_default()
@@ -52,27 +52,27 @@ pub(crate) fn node(me: u64, held: &[(u64, u64, u64)]) -> State {
     let config = Config { spread: false, detector: Detector::Phi, ..Config::default() };
     let mut state = State::new(PeerId(me), Arc::new(config));
     for (node, generation, heartbeat) in held {
-        hold(&mut state.table, PeerId(*node), *generation, *heartbeat);
+        insert_endpoint(&mut state.table, PeerId(*node), *generation, *heartbeat);
     }
     state
 }
 
-pub(crate) fn hold(table: &mut Table, node: PeerId, generation: u64, heartbeat: u64) {
+pub(crate) fn insert_endpoint(table: &mut Table, node: PeerId, generation: u64, heartbeat: u64) {
     table.entry(node, Time::ZERO);
     table.change(node, |endpoint| {
-        endpoint.begin(generation, false);
+        endpoint.start_generation(generation, false);
         endpoint.heart_beat.version = heartbeat;
     });
 }
 
-/// One turn, and what was said in it.
+/// Runs one turn, and returns the messages sent in it.
 pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, &mut Context<'_, State>)) -> Vec<Message> {
     let (mut sink, mut rng) = (Recorder::default(), Rng::seeded(1));
     f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &Nobody, &mut sink));
     sink.messages
 }
 
-/// Keeps messages and what was to be persisted, and nothing else.
+/// A sink that records messages and disk writes, and discards everything else.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     messages: Vec<Message>,

@@ -23,9 +23,9 @@ const SHADOW: u8 = 2;
 const AGED: u8 = 4;
 const VALUES: u8 = 8;
 
-/// Digests or deltas in one message at most: 1,200 bytes hold 120 of the smallest.
+/// The maximum number of digests or deltas in a message. A packet of 1,200 bytes holds 120 of the smallest.
 const MAX_LIST: u64 = 512;
-/// The six bytes of a sum.
+/// The mask for the six bytes of a checksum that are transmitted.
 pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 
 /// ```text
@@ -44,7 +44,7 @@ pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 ///    value   namespace | name | version varint | [stamp 8, if it has a namespace] | value
 ///    namespace, name, value: length varint, then bytes (at most 64, 64, 800)
 /// ```
-/// `base` is the least generation in the message: lives that began in one year differ in fewer bytes than they have.
+/// `base` is the lowest generation in the message. Offsets from it are shorter than the generations themselves.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -156,7 +156,7 @@ impl Wire for Message {
     }
 }
 
-/// Bytes of a digest in a list with this base.
+/// Returns the encoded size of a digest in a message whose base generation is `base`.
 pub(crate) fn digest_size(digest: &Digest, base: u64) -> usize {
     8 + varint_size(digest.generation - base) + varint_size(digest.version)
 }
@@ -165,13 +165,13 @@ fn delta_size(delta: &Delta, base: u64) -> usize {
     delta.header(base) + delta.values.iter().map(|(key, value)| value.size(key)).sum::<usize>()
 }
 
-/// The least generation in a message.
+/// Returns the lowest generation in a message.
 pub(crate) fn base(digests: &[Digest], deltas: &[Delta]) -> u64 {
     let all = digests.iter().map(|d| d.generation).chain(deltas.iter().map(|d| d.generation));
     all.min().unwrap_or(0)
 }
 
-/// A message has one form.
+/// Rejects any base other than the lowest generation, so that the encoding is canonical.
 fn check_base(given: u64, digests: &[Digest], deltas: &[Delta]) -> Result<(), Malformed> {
     if given == base(digests, deltas) { Ok(()) } else { Err(Malformed("not the least generation")) }
 }
@@ -244,7 +244,7 @@ fn list<T>(input: &mut Reader<'_>, one: impl Fn(&mut Reader<'_>) -> Result<T, Ma
     if count > MAX_LIST {
         return Err(Malformed("a list beyond its bound"));
     }
-    // Collected one by one: no memory for what a length claims.
+    // Collect incrementally, so that an untrusted count cannot force an allocation.
     (0..count).map(|_| one(input)).collect()
 }
 
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn round_trips_in_its_size_and_never_cut_short() {
+    fn messages_round_trip_and_truncation_is_rejected() {
         for message in samples() {
             let out = encoded(&message);
             assert_eq!(out.len(), message.size(), "{message:?}");
@@ -374,8 +374,7 @@ mod tests {
         }
     }
 
-    /// The envelope's checksum catches these; behind it, whatever still decodes is within every bound, and encodes as
-    /// it came.
+    /// The envelope's checksum normally catches corruption. Even without it, any message that decodes is valid and round-trips.
     #[test]
     fn a_flipped_bit_is_refused_or_is_another_legal_message() {
         for message in samples() {
@@ -397,7 +396,7 @@ mod tests {
         }
     }
 
-    /// The bytes of one of each, for whoever writes another codec.
+    /// Test vectors for each kind of message, for use by other implementations.
     #[test]
     fn vectors() {
         let hex = |m: &Message| encoded(m).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -418,20 +417,20 @@ mod tests {
 3f01
 ";
 
-    /// What an idle second costs with heartbeats: a digest, and a delta that is a heartbeat and nothing else.
+    /// The sizes that determine idle traffic: a digest, a delta with only a heartbeat, and a checksum.
     #[test]
     fn sizes() {
         let digest = Digest { node: PeerId(1), generation: 1_900_000_100, version: 300 };
         assert_eq!(digest_size(&digest, 1_900_000_000), 11);
         let mut endpoint = Endpoint::default();
-        endpoint.begin(1_900_000_100, false);
+        endpoint.start_generation(1_900_000_100, false);
         endpoint.heart_beat.version = 300;
-        assert_eq!(delta_size(&Delta::of(PeerId(1), &endpoint, 200, 0), 1_900_000_000), 13);
+        assert_eq!(delta_size(&Delta::from_endpoint(PeerId(1), &endpoint, 200, 0), 1_900_000_000), 13);
         assert_eq!(Message::Sum(0).size(), 7);
     }
 
     #[test]
-    fn bounds_hold_at_the_door() {
+    fn decoder_enforces_limits() {
         let refuses = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
         assert_eq!(refuses(&[64]), Malformed::UNKNOWN.0);
         assert_eq!(refuses(&[ECHO, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]), "generation beyond its bound");

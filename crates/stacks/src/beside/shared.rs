@@ -119,7 +119,7 @@ impl SharedKeySync {
 pub(crate) mod path {
     use super::{Done, SHARED};
     use bruit_kv::Stamp;
-    use bruit_state::{Kept, Key};
+    use bruit_state::{Key, SharedWrite};
     use std::fmt::Write;
 
     /// Returns the store key `state/NAMESPACE/NAME`. Percent signs, control characters and slashes in the namespace are
@@ -164,15 +164,15 @@ pub(crate) mod path {
         String::from_utf8(bytes).ok()
     }
 
-    pub(crate) fn to_store((key, write): (Key, Kept)) -> Done {
+    pub(crate) fn to_store((key, write): (Key, SharedWrite)) -> Done {
         let value = write.value.map(|text| text.as_bytes().to_vec());
         Done { key: encode(&key), stamp: Stamp { at: write.stamp, by: write.writer }, value }
     }
 
     /// Converts a write of the store. Returns `None` if its key is not a shared key or its value is not UTF-8.
-    pub(crate) fn from_store(write: Done) -> Option<(Key, Kept)> {
+    pub(crate) fn from_store(write: Done) -> Option<(Key, SharedWrite)> {
         let value = write.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
-        Some((decode(&write.key)?, Kept { stamp: write.stamp.at, writer: write.stamp.by, value }))
+        Some((decode(&write.key)?, SharedWrite { stamp: write.stamp.at, writer: write.stamp.by, value }))
     }
 
     #[cfg(test)]

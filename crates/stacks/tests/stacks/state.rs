@@ -168,7 +168,7 @@ fn passes_conformance_tests() {
         arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
         timers: 22,
         holds: &|full| {
-            let state = full.state().map_or(0, state::State::held);
+            let state = full.state().map_or(0, state::State::tracked_entries);
             full.swim().members().count() + full.events().store().len() + full.history().book().len() + state
         },
         most: 8_000,
@@ -193,7 +193,8 @@ fn phi_detector_decides_liveness() {
     assert!(dead(&net) && alive(&net, 1, 3), "membership detects the failure first, but does not decide");
     net.run(Duration::from_secs(30));
     assert!([1, 2, 4, 5].into_iter().all(|i| !alive(&net, i, 3)));
-    let stats = net.site(1).state().expect("state is enabled").pulse(record(3, 1).id(), net.now()).expect("heartbeats arrived");
+    let stats =
+        net.site(1).state().expect("state is enabled").heartbeat_stats(record(3, 1).id(), net.now()).expect("heartbeats arrived");
     assert!(stats.phi > 8.0 && !stats.alive && stats.silence >= Duration::from_secs(20), "{stats:?}");
 }
 
@@ -206,7 +207,7 @@ fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
     net.run(Duration::from_secs(10));
     let state = net.site(1).state().expect("state is enabled");
     let of = record(3, 1).id();
-    let stats = state.pulse(of, net.now()).expect("heartbeats arrived");
+    let stats = state.heartbeat_stats(of, net.now()).expect("heartbeats arrived");
     assert!(!state.is_alive(of) && stats.alive, "{stats:?}");
     let last = state.disagreements().last().expect("the detectors disagree");
     assert!(last.node == of && !last.alive, "{last:?}");
@@ -217,7 +218,7 @@ fn publish(net: &mut Harness<Full>, site: u32, key: &str, value: &str) {
 }
 
 fn copy_of(net: &Harness<Full>, site: u32, owner: u32) -> Option<state::Endpoint> {
-    net.site(site).state().unwrap().of(record(owner, 1).id())
+    net.site(site).state().unwrap().snapshot_of(record(owner, 1).id())
 }
 
 fn has_converged(net: &Harness<Full>, owner: u32) -> bool {

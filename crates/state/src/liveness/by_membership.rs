@@ -6,10 +6,10 @@ use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
-/// Disagreements that are kept: 256, of 40 bytes.
+/// The maximum number of recorded disagreements, of 40 bytes each.
 const MAX_DISAGREEMENTS: usize = 256;
 
-/// The membership protocol decides, and calls the dead itself. Where phi disagrees, that is kept.
+/// Liveness decided by the membership protocol, which also probes dead nodes. Disagreements with phi are only recorded.
 pub(super) struct ByMembership;
 
 impl<S: Spread> Liveness<S> for ByMembership {
@@ -19,10 +19,10 @@ impl<S: Spread> Liveness<S> for ByMembership {
     fn admits(&self, peer: Option<PeerId>, members: &dyn Peers) -> bool {
         peer.is_some_and(|peer| members.is_member(peer))
     }
-    fn calls(&self, _: &Entry) -> bool {
+    fn keeps_contacting(&self, _: &Entry) -> bool {
         false
     }
-    fn watches(&self, entry: &Entry) -> bool {
+    fn tracks_heartbeats(&self, entry: &Entry) -> bool {
         entry.endpoint.status == Status::Running && !entry.left
     }
     fn is_gone(&self, entry: &Entry, _: Time, _: Duration) -> bool {
@@ -36,15 +36,15 @@ impl<S: Spread> Liveness<S> for ByMembership {
     }
 
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
-        state.begin(cx, None);
+        state.start(cx, None);
     }
 
     fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change) {
         match change {
-            Change::Up => state.up(cx, node),
-            Change::Suspected => state.doubt(node, cx.now),
-            Change::Down => state.down(cx, node),
-            Change::Left => state.left(cx, node),
+            Change::Up => state.on_member_up(cx, node),
+            Change::Suspected => state.record_suspicion(node, cx.now),
+            Change::Down => state.on_member_down(cx, node),
+            Change::Left => state.on_member_left(cx, node),
             Change::Changed => {}
         }
     }
@@ -59,18 +59,18 @@ impl<S: Spread> Liveness<S> for ByMembership {
 }
 
 impl<S: Spread> State<S> {
-    /// Membership says that it is there.
-    fn up(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
+    /// Handles a member that membership reports as alive.
+    fn on_member_up(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         self.make_room(cx, node);
         let new = self.table.get(node).is_none();
         let Some(entry) = self.table.entry(node, cx.now) else { return };
-        let was = entry.alive;
+        let was_alive = entry.alive;
         self.quarantine.remove(&node);
         if new {
             cx.notify(Event::Joined(node));
         }
-        if !was {
-            self.alive(cx, node);
+        if !was_alive {
+            self.mark_alive(cx, node);
         }
     }
 }

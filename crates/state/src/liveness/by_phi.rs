@@ -7,8 +7,8 @@ use crate::state::State;
 use crate::table::{EchoSent, Entry};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time};
 
-/// As in Cassandra: phi convicts, and a node is alive once it has answered an echo. Membership only finds newcomers and tells of
-/// goodbyes.
+/// Liveness as in Cassandra: phi declares nodes dead, and a node is alive once it has answered an echo. Membership only reports
+/// new members and graceful leaves.
 pub(super) struct ByPhi;
 
 impl<S: Spread> Liveness<S> for ByPhi {
@@ -18,15 +18,15 @@ impl<S: Spread> Liveness<S> for ByPhi {
     fn admits(&self, _: Option<PeerId>, _: &dyn Peers) -> bool {
         true
     }
-    fn calls(&self, entry: &Entry) -> bool {
+    fn keeps_contacting(&self, entry: &Entry) -> bool {
         entry.endpoint.status == Status::Running && !entry.left
     }
-    fn watches(&self, entry: &Entry) -> bool {
+    fn tracks_heartbeats(&self, entry: &Entry) -> bool {
         entry.endpoint.status == Status::Running
     }
-    /// Not before the news of its death has reached everybody.
+    /// A failed node becomes dormant after `quarantine`, by which time its last state has reached every node.
     fn is_gone(&self, entry: &Entry, now: Time, quarantine: Duration) -> bool {
-        entry.rests(now, quarantine)
+        entry.is_dormant(now, quarantine)
     }
     fn is_alive_by_phi(&self, entry: &Entry, _: bool) -> bool {
         entry.alive
@@ -36,14 +36,14 @@ impl<S: Spread> Liveness<S> for ByPhi {
     }
 
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
-        if state.seeds.is_empty() { state.begin(cx, None) } else { state.begin_shadow(cx) }
+        if state.seeds.is_empty() { state.start(cx, None) } else { state.begin_shadow(cx) }
     }
 
     fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change) {
         match change {
-            Change::Up => state.found(cx, node),
-            Change::Suspected => state.doubt(node, cx.now),
-            Change::Left => state.left(cx, node),
+            Change::Up => state.on_member_discovered(cx, node),
+            Change::Suspected => state.record_suspicion(node, cx.now),
+            Change::Left => state.on_member_left(cx, node),
             Change::Down | Change::Changed => {}
         }
     }
@@ -51,18 +51,18 @@ impl<S: Spread> Liveness<S> for ByPhi {
     fn on_disagreement(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, disagreement: Disagreement) {
         if disagreement.alive {
             state.counters.convicted += 1;
-            state.dead(cx, disagreement.node);
+            state.mark_dead(cx, disagreement.node);
         }
     }
 
-    fn on_heartbeat(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, began: bool) {
-        state.ask_echo(cx, node, began);
+    fn on_heartbeat(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, is_new_generation: bool) {
+        state.request_echo(cx, node, is_new_generation);
     }
 
-    /// It is alive once it has answered in that generation.
+    /// A restarted node counts as alive only after it has answered an echo in its new generation.
     fn on_generation(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, status: Status) {
         if status != Status::Running {
-            return state.dead(cx, node);
+            return state.mark_dead(cx, node);
         }
         state.live.retain(|peer| *peer != node);
         if let Some(entry) = state.table.get_mut(node) {
@@ -72,11 +72,12 @@ impl<S: Spread> Liveness<S> for ByPhi {
 }
 
 impl<S: Spread> State<S> {
-    /// It may be alive: that is believed once it answers. `began`: in a life that was not asked yet.
-    fn ask_echo(&mut self, cx: &mut Context<'_, Self>, node: PeerId, began: bool) {
+    /// Sends an echo request to a node that is not marked as alive: at most once per round, unless `is_new_generation` marks a
+    /// new generation.
+    fn request_echo(&mut self, cx: &mut Context<'_, Self>, node: PeerId, is_new_generation: bool) {
         let (now, every) = (cx.now, self.config.every);
         let Some(entry) = self.table.get_mut(node).filter(|entry| entry.endpoint.status == Status::Running) else { return };
-        let due = began || entry.echo.is_none_or(|asked| asked.age(now) >= every);
+        let due = is_new_generation || entry.echo.is_none_or(|asked| asked.age(now) >= every);
         if !entry.alive && due {
             entry.echo = Some(EchoSent::at(now));
             cx.send(node, Message::Echo(entry.endpoint.heart_beat.generation));
@@ -89,22 +90,22 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// It counts only if it was asked, in the last ten rounds, and lives the life that it was asked for.
+    /// Marks a node as alive if its reply matches a request from the last ten rounds and the node's current generation.
     pub(crate) fn on_echoed(&mut self, cx: &mut Context<'_, Self>, from: Origin, generation: u64) {
-        let patience: Duration = self.config.every * 10;
+        let timeout: Duration = self.config.every * 10;
         let Some((node, entry)) = from.peer.and_then(|node| Some((node, self.table.get_mut(node)?))) else {
             return cx.reject(from, "an echo of nobody");
         };
-        let asked = entry.echo.take().is_some_and(|asked| asked.age(cx.now) <= patience);
-        let right = entry.endpoint.heart_beat.generation == generation && entry.endpoint.status == Status::Running;
-        if asked && right && !entry.alive {
-            self.arrive(cx, node);
-            self.alive(cx, node);
+        let asked = entry.echo.take().is_some_and(|asked| asked.age(cx.now) <= timeout);
+        let is_current = entry.endpoint.heart_beat.generation == generation && entry.endpoint.status == Status::Running;
+        if asked && is_current && !entry.alive {
+            self.record_arrival(cx, node);
+            self.mark_alive(cx, node);
         }
     }
 
-    /// Membership has found it: it is called as one that is unreachable, until it answers.
-    fn found(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
+    /// Adds a node that membership discovered. Rounds contact it as an unreachable peer until it responds.
+    fn on_member_discovered(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         self.make_room(cx, node);
         let new = self.table.get(node).is_none();
         let Some(entry) = self.table.entry(node, cx.now) else { return };

@@ -1,5 +1,5 @@
-//! How fast a value reaches all by the exchange alone, and what an idle second costs with heartbeats: recorded as a
-//! story, in the harness's links of 0.5 to 2 ms.
+//! Measures the propagation time through the exchange alone, and the idle traffic with heartbeats. The results are kept as a
+//! golden file. The harness's links have a latency of 0.5 to 2 ms.
 
 use crate::common::{Cluster, id, secs, story};
 use bruit_proto::{Duration, Wire};
@@ -7,13 +7,13 @@ use bruit_state::{Ack, Ack2, Config, Exchange, Message, Round, Syn};
 
 const NODES: u32 = 64;
 const TRIALS: u64 = 15;
-/// Bytes of a packet beside its messages.
+/// The size of a packet's envelope, in bytes.
 const ENVELOPE: usize = 13;
 
 fn cluster(live: u32, seed: u64) -> Cluster {
     let config = Config { spread: false, round: Round { live, others: true }, ..Config::phi() };
     let mut cluster = Cluster::with(NODES, seed, config);
-    cluster.until(secs(120), Cluster::all_alive).expect("all join");
+    cluster.until(secs(120), Cluster::all_alive).expect("all nodes join");
     cluster.run(10);
     cluster
 }
@@ -24,7 +24,7 @@ fn times(live: u32) -> String {
             let mut cluster = cluster(live, seed);
             cluster.net.run(Duration::from_millis(137 * seed % 1000));
             cluster.set(7, "load", "0.5");
-            cluster.until(secs(60), |c| c.all_have(7, "load", "0.5")).expect("all have it")
+            cluster.until(secs(60), |c| c.all_have(7, "load", "0.5")).expect("all nodes receive the value")
         })
         .collect();
     times.sort();
@@ -32,7 +32,7 @@ fn times(live: u32) -> String {
     format!("{live} live peers a round: known to all after {median} ms, at most {max} ms of {TRIALS} trials\n")
 }
 
-/// Bytes of the three packets of an exchange.
+/// Returns the total size of the three packets of an exchange.
 fn bytes(exchange: &Exchange) -> usize {
     let Exchange { syn, wants, ack, ack2, .. } = exchange.clone();
     let syn = Message::Syn(Syn { from: id(1), to: id(NODES), digests: syn });

@@ -1,13 +1,13 @@
 //! Integration tests of `bruit-state`.
 
 mod common;
+mod conformance;
 mod departed;
 mod figures;
+mod golden_traces;
 mod heartbeats;
-mod laws;
 mod members;
 mod mutants;
 mod remove;
-mod stories;
 mod swarm;
 mod wiki;

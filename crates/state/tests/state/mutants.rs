@@ -1,34 +1,34 @@
-//! Planted faults: each must be seen by the checks that the protocol passes without it.
+//! Mutation tests: each injected bug must fail a check that the correct protocol passes.
 //!
-//! Runs with `--features mutants`; without it there is nothing to plant.
+//! They run only with `--features mutants`.
 #![cfg(feature = "mutants")]
 
-use crate::common::beside::Members;
+use crate::common::stack::Members;
 use crate::common::swarm;
 use bruit_proto::plant;
 use bruit_state::{Config, Detector};
 
-/// Plants a fault; the random lives must break.
-fn breaks_lives(fault: &'static str) {
+/// Injects a bug, and asserts that some random scenario violates an invariant.
+fn assert_breaks_invariants(fault: &'static str) {
     plant(fault);
     let broken = (0..400).find_map(|seed| swarm::by_heartbeats(seed).err());
     plant("");
-    assert!(broken.is_some(), "{fault}: 400 lives saw nothing of it");
+    assert!(broken.is_some(), "{fault}: not detected in 400 scenarios");
 }
 
-/// Plants a fault; what takes several packets must not come to be known to all.
-fn keeps_from_all(fault: &'static str, detector: Detector) {
+/// Injects a bug, and asserts that it prevents a state of several packets from reaching all nodes.
+fn assert_blocks_replication(fault: &'static str, detector: Detector) {
     let known = |fault| {
         plant(fault);
-        let known = all_know(Config { spread: false, detector, ..Config::default() });
+        let known = replicates(Config { spread: false, detector, ..Config::default() });
         plant("");
         known
     };
-    assert!(known(""), "{detector:?}: it is known to all without a fault");
-    assert!(!known(fault), "{fault}: it is known to all nonetheless");
+    assert!(known(""), "{detector:?}: the state must replicate without the bug");
+    assert!(!known(fault), "{fault}: the state replicated despite the bug");
 }
 
-fn all_know(config: Config) -> bool {
+fn replicates(config: Config) -> bool {
     let mut members = Members::with(6, 1, 0, config);
     (0..20).for_each(|k| members.set(2, &format!("key-{k}"), &"x".repeat(200)));
     members.run(60);
@@ -36,11 +36,11 @@ fn all_know(config: Config) -> bool {
 }
 
 #[test]
-fn every_planted_fault_is_seen() {
-    breaks_lives("gaps are not seen");
-    breaks_lives("the earliest stamp is shown");
-    breaks_lives("a removal is a drop");
-    breaks_lives("a life that was forgotten is not renewed");
-    keeps_from_all("no sum is said", Detector::Swim);
-    keeps_from_all("a delta that was cut keeps its heartbeat", Detector::Both);
+fn every_mutant_is_detected() {
+    assert_breaks_invariants("gaps are not seen");
+    assert_breaks_invariants("the earliest stamp is shown");
+    assert_breaks_invariants("a removal is a drop");
+    assert_breaks_invariants("a life that was forgotten is not renewed");
+    assert_blocks_replication("no sum is said", Detector::Swim);
+    assert_blocks_replication("a delta that was cut keeps its heartbeat", Detector::Both);
 }

@@ -1,4 +1,4 @@
-//! The exchange that Cassandra's architecture wiki walks through, in its own strings.
+//! Reproduces the example exchange of Cassandra's architecture wiki, in its notation.
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId};
@@ -11,7 +11,7 @@ fn the_worked_example_is_as_published() {
     assert_eq!(exchange.lines(&wiki::name), wiki::PUBLISHED.map(str::to_owned));
 }
 
-/// The same by whole nodes: whoever begins an exchange keeps it, to be printed.
+/// In a running cluster, the initiator of an exchange records it for display.
 #[test]
 fn a_node_keeps_its_last_exchange() {
     let config = Arc::new(Config { spread: false, ..Config::phi() });
@@ -22,7 +22,7 @@ fn a_node_keeps_its_last_exchange() {
     });
     net.turn(2, |state, cx| state.set(cx, "normal", "token").map(drop)).unwrap();
     net.run(Duration::from_secs(20));
-    let exchange = net.site(1).trace().expect("there was one");
+    let exchange = net.site(1).trace().expect("node 1 initiated an exchange");
     let [syn, ack, ack2] = exchange.lines(&|peer| format!("n{}", peer.0));
     assert!(syn.starts_with("n1:1:") && syn.contains(" n2:1:"), "{syn}");
     assert!(ack.starts_with("n1:1:") || ack.starts_with("n2:1 "), "{ack}");

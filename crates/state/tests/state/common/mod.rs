@@ -1,8 +1,8 @@
-//! Endpoint state in the harness: alone with heartbeats, or beside a protocol that does nothing but make packets.
+//! Test clusters for endpoint state: standalone with heartbeats, or in a stack with simulated membership.
 
 #![allow(dead_code, unreachable_pub)]
 
-pub mod beside;
+pub mod stack;
 #[path = "../../../../events/tests/events/common/story.rs"]
 pub mod story;
 pub mod swarm;
@@ -16,7 +16,7 @@ pub fn secs(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-/// `n` nodes whose hearts beat; node 1 is everybody's seed unless said otherwise.
+/// A cluster of `n` nodes that use heartbeats. By default, node 1 is the only seed.
 pub struct Cluster {
     pub net: Harness<State>,
     pub n: u32,
@@ -30,15 +30,15 @@ impl Cluster {
     }
 
     pub fn with(n: u32, seed: u64, config: Config) -> Cluster {
-        Cluster::born(n, seed, config, |_| None)
+        Cluster::with_generations(n, seed, config, |_| None)
     }
 
-    /// Each node with the generation that its disk holds.
-    pub fn born(n: u32, seed: u64, config: Config, stored: impl Fn(u32) -> Option<u64>) -> Cluster {
+    /// Creates a cluster in which `stored` gives the generation on each node's disk.
+    pub fn with_generations(n: u32, seed: u64, config: Config, stored: impl Fn(u32) -> Option<u64>) -> Cluster {
         Cluster::over(Links::default(), n, seed, config, &[1], stored)
     }
 
-    /// Over these links, with these seeds.
+    /// Creates a cluster with the given links and seeds.
     pub fn over(links: Links, n: u32, seed: u64, config: Config, seeds: &[u32], stored: impl Fn(u32) -> Option<u64>) -> Cluster {
         let config = Arc::new(config);
         let seeds: Vec<PeerId> = seeds.iter().map(|i| id(*i)).collect();
@@ -46,10 +46,10 @@ impl Cluster {
         Cluster { net, n, config, seeds }
     }
 
-    /// All know all, and hold them for alive.
+    /// Returns a cluster in which all nodes consider each other alive.
     pub fn joined(n: u32, seed: u64) -> Cluster {
         let mut cluster = Cluster::new(n, seed);
-        cluster.until(secs(60), Cluster::all_alive).expect("all join");
+        cluster.until(secs(60), Cluster::all_alive).expect("all nodes join");
         cluster
     }
 
@@ -73,11 +73,11 @@ impl Cluster {
     }
 
     pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value)).expect("within the bounds");
+        self.turn(i, |state, cx| state.set(cx, key, value)).expect("the write is within the limits");
     }
 
     pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("within the bounds");
+        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("the write is within the limits");
     }
 
     pub fn kill(&mut self, i: u32) {
@@ -89,21 +89,21 @@ impl Cluster {
         self.net.restart(i, fresh);
     }
 
-    /// Nothing passes between these two.
-    pub fn part(&mut self, a: u32, b: u32) {
+    /// Cuts the link between two nodes in both directions.
+    pub fn partition(&mut self, a: u32, b: u32) {
         self.net.cut(a, b);
         self.net.cut(b, a);
     }
 
     pub fn isolate(&mut self, i: u32) {
-        (1..=self.n).filter(|other| *other != i).for_each(|other| self.part(i, other));
+        (1..=self.n).filter(|other| *other != i).for_each(|other| self.partition(i, other));
     }
 
     pub fn state(&self, i: u32) -> &State {
         self.net.site(i)
     }
 
-    /// Who runs, by number.
+    /// Returns the numbers of the running nodes.
     pub fn up(&self) -> Vec<u32> {
         (1..=self.n).filter(|i| self.net.is_up(*i)).collect()
     }
@@ -120,7 +120,7 @@ impl Cluster {
         self.state(i).endpoint(id(of)).map(|endpoint| endpoint.heart_beat.generation)
     }
 
-    /// All that run hold all that run for alive.
+    /// Returns whether all running nodes consider each other alive.
     pub fn all_alive(&self) -> bool {
         let up = self.up();
         up.iter().all(|i| self.state(*i).is_running() && up.iter().all(|of| self.sees(*i, *of)))
@@ -134,7 +134,7 @@ impl Cluster {
         self.up().into_iter().all(|i| self.value(i, of, key).as_deref() == Some(value))
     }
 
-    /// Events at node `i` since the last call.
+    /// Returns the events of node `i` since the last call.
     pub fn events(&mut self, i: u32) -> Vec<Event> {
         self.net.events(i)
     }
@@ -152,14 +152,14 @@ pub fn id(i: u32) -> PeerId {
     PeerId(i.into())
 }
 
-/// A disk that holds this generation, or nothing.
+/// Returns a disk that holds the given generation, or an empty one.
 pub fn disk(stored: Option<u64>) -> Restored {
     let row = |generation: u64| (b"generation".to_vec(), generation.to_be_bytes().to_vec());
     Restored::new(stored.map(row).into_iter().collect())
 }
 
 fn node(me: PeerId, config: &Arc<Config>, seeds: &[PeerId], stored: Option<u64>) -> State {
-    let mut state = State::new(me, config.clone()).keep(&disk(stored));
+    let mut state = State::new(me, config.clone()).with_persistence(&disk(stored));
     state.set_seeds(seeds);
     state
 }

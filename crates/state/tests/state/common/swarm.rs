@@ -1,6 +1,6 @@
-//! A random life of a cluster, with heartbeats or by membership, and what must hold of it at any time.
+//! Random fault scenarios for both failure detectors, and the invariants that must hold throughout.
 
-use super::beside::Members;
+use super::stack::Members;
 use super::{Cluster, id};
 use bruit_proto::harness::Links;
 use bruit_proto::{Context, Duration, PeerId, Rng};
@@ -9,24 +9,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u32 = 6;
 const STEPS: u32 = 60;
-/// After all faults end: convictions are over, shadow rounds too, and everybody has met everybody a few times.
-const BOUND: Duration = Duration::from_secs(120);
-/// Far above what the harness's clock, which begins in 1970, would give.
-const BORN: u64 = 2_000_000_000;
+/// The time allowed for convergence after the last fault. It covers failure detection, shadow rounds and several exchanges
+/// between each pair of nodes.
+const SETTLE_TIME: Duration = Duration::from_secs(120);
+/// The initial generation. It is far above any that the harness's clock, which starts in 1970, would produce.
+const INITIAL_GENERATION: u64 = 2_000_000_000;
 
-/// What is known of a node: its generation, its status, its values.
-type Known = (PeerId, u64, Status, Vec<(Key, String)>);
+/// A copy of a node's state: its id, generation, status and values.
+type NodeCopy = (PeerId, u64, Status, Vec<(Key, String)>);
 /// A generation and a version.
 type Point = (u64, u64);
 
-/// What can happen to a cluster.
+/// The operations that a scenario performs on a cluster.
 pub trait World {
     fn state(&self, i: u32) -> &State;
     fn is_up(&self, i: u32) -> bool;
     fn pass(&mut self, millis: u64);
     fn kill(&mut self, i: u32);
     fn restart(&mut self, i: u32, stored: Option<u64>);
-    fn part(&mut self, a: u32, b: u32);
+    fn partition(&mut self, a: u32, b: u32);
     fn heal(&mut self);
     fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R;
 }
@@ -49,8 +50,8 @@ macro_rules! world {
             fn restart(&mut self, i: u32, stored: Option<u64>) {
                 <$of>::restart(self, i, stored);
             }
-            fn part(&mut self, a: u32, b: u32) {
-                <$of>::part(self, a, b);
+            fn partition(&mut self, a: u32, b: u32) {
+                <$of>::partition(self, a, b);
             }
             fn heal(&mut self) {
                 self.net.heal();
@@ -67,30 +68,30 @@ world!(Members);
 struct Swarm<W> {
     cluster: W,
     rng: Rng,
-    /// The furthest that each owner ever went.
+    /// The highest generation and version that each node has issued.
     issued: BTreeMap<u32, Point>,
-    /// What each holder last held of each node.
+    /// The generation and version that each node last had of each other node.
     views: BTreeMap<(u32, PeerId), Point>,
-    /// Who was removed: its operator does not start it again by itself.
+    /// The removed nodes, which are not restarted at the end of the scenario.
     removed: BTreeSet<u32>,
     written: u32,
 }
 
-/// One life by heartbeats; what broke, if something did.
+/// Runs one scenario with heartbeats. The error describes the violated invariant.
 pub fn by_heartbeats(seed: u64) -> Result<(), String> {
     let all: Vec<u32> = (1..=NODES).collect();
-    let born = |i: u32| Some(BORN + u64::from(i));
-    life(Cluster::over(Links { loss_ppm: 20_000, ..Links::default() }, NODES, seed, Config::phi(), &all, born), seed)
+    let generations = |i: u32| Some(INITIAL_GENERATION + u64::from(i));
+    scenario(Cluster::over(Links { loss_ppm: 20_000, ..Links::default() }, NODES, seed, Config::phi(), &all, generations), seed)
 }
 
-/// One life by membership, which here knows at once who is there.
+/// Runs one scenario with membership, which in this harness detects changes instantly.
 pub fn by_membership(seed: u64) -> Result<(), String> {
     let mut members = Members::new(NODES, seed, 2);
-    (1..=NODES).for_each(|i| members.restart(i, Some(BORN + u64::from(i))));
-    life(members, seed)
+    (1..=NODES).for_each(|i| members.restart(i, Some(INITIAL_GENERATION + u64::from(i))));
+    scenario(members, seed)
 }
 
-fn life(cluster: impl World, seed: u64) -> Result<(), String> {
+fn scenario(cluster: impl World, seed: u64) -> Result<(), String> {
     let mut swarm = Swarm {
         cluster,
         rng: Rng::seeded(seed),
@@ -99,7 +100,7 @@ fn life(cluster: impl World, seed: u64) -> Result<(), String> {
         removed: BTreeSet::new(),
         written: 0,
     };
-    swarm.note();
+    swarm.record_issued();
     for step in 0..STEPS {
         swarm.step();
         swarm.check().map_err(|broken| format!("seed {seed}, step {step}: {broken}"))?;
@@ -108,7 +109,7 @@ fn life(cluster: impl World, seed: u64) -> Result<(), String> {
 }
 
 impl<W: World> Swarm<W> {
-    fn some(&mut self) -> u32 {
+    fn random_node(&mut self) -> u32 {
         1 + self.rng.below(NODES)
     }
 
@@ -117,32 +118,32 @@ impl<W: World> Swarm<W> {
     }
 
     fn step(&mut self) {
-        let (i, other) = (self.some(), self.some());
+        let (i, other) = (self.random_node(), self.random_node());
         match self.rng.below(12) {
             0..=3 if self.running(i) => self.write(i),
             4 => self.cluster.kill(i),
             5 | 6 => self.restart(i),
-            7 if i != other => self.cluster.part(i, other),
+            7 if i != other => self.cluster.partition(i, other),
             8 => self.cluster.heal(),
             9 if self.running(i) => self.leave(i),
             10 | 11 if self.running(i) => self.remove(i, other),
             _ => {}
         }
-        self.note();
+        self.record_issued();
         let millis = u64::from(self.rng.below(12_000));
         for _ in 0..=millis / 1000 {
             self.cluster.pass(1000.min(millis));
-            self.note();
+            self.record_issued();
         }
     }
 
-    /// Something is said, or taken back.
+    /// Sets or removes a random key.
     fn write(&mut self, i: u32) {
         self.written += 1;
         let (value, shared) = (self.written.to_string(), self.rng.chance(400_000));
         let key = format!("k{}", self.rng.below(3));
         if self.rng.chance(250_000) {
-            // Whatever is not there, or another's, is refused.
+            // The removal fails if the key is absent or belongs to another node.
             let _ = self.cluster.turn(
                 i,
                 |state, cx| {
@@ -152,25 +153,25 @@ impl<W: World> Swarm<W> {
             return;
         }
         if shared {
-            self.cluster.turn(i, |state, cx| state.set_in(cx, "bucket", &key, &value)).expect("within the bounds");
+            self.cluster.turn(i, |state, cx| state.set_in(cx, "bucket", &key, &value)).expect("the write is within the limits");
         } else {
-            self.cluster.turn(i, |state, cx| state.set(cx, &key, &value)).expect("within the bounds");
+            self.cluster.turn(i, |state, cx| state.set(cx, &key, &value)).expect("the write is within the limits");
         }
     }
 
-    /// It says goodbye, and is gone.
+    /// Shuts a node down gracefully.
     fn leave(&mut self, i: u32) {
         self.cluster.turn(i, |state, cx| state.shutdown(cx));
-        self.note();
+        self.record_issued();
         self.cluster.pass(500);
         self.cluster.kill(i);
     }
 
-    /// With its disk or without.
+    /// Restarts a node, randomly with or without its disk.
     fn restart(&mut self, i: u32) {
         let disk = self.rng.chance(600_000);
         let stored = self.issued.get(&i).map(|issued| issued.0).filter(|_| disk);
-        self.note();
+        self.record_issued();
         self.cluster.restart(i, stored);
         self.views.retain(|(holder, _), _| *holder != i);
     }
@@ -183,8 +184,8 @@ impl<W: World> Swarm<W> {
         }
     }
 
-    /// What owners have issued by now.
-    fn note(&mut self) {
+    /// Records the versions that the nodes have issued so far.
+    fn record_issued(&mut self) {
         for i in 1..=NODES {
             let own = point(self.cluster.state(i), id(i));
             let issued = self.issued.entry(i).or_default();
@@ -199,21 +200,21 @@ impl<W: World> Swarm<W> {
                 let issued = self.issued.get(&(node.0 as u32)).copied().unwrap_or_default();
                 let forged = if endpoint.status == Status::Removed { held.0 > issued.0 } else { held > issued };
                 if forged {
-                    return Err(format!("{i} holds {node:?} at {held:?}, which went to {issued:?} only"));
+                    return Err(format!("{i} has {node:?} at {held:?}, but that node only reached {issued:?}"));
                 }
                 let before = self.views.insert((i, node), held).unwrap_or_default();
                 if before > held {
                     return Err(format!("{i} held {node:?} at {before:?} and went back to {held:?}"));
                 }
                 if before.1 == HeartBeat::REMOVED && self.cluster.state(i).is_alive(node) && held.0 == before.0 {
-                    return Err(format!("{i} takes {node:?} for alive, which was removed"));
+                    return Err(format!("{i} considers the removed node {node:?} alive"));
                 }
             }
         }
         Ok(())
     }
 
-    /// All faults end; whoever was killed starts again unless it was removed.
+    /// Heals all faults, restarts the killed nodes that were not removed, and checks that the cluster converges.
     fn settle(&mut self) -> Result<(), String> {
         self.cluster.heal();
         for i in 1..=NODES {
@@ -221,9 +222,9 @@ impl<W: World> Swarm<W> {
                 self.restart(i);
             }
         }
-        for _ in 0..BOUND.as_secs() {
+        for _ in 0..SETTLE_TIME.as_secs() {
             self.cluster.pass(1000);
-            self.note();
+            self.record_issued();
         }
         self.check()?;
         let running: Vec<u32> = (1..=NODES).filter(|i| self.running(*i)).collect();
@@ -231,12 +232,12 @@ impl<W: World> Swarm<W> {
         let seen: Vec<Vec<u32>> =
             running.iter().map(|i| (1..=NODES).filter(|of| self.cluster.state(*i).is_alive(id(*of))).collect()).collect();
         if let Some(other) = seen.iter().find(|seen| **seen != running) {
-            return Err(format!("{running:?} run, and somebody takes {other:?} for alive"));
+            return Err(format!("{running:?} are running, but one node considers {other:?} alive"));
         }
         for i in &running {
-            let (mine, theirs) = (knowledge(self.cluster.state(first)), knowledge(self.cluster.state(*i)));
+            let (mine, theirs) = (replicated_state(self.cluster.state(first)), replicated_state(self.cluster.state(*i)));
             if mine != theirs {
-                return Err(format!("{first} and {i} know different things:\n{mine:?}\n{theirs:?}"));
+                return Err(format!("{first} and {i} have different state:\n{mine:?}\n{theirs:?}"));
             }
         }
         Ok(())
@@ -247,15 +248,15 @@ fn point(state: &State, node: PeerId) -> Option<Point> {
     state.endpoint(node).map(|endpoint| (endpoint.heart_beat.generation, endpoint.max_version()))
 }
 
-/// All but heartbeats.
-fn knowledge(state: &State) -> Vec<Known> {
+/// Returns a node's copy of all state, except for heartbeats.
+fn replicated_state(state: &State) -> Vec<NodeCopy> {
     let values = |endpoint: &bruit_state::Endpoint| {
         endpoint.values().map(|(key, value)| (key.clone(), format!("{:?}", value))).collect::<Vec<_>>()
     };
     let known = state.nodes().map(|(node, e)| (node, e.heart_beat.generation, e.status, values(e)));
-    let shown = state.shared().map(|key| {
-        let shown = state.get_in(&key.namespace, &key.name).expect("a shared key has a value");
-        (shown.writer, 0, Status::Running, vec![(key.clone(), shown.value.value.to_string())])
+    let shared = state.shared().map(|key| {
+        let shared = state.get_in(&key.namespace, &key.name).expect("a shared key has a value");
+        (shared.writer, 0, Status::Running, vec![(key.clone(), shared.value.value.to_string())])
     });
-    known.chain(shown).collect()
+    known.chain(shared).collect()
 }

@@ -1,6 +1,6 @@
-//! The laws that every protocol must pass, and what a peer with a bug may say.
+//! The protocol conformance tests, run with messages that a faulty peer might send.
 
-use crate::common::beside::{self, Node};
+use crate::common::stack::{self, Node};
 use bruit_kit::Hlc;
 use bruit_proto::harness::Pulse;
 use bruit_proto::laws::{Subject, corrupted};
@@ -44,7 +44,7 @@ fn samples() -> Vec<Message> {
 }
 
 #[test]
-fn heartbeats_pass_the_laws() {
+fn passes_conformance_tests_with_heartbeats() {
     let config = Arc::new(Config { nodes: 40, ..Config::phi() });
     let samples = samples();
     let make = |site: u32| {
@@ -58,29 +58,30 @@ fn heartbeats_pass_the_laws() {
         greet: &|_, state, cx| drop(state.set(cx, "hello", "world")),
         arbitrary: &|rng| corrupted(&samples, rng),
         timers: 5,
-        holds: &State::held,
+        holds: &State::tracked_entries,
         most: 40 + 256 + 40,
     }
     .check();
 }
 
 #[test]
-fn membership_passes_the_laws_in_a_composition() {
+fn passes_conformance_tests_in_a_stack() {
     let config = Arc::new(Config { nodes: 40, ..Config::default() });
     let samples = samples();
     let arbitrary = |rng: &mut Rng| {
-        if rng.chance(50_000) { beside::Message::Beat(Pulse::Ping) } else { beside::Message::State(corrupted(&samples, rng)) }
+        if rng.chance(50_000) { stack::Message::Beat(Pulse::Ping) } else { stack::Message::State(corrupted(&samples, rng)) }
     };
     let subject = Subject {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| Node::new(PeerId(site.into()), 1, config.clone(), None),
         greet: &|_, node: &mut Node, cx| {
-            node.in_state(cx, |state, cx| state.set_in(cx, "greetings", "hello", "world").map(drop)).expect("within the bounds");
+            node.in_state(cx, |state, cx| state.set_in(cx, "greetings", "hello", "world").map(drop))
+                .expect("the write is within the limits");
             node.on_peer(cx, PeerId(2), Change::Left);
         },
         arbitrary: &arbitrary,
         timers: 5,
-        holds: &|node| node.state.held(),
+        holds: &|node| node.state.tracked_entries(),
         most: 40 + 256 + 40,
     };
     subject.check();

@@ -1,4 +1,4 @@
-//! Endpoint state beside a protocol that does nothing but make packets: what `swim` is to it in a node.
+//! A test stack of endpoint state and a protocol that only generates packets, which stands in for `swim`.
 
 use super::{disk, secs};
 use bruit_proto::harness::{Beat, Harness, Links};
@@ -6,11 +6,11 @@ use bruit_proto::{Change, Context, Duration, PeerId, Protocol, Restored, Rng, Wi
 use bruit_state::{Config, Counters, Event, State};
 use std::sync::Arc;
 
-/// A beat and endpoint state.
+/// A node that runs the packet generator and endpoint state.
 pub struct Node {
     pub beat: Beat,
     pub state: State,
-    dice: (Rng, Rng),
+    rngs: (Rng, Rng),
     wiring: Wiring<Said>,
 }
 
@@ -22,13 +22,13 @@ impl Node {
     pub fn restored(me: PeerId, seed: u64, config: Arc<Config>, rows: &Restored) -> Node {
         Node {
             beat: Beat::default(),
-            state: State::new(me, config).keep(rows),
-            dice: (Rng::named(seed, me, "beat"), Rng::named(seed, me, "state")),
+            state: State::new(me, config).with_persistence(rows),
+            rngs: (Rng::named(seed, me, "beat"), Rng::named(seed, me, "state")),
             wiring: Wiring::default(),
         }
     }
 
-    /// All are members from the start.
+    /// Reports every peer as a live member.
     pub fn meet_all(&mut self, cx: &mut Context<'_, Self>) {
         for i in 0..cx.peers.len() {
             let peer = cx.peers.get(i);
@@ -43,8 +43,8 @@ impl Node {
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(said) = self.wiring.next_said() {
-            if let Said::State(event) = said {
+        while let Some(emitted) = self.wiring.next_said() {
+            if let Said::State(event) = emitted {
                 cx.notify(event);
             }
         }
@@ -53,14 +53,14 @@ impl Node {
 
 compose! {
     impl [] Node, tells Event, says [], seats at, fills [State, Beat];
-    //              lent by       stands in   its dice   its peers   tags   lane
-    /// Packets.
-    Beat: Beat   = lend_beat,   [beat],     [dice.0],  [outer],    [],    0;
+    //              accessor      field       RNG        peers       tags   storage key prefix
+    /// The packet generator.
+    Beat: Beat   = lend_beat,   [beat],     [rngs.0],  [outer],    [],    0;
     /// Endpoint state.
-    State: State = lend_state,  [state],    [dice.1],  [outer],    [],    1;
+    State: State = lend_state,  [state],    [rngs.1],  [outer],    [],    1;
 }
 
-/// `n` members, whose packets are lost with probability `loss` in a hundred.
+/// A cluster of `n` nodes with simulated membership. The constructors take the packet loss in percent.
 pub struct Members {
     pub net: Harness<Node>,
     pub n: u32,
@@ -86,14 +86,14 @@ impl Members {
     }
 
     pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value)).expect("within the bounds");
+        self.turn(i, |state, cx| state.set(cx, key, value)).expect("the write is within the limits");
     }
 
     pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("within the bounds");
+        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value)).expect("the write is within the limits");
     }
 
-    /// Membership of all says so of `of`.
+    /// Reports a membership change of node `of` to all other running nodes.
     pub fn membership(&mut self, of: u32, change: Change) {
         let peer = PeerId(of.into());
         let others: Vec<u32> = (1..=self.n).filter(|i| *i != of && self.net.is_up(*i)).collect();
@@ -112,7 +112,7 @@ impl Members {
         self.membership(i, Change::Up);
     }
 
-    /// With all that it persisted.
+    /// Restarts node `i` with everything that it persisted.
     pub fn restart_from_disk(&mut self, i: u32) {
         let rows = Restored::new(self.net.disk(i).clone()).part::<at::State<Node>>();
         let node = Node::restored(PeerId(i.into()), self.seed, self.config.clone(), &rows);
@@ -121,7 +121,7 @@ impl Members {
         self.membership(i, Change::Up);
     }
 
-    pub fn part(&mut self, a: u32, b: u32) {
+    pub fn partition(&mut self, a: u32, b: u32) {
         self.net.cut(a, b);
         self.net.cut(b, a);
     }
@@ -142,13 +142,13 @@ impl Members {
         self.up().into_iter().all(|i| self.value(i, of, key).as_deref() == Some(value))
     }
 
-    pub fn all_show(&self, namespace: &str, key: &str, value: &str) -> bool {
-        self.up().into_iter().all(|i| self.state(i).get_in(namespace, key).is_some_and(|shown| &*shown.value.value == value))
+    pub fn all_have_shared(&self, namespace: &str, key: &str, value: &str) -> bool {
+        self.up().into_iter().all(|i| self.state(i).get_in(namespace, key).is_some_and(|shared| &*shared.value.value == value))
     }
 
     pub fn all_equal(&self) -> bool {
         let up = self.up();
-        up.iter().all(|i| self.state(*i).sum() == self.state(up[0]).sum())
+        up.iter().all(|i| self.state(*i).checksum() == self.state(up[0]).checksum())
     }
 
     pub fn until(&mut self, seconds: u64, done: impl Fn(&Self) -> bool) -> Option<Duration> {

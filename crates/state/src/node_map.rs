@@ -1,32 +1,32 @@
 use bruit_proto::PeerId;
 use std::cell::Cell;
 
-/// Entries of a block at most: 64. A smaller block costs a list of more of them; a larger one moves more with each that is
-/// added.
-const BLOCK: usize = 64;
-/// Blocks grow by 8 entries, so that no more of them stand empty.
-const STEP: usize = 8;
+/// The maximum number of entries in a block. Smaller blocks lengthen the block list, and larger ones move more entries on each
+/// insertion.
+const MAX_BLOCK_LEN: usize = 64;
+/// The number of entries by which a block's capacity grows, which bounds its unused capacity.
+const GROWTH_STEP: usize = 8;
 
-/// Something of each node, by id: sorted blocks, found by the first id of each.
+/// An ordered map keyed by node id, stored as sorted blocks that are indexed by their first id.
 ///
-/// A digest list runs through all ids in order, news comes in order too: both walk from one entry to the next, where a tree
-/// would begin at its root each time, and a tree's nodes are half empty after a join.
+/// Digests and deltas arrive in id order, so most lookups hit the entry after the previous one. A B-tree would start each lookup
+/// at its root, and its nodes would be half empty after a join.
 #[derive(Debug)]
-pub(crate) struct Nodes<T> {
+pub(crate) struct NodeMap<T> {
     firsts: Vec<PeerId>,
-    /// None of them empty.
+    /// The blocks, none of which is empty.
     blocks: Vec<Vec<(PeerId, T)>>,
     len: usize,
-    /// Where was found what was asked for last: it or the next one is asked for next.
-    last: Cell<Place>,
+    /// The position of the last lookup. The next lookup usually targets the same or the following entry.
+    last: Cell<Position>,
 }
 
-/// A block, and where in it.
-type Place = (usize, usize);
+/// A block index and an offset within that block.
+type Position = (usize, usize);
 
-impl<T> Nodes<T> {
-    pub(crate) fn new() -> Nodes<T> {
-        Nodes { firsts: Vec::new(), blocks: Vec::new(), len: 0, last: Cell::new((0, 0)) }
+impl<T> NodeMap<T> {
+    pub(crate) fn new() -> NodeMap<T> {
+        NodeMap { firsts: Vec::new(), blocks: Vec::new(), len: 0, last: Cell::new((0, 0)) }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -43,9 +43,9 @@ impl<T> Nodes<T> {
         Some(&mut self.blocks[block][i].1)
     }
 
-    /// What there is of a node, or what is made for it.
+    /// Returns the entry of `node`, inserting the result of `new` if there is none.
     pub(crate) fn get_or_insert_with(&mut self, node: PeerId, new: impl FnOnce() -> T) -> &mut T {
-        let (block, i) = self.find(node).unwrap_or_else(|place| self.insert(place, (node, new())));
+        let (block, i) = self.find(node).unwrap_or_else(|position| self.insert(position, (node, new())));
         &mut self.blocks[block][i].1
     }
 
@@ -71,16 +71,16 @@ impl<T> Nodes<T> {
         self.blocks.iter_mut().flatten().map(|(node, entry)| (*node, entry))
     }
 
-    /// From `from` to `to`, both included.
+    /// Returns the entries with ids in `from..=to`.
     pub(crate) fn range(&self, from: PeerId, to: PeerId) -> impl Iterator<Item = (PeerId, &T)> {
-        let (block, i) = self.find(from).unwrap_or_else(|place| place);
+        let (block, i) = self.find(from).unwrap_or_else(|position| position);
         let head = self.blocks.get(block).map_or(&[][..], |block| &block[i..]);
         let tail = self.blocks.iter().skip(block + 1).flatten();
         head.iter().chain(tail).map(|(node, entry)| (*node, entry)).take_while(move |x| x.0 <= to)
     }
 
-    /// Where a node is, or where it would be.
-    fn find(&self, node: PeerId) -> Result<Place, Place> {
+    /// Returns the position of `node`, or as an error the position at which it would be inserted.
+    fn find(&self, node: PeerId) -> Result<Position, Position> {
         let (block, i) = self.last.get();
         let near = self.blocks.get(block).and_then(|block| block.get(i..));
         if let Some(k) = near.and_then(|near| near.iter().take(2).position(|x| x.0 == node)) {
@@ -90,25 +90,25 @@ impl<T> Nodes<T> {
         let block = self.firsts.partition_point(|first| *first <= node).saturating_sub(1);
         let Some(entries) = self.blocks.get(block) else { return Err((0, 0)) };
         let found = entries.binary_search_by_key(&node, |x| x.0).map(|i| (block, i));
-        found.inspect(|place| self.last.set(*place)).map_err(|i| (block, i))
+        found.inspect(|position| self.last.set(*position)).map_err(|i| (block, i))
     }
 
-    /// A full block is cut where the new one goes: those that come in order fill the block that they began.
-    fn insert(&mut self, (mut block, mut i): Place, entry: (PeerId, T)) -> Place {
+    /// Inserts an entry. A full block is split at the insertion point, so that ascending insertions fill blocks completely.
+    fn insert(&mut self, (mut block, mut i): Position, entry: (PeerId, T)) -> Position {
         self.len += 1;
-        if self.blocks.is_empty() || (self.blocks[block].len() == BLOCK && i == BLOCK) {
+        if self.blocks.is_empty() || (self.blocks[block].len() == MAX_BLOCK_LEN && i == MAX_BLOCK_LEN) {
             (block, i) = (if self.blocks.is_empty() { 0 } else { block + 1 }, 0);
             self.blocks.insert(block, Vec::new());
             self.firsts.insert(block, entry.0);
-        } else if self.blocks[block].len() == BLOCK {
+        } else if self.blocks[block].len() == MAX_BLOCK_LEN {
             let rest = self.blocks[block].split_off(i);
-            self.blocks[block].shrink_to(i + STEP);
+            self.blocks[block].shrink_to(i + GROWTH_STEP);
             self.firsts.insert(block + 1, rest[0].0);
             self.blocks.insert(block + 1, rest);
         }
         let entries = &mut self.blocks[block];
         if entries.len() == entries.capacity() {
-            entries.reserve_exact(STEP);
+            entries.reserve_exact(GROWTH_STEP);
         }
         if i == 0 {
             self.firsts[block] = entry.0;
@@ -125,10 +125,10 @@ mod tests {
     use bruit_proto::Rng;
     use std::collections::BTreeMap;
 
-    /// Whatever comes and goes, in runs or at random, all of it is found, in order.
+    /// Applies random and sequential insertions and removals, and compares the result with a `BTreeMap`.
     #[test]
-    fn agrees_with_a_tree() {
-        let (mut nodes, mut tree, mut rng) = (Nodes::new(), BTreeMap::new(), Rng::seeded(5));
+    fn matches_btree_map() {
+        let (mut nodes, mut tree, mut rng) = (NodeMap::new(), BTreeMap::new(), Rng::seeded(5));
         for round in 0..600 {
             let start = u64::from(rng.below(900)) + 1;
             let run = if round % 3 == 0 { u64::from(rng.below(90)) } else { 1 };
@@ -147,16 +147,16 @@ mod tests {
             assert!(nodes.range(from, to).eq(tree.range(from..=to).map(|(id, n)| (*id, n))), "{from:?} to {to:?}");
             assert_eq!(nodes.get_mut(to).copied(), tree.get(&to).copied());
         }
-        assert!(nodes.blocks.iter().all(|block| (1..=BLOCK).contains(&block.len())));
+        assert!(nodes.blocks.iter().all(|block| (1..=MAX_BLOCK_LEN).contains(&block.len())));
         assert!(nodes.firsts.iter().eq(nodes.blocks.iter().map(|block| &block[0].0)));
     }
 
-    /// Those that come in order leave no room unused but a step.
+    /// Ascending insertions leave no capacity unused.
     #[test]
-    fn a_run_fills_its_blocks() {
-        let mut nodes = Nodes::new();
+    fn ascending_inserts_fill_blocks() {
+        let mut nodes = NodeMap::new();
         (1..=6_400).for_each(|id| *nodes.get_or_insert_with(PeerId(id), || 0) += 1);
         assert_eq!(nodes.blocks.len(), 100);
-        assert!(nodes.blocks.iter().all(|block| block.capacity() == BLOCK));
+        assert!(nodes.blocks.iter().all(|block| block.capacity() == MAX_BLOCK_LEN));
     }
 }
