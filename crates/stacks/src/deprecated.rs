@@ -72,6 +72,9 @@ pub(crate) mod sharing {
     /// Former name of [`RingStatus`].
     #[deprecated(since = "0.2.0", note = "renamed to `RingStatus`")]
     pub use crate::sharing::RingStatus as Standing;
+    /// Former name of [`UnknownStatus`](crate::sharing::UnknownStatus).
+    #[deprecated(since = "0.2.0", note = "renamed to `UnknownStatus`")]
+    pub use crate::sharing::UnknownStatus as Unknown;
     /// Former name of [`ZoneTooLong`](crate::sharing::ZoneTooLong).
     #[deprecated(since = "0.2.0", note = "renamed to `ZoneTooLong`")]
     pub use crate::sharing::ZoneTooLong as LongZone;

@@ -8,8 +8,8 @@ mod control;
 mod snapshot;
 
 #[allow(deprecated)]
-pub use crate::deprecated::sharing::{LongZone, Sharer, Shares, Standing};
-pub use bruit_ring::{Standing as RingStatus, Unknown};
+pub use crate::deprecated::sharing::{LongZone, Sharer, Shares, Standing, Unknown};
+pub use bruit_ring::{RingStatus, UnknownStatus};
 pub use claim::CLAIMS;
 pub use control::{DRAIN_PORT, RoleListener, drain_message};
 pub use snapshot::{Hop, MAX_FORWARDS, RingSnapshot, Route, Unowned};
