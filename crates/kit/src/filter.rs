@@ -1,37 +1,40 @@
 use bruit_proto::{Malformed, Reader, Tags, put_bytes, varint_size};
 use std::fmt;
 
-/// Who is meant, by an event or a question: nodes whose name and tags match *all* that is asked; everybody, if nothing is.
+/// Selects the nodes that an event or query addresses, by name and tags. A node must match *all* conditions, and an empty filter
+/// matches every node.
 ///
-/// A term is `key=glob`: `*` stands for any characters, `?` for one; a node without that tag does not match. Names match a
-/// glob too. Globs, no regular expressions: every node reads the filter, so it must mean the same in each version of each
-/// program, and cost no more than its length times the text's.
+/// A tag condition (a *term*) has the form `key=glob`, where `*` matches any characters and `?` matches one. A node without that
+/// tag does not match. The node name can be matched against a glob too.
+///
+/// Filters use globs rather than regular expressions because every node evaluates them. A filter must mean the same in every
+/// version and implementation, and its cost must be bounded by the pattern length times the text length.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Filter {
     node: Option<Box<str>>,
     terms: Vec<(Box<str>, Box<str>)>,
 }
 
-/// A glob for names follows the byte that counts the terms.
+/// The flag in the first encoded byte (the term count) that indicates that a name glob follows.
 const NODE: u8 = 0x08;
 
-/// The caller's mistake: no filter can be made of this.
+/// The error for an invalid [`Filter`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadFilter {
-    /// A term reads `key=glob`.
+    /// The term is not of the form `key=glob`.
     Term(String),
-    /// More than [`Filter::MAX_TERMS`] terms.
+    /// The number of terms exceeds [`Filter::MAX_TERMS`].
     Terms(usize),
-    /// More than [`Filter::MAX_BYTES`] bytes in all keys and globs.
+    /// The total size of the keys and globs exceeds [`Filter::MAX_BYTES`].
     Bytes(usize),
 }
 
 impl fmt::Display for BadFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadFilter::Term(term) => write!(f, "filter {term:?} does not read key=glob"),
-            BadFilter::Terms(n) => write!(f, "filter of {n} terms; give at most {}", Filter::MAX_TERMS),
-            BadFilter::Bytes(n) => write!(f, "filter of {n} bytes; shorten it to {}", Filter::MAX_BYTES),
+            BadFilter::Term(term) => write!(f, "invalid filter {term:?}: expected key=glob"),
+            BadFilter::Terms(n) => write!(f, "filter has too many terms: {n}; use at most {}", Filter::MAX_TERMS),
+            BadFilter::Bytes(n) => write!(f, "filter is too long: {n} bytes; shorten it to at most {}", Filter::MAX_BYTES),
         }
     }
 }
@@ -39,29 +42,29 @@ impl fmt::Display for BadFilter {
 impl std::error::Error for BadFilter {}
 
 impl Filter {
-    /// The most terms: 4.
+    /// The maximum number of terms: 4.
     pub const MAX_TERMS: usize = 4;
-    /// The most bytes of all keys and globs together, that for names included: 128.
+    /// The maximum total size of all keys and globs, including the name glob: 128 bytes.
     pub const MAX_BYTES: usize = 128;
 
-    /// Everybody.
+    /// Returns the filter that matches every node.
     pub const fn all() -> Filter {
         Filter { node: None, terms: Vec::new() }
     }
 
-    /// Nodes that match all of these terms, each a tag's key and a glob for its value.
+    /// Creates a filter that requires all of `terms`, each a tag key and a glob for its value.
     ///
     /// # Errors
-    /// [`BadFilter`] when it is out of its bounds.
+    /// [`BadFilter`] if a key is empty, or the terms are too many or too long.
     pub fn tags<'a>(terms: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Filter, BadFilter> {
         let terms = terms.into_iter().map(|(key, glob)| (key.into(), glob.into())).collect();
         Filter { node: None, terms }.checked()
     }
 
-    /// Of them, only nodes whose names match this glob.
+    /// Restricts the filter to nodes whose names match `glob`.
     ///
     /// # Errors
-    /// [`BadFilter`] when it is too long in all.
+    /// [`BadFilter`] if the filter would exceed [`MAX_BYTES`](Filter::MAX_BYTES).
     pub fn node(self, glob: &str) -> Result<Filter, BadFilter> {
         Filter { node: Some(glob.into()), ..self }.checked()
     }
@@ -79,28 +82,28 @@ impl Filter {
         Ok(self)
     }
 
-    /// As [`tags`](Filter::tags), of terms as an operator writes them: `role=web`, `zone=eu-*`.
+    /// Parses a filter from terms such as `role=web` and `zone=eu-*`.
     ///
     /// # Errors
-    /// [`BadFilter`] when a term has no `=`, or when it is out of its bounds.
+    /// [`BadFilter`] if a term has no `=` or an empty key, or the terms are too many or too long.
     pub fn parse<'a>(terms: impl IntoIterator<Item = &'a str>) -> Result<Filter, BadFilter> {
         let split = |term: &'a str| term.split_once('=').ok_or_else(|| BadFilter::Term(term.into()));
         Filter::tags(terms.into_iter().map(split).collect::<Result<Vec<_>, _>>()?)
     }
 
-    /// Whether a node of this name with these tags is meant.
+    /// Returns whether a node with this name and these tags matches.
     pub fn matches(&self, name: &str, tags: &Tags) -> bool {
         let named = self.node.iter().all(|glob| matches(glob.as_bytes(), name.as_bytes()));
         named
             && self.terms.iter().all(|(key, glob)| tags.get(key).is_some_and(|value| matches(glob.as_bytes(), value.as_bytes())))
     }
 
-    /// The glob for names, if there is one.
+    /// Returns the glob for node names, if any.
     pub fn node_glob(&self) -> Option<&str> {
         self.node.as_deref()
     }
 
-    /// The terms, each a key and a glob.
+    /// Iterates over the terms as (key, glob).
     pub fn terms(&self) -> impl Iterator<Item = (&str, &str)> {
         self.terms.iter().map(|(key, glob)| (&**key, &**glob))
     }
@@ -110,20 +113,22 @@ impl Filter {
         terms.sum::<usize>() + self.node.as_ref().map_or(0, |glob| glob.len())
     }
 
-    /// Appends it; `flags`: what else is in the first byte, in its upper half.
+    /// Appends the encoded filter. `flags` are the caller's, and occupy the high four bits of the first byte.
     pub fn encode(&self, flags: u8, out: &mut Vec<u8>) {
         out.push(self.terms.len() as u8 | if self.node.is_some() { NODE } else { 0 } | flags);
-        self.node.iter().for_each(|glob| put_bytes(out, glob.as_bytes()));
+        if let Some(glob) = &self.node {
+            put_bytes(out, glob.as_bytes());
+        }
         for (key, glob) in &self.terms {
             put_bytes(out, key.as_bytes());
             put_bytes(out, glob.as_bytes());
         }
     }
 
-    /// The filter, and the upper half of its first byte.
+    /// Decodes a filter, and returns it with the caller's flags from the high four bits of the first byte.
     ///
     /// # Errors
-    /// If it is out of its bounds.
+    /// [`Malformed`] if the input is truncated or the filter is invalid.
     pub fn decode(input: &mut Reader<'_>) -> Result<(Filter, u8), Malformed> {
         let first = input.u8()?;
         let count = first & 0x07;
@@ -139,7 +144,7 @@ impl Filter {
         Ok((filter, first & 0xF0))
     }
 
-    /// How many bytes [`encode`](Filter::encode) appends.
+    /// Returns the number of bytes that [`encode`](Filter::encode) appends.
     pub fn size(&self) -> usize {
         let bytes = |text: &str| varint_size(text.len() as u64) + text.len();
         let terms = self.terms.iter().map(|(key, glob)| bytes(key) + bytes(glob));
@@ -147,9 +152,10 @@ impl Filter {
     }
 }
 
-/// Glob matching by backing up to the last star only: at most |glob| x |text| steps, 128 x 512 by the bounds.
+/// Matches a glob, backtracking only to the last `*`. This takes at most |glob| x |text| steps, which the
+/// limits cap at 128 x 512.
 ///
-/// `?` stands for one character of UTF-8, hence for a lead byte and what continues it.
+/// `?` matches one UTF-8 character: a lead byte and its continuation bytes.
 fn matches(glob: &[u8], text: &[u8]) -> bool {
     let (mut g, mut t) = (0, 0);
     let mut star = None;
@@ -161,7 +167,7 @@ fn matches(glob: &[u8], text: &[u8]) -> bool {
             }
             Some(b'?') => {
                 g += 1;
-                t = after(text, t);
+                t = next_char(text, t);
             }
             Some(byte) if *byte == text[t] => {
                 g += 1;
@@ -169,7 +175,7 @@ fn matches(glob: &[u8], text: &[u8]) -> bool {
             }
             _ => {
                 let Some((at, from)) = star else { return false };
-                let from = after(text, from);
+                let from = next_char(text, from);
                 star = Some((at, from));
                 g = at + 1;
                 t = from;
@@ -179,8 +185,8 @@ fn matches(glob: &[u8], text: &[u8]) -> bool {
     glob[g..].iter().all(|byte| *byte == b'*')
 }
 
-/// Where the character after the one at `i` begins.
-fn after(text: &[u8], i: usize) -> usize {
+/// Returns the offset of the character that follows the one at offset `i`.
+fn next_char(text: &[u8], i: usize) -> usize {
     text[i + 1..].iter().position(|b| b & 0xC0 != 0x80).map_or(text.len(), |n| i + 1 + n)
 }
 
@@ -219,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn names_match_beside_tags() {
+    fn name_glob_and_tags_must_both_match() {
         let tags: Tags = [("role", "web")].into_iter().collect();
         let filter = Filter::parse(["role=web"]).unwrap().node("n1*").unwrap();
         assert!(filter.matches("n1", &tags) && filter.matches("n12", &tags));
@@ -228,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_are_the_callers_error() {
+    fn invalid_filters_are_rejected() {
         assert_eq!(Filter::parse(["role"]), Err(BadFilter::Term("role".into())));
         assert_eq!(Filter::parse(["=x"]), Err(BadFilter::Term("=x".into())));
         assert_eq!(Filter::parse(["a=b"; 5]), Err(BadFilter::Terms(5)));

@@ -1,16 +1,16 @@
 use std::fmt;
 
-/// The caller's mistake: a setting is out of its bounds. Says which, and what they are.
+/// The error for a setting that is out of range. The message names the setting and its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invalid(pub &'static str);
 
 impl Invalid {
-    /// Names a bound unless it is kept.
+    /// Checks a condition on a setting.
     ///
     /// # Errors
-    /// If it is not.
-    pub fn unless(kept: bool, what: &'static str) -> Result<(), Invalid> {
-        if kept { Ok(()) } else { Err(Invalid(what)) }
+    /// `Invalid(message)` if `condition` is `false`.
+    pub fn unless(condition: bool, message: &'static str) -> Result<(), Invalid> {
+        if condition { Ok(()) } else { Err(Invalid(message)) }
     }
 }
 

@@ -1,16 +1,16 @@
 use std::ops::{Deref, DerefMut};
 
-/// What a [`Lazy`] is before it is first changed.
+/// The initial value of a type that is stored in a [`Lazy`].
 pub trait Idle: Sized + 'static {
-    /// A fresh one.
+    /// The initial value, which is boxed on the first write.
     const FRESH: Self;
-    /// One that all who are idle share.
+    /// A shared reference to the initial value, which serves reads before the first write.
     const IDLE: &'static Self;
 }
 
-/// State that an idle node does not need: eight bytes until it is first changed, then a box.
+/// State that is allocated on the first write. Until then it takes eight bytes, and reads return [`Idle::IDLE`].
 ///
-/// Reading an untouched one reads [`Idle::IDLE`]; a lab of 100,000 quiet nodes pays for none of them.
+/// This keeps idle nodes small, which matters in a simulation of 100,000 nodes.
 #[derive(Clone, Debug)]
 pub struct Lazy<T>(Option<Box<T>>);
 
@@ -21,7 +21,7 @@ impl<T> Default for Lazy<T> {
 }
 
 impl<T> Lazy<T> {
-    /// To change it if it is not idle any more: nothing comes to be by that.
+    /// Returns the value for modification if it is already allocated. Never allocates.
     pub fn get_mut(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()
     }
@@ -40,7 +40,7 @@ impl<T: Idle> DerefMut for Lazy<T> {
     }
 }
 
-/// Writes the initial state once: `idle!(Join { seeds: Vec::new(), at: 0 })` implements [`Idle`] for it.
+/// Implements [`Idle`] from a single struct literal: `idle!(Join { seeds: Vec::new(), at: 0 })`.
 #[macro_export]
 macro_rules! idle {
     ($name:ty { $($field:ident: $value:expr),* $(,)? }) => {
@@ -62,7 +62,7 @@ mod tests {
     idle!(Cold { list: Vec::new(), on: false });
 
     #[test]
-    fn costs_a_pointer_until_it_is_changed() {
+    fn allocates_on_the_first_write() {
         let mut cold = Lazy::<Cold>::default();
         assert_eq!(size_of_val(&cold), 8);
         assert!(cold.list.is_empty() && !cold.on && cold.get_mut().is_none() && cold.0.is_none());

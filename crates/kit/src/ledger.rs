@@ -1,57 +1,57 @@
-use crate::{Hlc, Set, Sketch, Symbol};
+use crate::{Hlc, RatelessIblt, Set, Symbol};
 use bruit_proto::{Malformed, PeerId, Reader, Wall, Wire, mix, put_varint, varint_size};
 use std::fmt::Debug;
 
-/// A version of an item: which item, and when it was written.
+/// The key and version of an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version<K> {
-    /// When it was written. Of two versions of one key the later holds.
+    /// The time of the write. Among versions of one key, the last write wins.
     pub at: Hlc,
-    /// When it became news: `at`, but for a death certificate that was awakened (Demers et al. 1987, section 2.2: the
-    /// activation timestamp). Of two versions written at once the one that became news later holds.
+    /// The activation timestamp (Demers et al. 1987, section 2.2). It equals `at`, except for a reactivated death certificate.
+    /// Among versions with the same `at`, the later activation wins.
     pub active: Hlc,
-    /// Who wrote it, if its data has several writers: two of them may use one stamp, and of theirs the greater id's holds.
-    /// [`PeerId::NONE`] where a stamp is used once for a key.
+    /// The writer, for data with several writers. If both timestamps tie, the greater id wins. It is [`PeerId::NONE`] for data
+    /// whose timestamps are unique per key.
     pub by: PeerId,
-    /// Which item.
+    /// The item's key.
     pub key: K,
 }
 
 impl<K> Version<K> {
-    /// A version that is news since it was written.
+    /// Creates a version without a writer, activated at the time of the write.
     pub const fn new(key: K, at: Hlc) -> Self {
         Version { at, active: at, by: PeerId::NONE, key }
     }
 
-    /// The same, written by this one.
+    /// Returns this version with `by` as its writer.
     #[must_use]
     pub fn by(self, by: PeerId) -> Self {
         Version { by, ..self }
     }
 
-    /// Whether this one, of the same key, makes `other` obsolete.
+    /// Returns whether this version makes `other`, a version of the same key, obsolete.
     pub fn supersedes(&self, other: &Self) -> bool {
         (self.at, self.active, self.by) > (other.at, other.active, other.by)
     }
 
-    /// What it adds to a [`Sum`]: 64 bits that look random, the same at all nodes.
-    pub fn print(&self, place: u64) -> u64 {
-        // Not zero where all is: `mix` keeps zero, and what adds nothing would not be seen.
-        mix(place ^ mix(self.at.0 ^ mix(!self.active.0 ^ mix(self.by.0))))
+    /// Returns the version's contribution to a [`Checksum`]: a 64-bit hash that is the same on all nodes.
+    pub fn fingerprint(&self, key_hash: u64) -> u64 {
+        // `mix` maps zero to zero. The negation keeps an all-zero version from hashing to zero and vanishing from checksums.
+        mix(key_hash ^ mix(self.at.0 ^ mix(!self.active.0 ^ mix(self.by.0))))
     }
 
-    /// How much later it became news, and in the lowest bit whether the writer is said. Half of the 64 bits of a stamp are
-    /// 4,000 years.
-    fn lag(&self) -> u64 {
+    /// Returns the activation delay shifted left by one, with the lowest bit set if a writer is encoded. The remaining 63 bits
+    /// cover 4,000 years.
+    fn encoded_delay(&self) -> u64 {
         self.active.0.saturating_sub(self.at.0).min(u64::MAX >> 1) << 1 | u64::from(self.by != PeerId::NONE)
     }
 }
 
-/// Eight bytes, then how much later it became news (one byte, mostly), then the writer in eight if there is one, then the key.
+/// Encoded as `at` (8 bytes), the activation delay (a varint, usually 1 byte), the writer if any (8 bytes), and the key.
 impl<K: Wire> Wire for Version<K> {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.at.0.to_be_bytes());
-        put_varint(out, self.lag());
+        put_varint(out, self.encoded_delay());
         if self.by != PeerId::NONE {
             out.extend(self.by.0.to_be_bytes());
         }
@@ -60,130 +60,130 @@ impl<K: Wire> Wire for Version<K> {
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         let at = input.u64()?;
-        let lag = input.varint()?;
-        let active = at.checked_add(lag >> 1).ok_or(Malformed("news later than time goes"))?;
-        let by = if lag & 1 == 0 { PeerId::NONE } else { PeerId(input.u64()?) };
-        if lag & 1 == 1 && by == PeerId::NONE {
+        let encoded_delay = input.varint()?;
+        let active = at.checked_add(encoded_delay >> 1).ok_or(Malformed("news later than time goes"))?;
+        let by = if encoded_delay & 1 == 0 { PeerId::NONE } else { PeerId(input.u64()?) };
+        if encoded_delay & 1 == 1 && by == PeerId::NONE {
             return Err(Malformed("a writer who is nobody"));
         }
         Ok(Version { at: Hlc(at), active: Hlc(active), by, key: K::decode(input)? })
     }
 
     fn size(&self) -> usize {
-        8 + varint_size(self.lag()) + if self.by == PeerId::NONE { 0 } else { 8 } + self.key.size()
+        8 + varint_size(self.encoded_delay()) + if self.by == PeerId::NONE { 0 } else { 8 } + self.key.size()
     }
 }
 
-/// In which order versions are taken.
+/// An ordering of versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Order {
-    /// By the place of their key, which is random: each part of it holds its share of the items.
+    /// By key hash. Hashes are uniform, so ranges of equal width hold about the same number of items.
     Place,
-    /// By when they became news.
+    /// By activation timestamp.
     Time,
 }
 
-/// A point in an [`Order`]: of places the place and zero, of time the stamp and the place.
+/// A position in an [`Order`]: (key hash, 0) in hash order, or (activation timestamp, key hash) in time order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Mark(pub u64, pub u64);
+pub struct Position(pub u64, pub u64);
 
-impl Mark {
-    /// Before all; as the end of a [`Span`], after all.
-    pub const EDGE: Mark = Mark(0, 0);
+impl Position {
+    /// The smallest position. As the end of a [`Span`], it means unbounded.
+    pub const EDGE: Position = Position(0, 0);
 }
 
-/// A piece of an order: from a mark, which belongs to it, up to another, which does not. [`Mark::EDGE`] as the end means
-/// that there is none. A span whose end is not after its start, the edge aside, holds nothing.
+/// A half-open range of positions. An end of [`Position::EDGE`] means unbounded. Otherwise, the span is empty unless its end is
+/// after its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Where it begins.
-    pub from: Mark,
-    /// Where it ends.
-    pub upto: Mark,
+    /// The start, inclusive.
+    pub from: Position,
+    /// The end, exclusive.
+    pub upto: Position,
 }
 
 impl Span {
-    /// All there is.
-    pub const ALL: Span = Span { from: Mark::EDGE, upto: Mark::EDGE };
+    /// The span of all positions.
+    pub const ALL: Span = Span { from: Position::EDGE, upto: Position::EDGE };
 
-    /// Of the order of places a single one.
-    pub const fn place(place: u64) -> Span {
-        Span { from: Mark(place, 0), upto: Mark(place.wrapping_add(1), 0) }
+    /// Returns the span in hash order that contains only this key hash.
+    pub const fn place(key_hash: u64) -> Span {
+        Span { from: Position(key_hash, 0), upto: Position(key_hash.wrapping_add(1), 0) }
     }
 
-    /// Whether a mark lies before its end.
-    pub fn ends_after(&self, mark: Mark) -> bool {
-        self.upto == Mark::EDGE || mark < self.upto
+    /// Returns whether `position` is before the end of the span.
+    pub fn ends_after(&self, position: Position) -> bool {
+        self.upto == Position::EDGE || position < self.upto
     }
 }
 
-/// A fingerprint of a set of versions: equal sets have equal ones, others do by chance once in 2^64.
+/// The checksum of a set of versions. Different sets collide with a probability of 2^-64.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sum {
-    /// How many.
+pub struct Checksum {
+    /// The number of versions.
     pub count: u64,
-    /// The sum of their prints, modulo 2^64.
+    /// The sum of the versions' fingerprints, modulo 2^64.
     pub prints: u64,
 }
 
-/// What became of an item that a [`Ledger`] was given.
+/// The result of merging a received item into a [`Ledger`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken<Item> {
-    /// It is news, and kept now.
+pub enum MergeOutcome<Item> {
+    /// The item was new and has been stored.
     News,
-    /// It, or what makes it obsolete, is here.
+    /// The item, or a version that supersedes it, is already present.
     Known,
-    /// It was obsolete by a death certificate that slept here, which is news to all again: this one.
+    /// The item was obsolete and reactivated this dormant death certificate, which must be disseminated again.
     Awake(Item),
 }
 
-/// Data that two nodes can reconcile: a [`Set`] of versioned items which knows them by name, by place and by time, and can
-/// say in few bytes what it holds of any piece of these orders.
+/// A [`Set`] of versioned items that two nodes can reconcile by anti-entropy.
 ///
-/// Sums over places are what a Merkle tree holds, made when they are asked for; sums over time are what peel-back compares.
-/// What an item is about, and which of two holds, is the version's; what a deletion is, the implementation's.
+/// Items are indexed by key, by key hash and by time, and any range of the last two orders can be summarised by a checksum.
+/// Checksums in hash order form a Merkle tree that is computed on demand, and peel-back compares checksums in time order.
+/// [`Version`] identifies an item and resolves conflicts. The implementation defines how deletions are represented.
 pub trait Ledger: Set<Id = Version<Self::Key>> {
-    /// Names an item, whatever its version.
+    /// Identifies an item independently of its version.
     type Key: Copy + Ord + Debug;
 
-    /// Where a key lies among the places: 64 random bits, the same at all nodes.
+    /// Returns the key's hash, which must be uniformly distributed and the same on all nodes.
     fn place(key: Self::Key) -> u64;
 
-    /// How many items there are, with the sum of their prints, in a piece of an order.
-    fn sum(&self, order: Order, span: Span) -> Sum;
+    /// Returns the checksum of the versions in `span`.
+    fn sum(&self, order: Order, span: Span) -> Checksum;
 
-    /// The versions in a piece of an order, ascending.
+    /// Iterates over the versions in `span` in ascending order.
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = Version<Self::Key>>;
 
-    /// The sketch of the [symbols](Ledger::symbol) of all versions, kept with each that comes and goes. Without one, which is
-    /// the default, what would go by sketch goes by sums.
-    fn sketch(&self) -> Option<&Sketch> {
+    /// Returns the IBLT of the [symbols](Ledger::symbol) of all versions, which the implementation keeps up to date. The default
+    /// is `None`, in which case reconciliation falls back to checksums.
+    fn sketch(&self) -> Option<&RatelessIblt> {
         None
     }
 
-    /// What a version is in a sketch.
+    /// Returns the symbol that represents a version in the IBLT.
     fn symbol(version: &Version<Self::Key>) -> Symbol {
-        let place = Self::place(version.key);
-        Symbol::new(place, version.print(place))
+        let key_hash = Self::place(version.key);
+        Symbol::new(key_hash, version.fingerprint(key_hash))
     }
 
-    /// Takes an item that a peer gave.
-    fn take(&mut self, item: Self::Item, wall: Wall) -> Taken<Self::Item> {
+    /// Merges an item received from a peer.
+    fn take(&mut self, item: Self::Item, wall: Wall) -> MergeOutcome<Self::Item> {
         let _ = wall;
-        if self.insert(item) { Taken::News } else { Taken::Known }
+        if self.insert(item) { MergeOutcome::News } else { MergeOutcome::Known }
     }
 
-    /// Time went by: what has expired goes. Called once a cycle.
+    /// Removes expired items. Called once per anti-entropy cycle.
     fn expire(&mut self, wall: Wall) {
         let _ = wall;
     }
 
-    /// Where a version lies in an order.
-    fn mark(order: Order, version: &Version<Self::Key>) -> Mark {
-        let place = Self::place(version.key);
+    /// Returns the position of a version in `order`.
+    fn mark(order: Order, version: &Version<Self::Key>) -> Position {
+        let key_hash = Self::place(version.key);
         match order {
-            Order::Place => Mark(place, 0),
-            Order::Time => Mark(version.active.0, place),
+            Order::Place => Position(key_hash, 0),
+            Order::Time => Position(version.active.0, key_hash),
         }
     }
 }
@@ -193,31 +193,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_that_differ_in_anything_have_other_prints() {
+    fn distinct_versions_have_distinct_fingerprints() {
         let version = |at, active, by| Version { at: Hlc(at), active: Hlc(active), by: PeerId(by), key: () };
-        let all = (0..256).map(|i| version(i / 16 % 4, i / 16 % 4 + i % 4, i / 64).print(i / 4 % 4));
-        let mut prints: Vec<u64> = all.chain([0]).collect();
-        prints.sort_unstable();
-        prints.dedup();
-        assert_eq!(prints.len(), 257, "and none of them is that of nothing");
+        let all = (0..256).map(|i| version(i / 16 % 4, i / 16 % 4 + i % 4, i / 64).fingerprint(i / 4 % 4));
+        let mut fingerprints: Vec<u64> = all.chain([0]).collect();
+        fingerprints.sort_unstable();
+        fingerprints.dedup();
+        assert_eq!(fingerprints.len(), 257, "all fingerprints are distinct and non-zero");
     }
 
     #[derive(Clone, Copy, Debug, PartialEq)]
-    struct Nameless;
+    struct EmptyKey;
 
-    impl Wire for Nameless {
+    impl Wire for EmptyKey {
         fn encode(&self, _: &mut Vec<u8>) {}
         fn decode(_: &mut Reader<'_>) -> Result<Self, Malformed> {
-            Ok(Nameless)
+            Ok(EmptyKey)
         }
     }
 
     #[test]
-    fn of_two_writers_with_one_stamp_the_greater_holds_and_only_a_writer_takes_bytes() {
-        let version = |by| Version::new(Nameless, Hlc(7)).by(PeerId(by));
+    fn greater_writer_id_breaks_ties_and_is_encoded_only_if_set() {
+        let version = |by| Version::new(EmptyKey, Hlc(7)).by(PeerId(by));
         assert!(version(2).supersedes(&version(1)) && !version(1).supersedes(&version(2)) && !version(1).supersedes(&version(1)));
         let later = Version { active: Hlc(8), ..version(1) };
-        assert!(later.supersedes(&version(2)), "what became news later");
+        assert!(later.supersedes(&version(2)), "the later activation wins");
         assert_eq!([version(0).size(), version(9).size()], [9, 17]);
         bruit_proto::laws::round_trips(&[version(0), version(9), later]);
     }

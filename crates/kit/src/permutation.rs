@@ -1,9 +1,9 @@
 use bruit_proto::mix;
 
-/// A keyed permutation of `0..n`, for any `n`, in no memory: a Feistel network on the next even power of two, walked
-/// until it lands inside (Black, Rogaway 2002, "Ciphers with arbitrary finite domains", cycle walking).
+/// A keyed permutation of `0..n` for any `n`, in constant memory. It applies a Feistel network over the next even power of two
+/// until the result is in range (cycle walking: Black, Rogaway 2002, "Ciphers with arbitrary finite domains").
 ///
-/// Round-robin probing in random order (SWIM section 4.3) without a shuffled list of N entries.
+/// It provides round-robin probing in random order (SWIM section 4.3) without a shuffled list of N entries.
 #[derive(Clone, Copy, Debug)]
 pub struct Permutation {
     key: u64,
@@ -14,28 +14,29 @@ pub struct Permutation {
 const ROUNDS: u64 = 4;
 
 impl Permutation {
-    /// The permutation of `0..n` with this key.
+    /// Creates the permutation of `0..n` that `key` selects.
     pub fn new(key: u64, n: u32) -> Permutation {
         let bits = 32 - n.saturating_sub(1).leading_zeros();
         Permutation { key, n, half_bits: bits.div_ceil(2).max(1) }
     }
 
-    /// How many numbers are permuted.
+    /// Returns `n`, the size of the domain.
     pub fn len(&self) -> u32 {
         self.n
     }
 
-    /// Whether there is nothing to permute.
+    /// Returns whether the domain is empty.
     pub fn is_empty(&self) -> bool {
         self.n == 0
     }
 
-    /// Where `i` goes. Takes less than four network passes on average: the domain is under four times `n`.
+    /// Returns the image of `i`. This takes fewer than four passes on average, because the network's domain is
+    /// smaller than 4 `n`.
     ///
     /// # Panics
     /// If `i` is not below [`len`](Permutation::len).
     pub fn get(&self, i: u32) -> u32 {
-        assert!(i < self.n, "{i} of {}", self.n);
+        assert!(i < self.n, "index {i} is out of range for a permutation of {}", self.n);
         let mut x = self.pass(u64::from(i));
         while x >= u64::from(self.n) {
             x = self.pass(x);
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn visits_each_once() {
+    fn is_a_bijection() {
         for n in (1..70).chain([255, 256, 257, 1000, 4097]) {
             let p = Permutation::new(u64::from(n) * 77, n);
             let mut seen = vec![false; n as usize];
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_give_other_orders() {
+    fn different_keys_give_different_orders() {
         let order = |key| (0..100).map(|i| Permutation::new(key, 100).get(i)).collect::<Vec<_>>();
         assert_ne!(order(1), order(2));
     }

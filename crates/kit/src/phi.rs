@@ -2,66 +2,66 @@ use bruit_proto::{Duration, Time};
 use std::collections::VecDeque;
 use std::num::NonZero;
 
-/// When somebody was heard of, and how suspicious its silence is: an accrual failure detector (Hayashibara, Défago,
-/// Yared, Katayama 2004, "The phi accrual failure detector").
+/// The heartbeat history of one peer, for a phi accrual failure detector (Hayashibara, Défago, Yared, Katayama 2004, "The phi
+/// accrual failure detector").
 ///
-/// Of the last inter-arrival times, those in the window, their number, sum and sum of squares are all that phi asks for. The
-/// window moves by a twentieth: a block of gaps is forgotten at a time, so that a block is two numbers, and a node that
-/// watches thousands keeps 40 bytes of each, and 320 more once their windows are full. Gaps are whole microseconds and squares
-/// are added in one order, so that every machine comes to the same figure.
+/// Phi needs only the count, sum and sum of squares of the inter-arrival times (*gaps*) in a sliding window. The window slides in
+/// blocks of a twentieth of its size, and stores only the two sums for each block. This takes 40 bytes per peer, plus 320 once
+/// the window is full, so a node can monitor thousands. Gaps are whole microseconds and squares are added in a fixed order, so
+/// the result is the same on every machine.
 #[derive(Clone, Debug)]
-pub struct Arrivals {
-    /// Of the last one, if there was any.
+pub struct ArrivalWindow {
+    /// The time of the last heartbeat, if there was one.
     last: Time,
     sum: u64,
     squares: f64,
-    /// Blocks that are whole, the oldest first. What is in none of them is in the sums.
-    #[expect(clippy::box_collection, reason = "8 bytes while no block is whole, where a VecDeque takes 32")]
+    /// The completed blocks, oldest first. Gaps of the current block are counted only in the totals.
+    #[expect(clippy::box_collection, reason = "8 bytes until a block is complete, where a VecDeque takes 32")]
     blocks: Option<Box<VecDeque<Block>>>,
     len: u16,
     window: NonZero<u16>,
 }
 
-/// Gaps that are forgotten together.
+/// The sums of a group of gaps that leave the window together.
 #[derive(Clone, Copy, Debug)]
 struct Block {
     sum: u64,
     squares: f64,
 }
 
-/// Blocks in a window.
+/// The number of blocks in a window.
 const BLOCKS: u16 = 20;
 
-/// log10(e): phi counts powers of ten.
+/// Converts natural logarithms to base 10, in which phi is defined.
 const LOG10_E: f64 = std::f64::consts::LOG10_E;
-/// The least standard deviation that the normal form believes, as a part of the mean: a window of equal gaps would call
-/// the first late heartbeat a crash. One in a hundred, which the paper has not: the sender of its trace deviates by
-/// 0.19 ms in 103.5, and without it a queue of half a millisecond would be a mistake on a quiet line.
-const LEAST_DEVIATION: f64 = 0.01;
+/// The minimum standard deviation in the normal model, as a fraction of the mean. Without it, a window of equal gaps would treat
+/// the first late heartbeat as a crash. The paper has no such floor, but the sender in its trace deviates by only 0.19 ms in
+/// 103.5 ms, so a queueing delay of 0.5 ms on a quiet link would cause a false positive.
+const MIN_DEVIATION: f64 = 0.01;
 
-impl Arrivals {
-    /// The paper's window, and Cassandra's: 1,000 gaps.
+impl ArrivalWindow {
+    /// The window size used by the paper and by Cassandra: 1,000 gaps.
     pub const WINDOW: usize = 1_000;
 
-    /// Nothing heard yet; keeps at most the last `window` gaps, 1 to 65,535, and at least nineteen twentieths of them.
-    pub fn new(window: usize) -> Arrivals {
+    /// Creates an empty history of up to `window` gaps, clamped to 1 to 65,535. Once full, it holds at least 95% of that.
+    pub fn new(window: usize) -> ArrivalWindow {
         let window = u16::try_from(window).unwrap_or(u16::MAX);
         let window = NonZero::new(window).unwrap_or(NonZero::<u16>::MIN);
-        Arrivals { last: Time::ZERO, sum: 0, squares: 0.0, blocks: None, len: 0, window }
+        ArrivalWindow { last: Time::ZERO, sum: 0, squares: 0.0, blocks: None, len: 0, window }
     }
 
-    /// A sign of life. The first one counts as a gap of `first`, so that there is a mean from the start; a gap above
-    /// `longest` is not kept, for it was an outage and not a habit, but it ends the silence (Cassandra's two rules).
-    pub fn arrive(&mut self, now: Time, first: Duration, longest: Duration) {
+    /// Records a heartbeat, following Cassandra's two rules. The first heartbeat counts as a gap of `first`, so that there is a
+    /// mean from the start. A gap above `longest` is an outage: it resets the silence but is not added to the window.
+    pub fn record(&mut self, now: Time, first: Duration, longest: Duration) {
         let gap = if self.is_empty() { first } else { now.since(self.last) };
         if self.is_empty() || gap <= longest {
-            self.keep(u32::try_from(gap.as_micros()).unwrap_or(u32::MAX));
+            self.push_gap(u32::try_from(gap.as_micros()).unwrap_or(u32::MAX));
         }
         self.last = now;
     }
 
-    fn keep(&mut self, gap: u32) {
-        let block = self.block();
+    fn push_gap(&mut self, gap: u32) {
+        let block = self.block_len();
         if self.len == self.window.get()
             && let Some(old) = self.blocks.as_mut().and_then(|blocks| blocks.pop_front())
         {
@@ -80,58 +80,58 @@ impl Arrivals {
         }
     }
 
-    /// Gaps in a block.
-    fn block(&self) -> u16 {
+    /// Returns the number of gaps in a block.
+    fn block_len(&self) -> u16 {
         self.window.get().div_ceil(BLOCKS)
     }
 
-    /// This node stood still for `lost`: nobody could be heard meanwhile.
+    /// Discounts a pause of the local node, during which it could not receive heartbeats.
     pub fn pause(&mut self, lost: Duration) {
         self.last = self.last + lost;
     }
 
-    /// How long nothing was heard.
+    /// Returns the time since the last heartbeat, or zero if there was none.
     pub fn silence(&self, now: Time) -> Duration {
         if self.is_empty() { Duration::ZERO } else { now.since(self.last) }
     }
 
-    /// The mean gap, zero when there is none.
+    /// Returns the mean gap, or zero if there was no heartbeat.
     pub fn mean(&self) -> Duration {
         Duration::from_micros(self.sum.checked_div(u64::from(self.len)).unwrap_or(0))
     }
 
-    /// How many gaps are kept.
+    /// Returns the number of gaps in the window.
     pub fn len(&self) -> usize {
         self.len.into()
     }
 
-    /// Whether the window has been filled: from now on the oldest gaps are forgotten.
+    /// Returns whether the window has filled, so that the oldest gaps are now discarded.
     pub fn is_full(&self) -> bool {
-        self.len + self.block() > self.window.get()
+        self.len + self.block_len() > self.window.get()
     }
 
-    /// Whether nothing was ever heard.
+    /// Returns whether no heartbeat has been recorded.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Phi if gaps are distributed exponentially, as Cassandra has it: silence / mean x log10(e). Threshold 8 is
-    /// reached after 18.42 mean gaps. Zero before the first arrival.
-    pub fn exponential(&self, now: Time) -> f64 {
+    /// Returns phi for exponentially distributed gaps, as in Cassandra: silence / mean x log10(e). A threshold of 8 is reached
+    /// after 18.42 mean gaps. Returns zero before the first heartbeat.
+    pub fn phi_exponential(&self, now: Time) -> f64 {
         let mean = self.mean_micros();
         if mean == 0.0 { 0.0 } else { self.silence(now).as_micros() as f64 / mean * LOG10_E }
     }
 
-    /// Phi if gaps are distributed normally, as the paper has it: -log10 of the probability that a heartbeat comes later
-    /// than now. Zero before the first arrival.
-    pub fn normal(&self, now: Time) -> f64 {
+    /// Returns phi for normally distributed gaps, as in the paper: -log10 of the probability that the next heartbeat arrives
+    /// later than `now`. Returns zero before the first heartbeat.
+    pub fn phi_normal(&self, now: Time) -> f64 {
         let mean = self.mean_micros();
         if mean == 0.0 {
             return 0.0;
         }
         let variance = self.squares / f64::from(self.len) - mean * mean;
-        let deviation = variance.max(0.0).sqrt().max(mean * LEAST_DEVIATION);
-        later_than((self.silence(now).as_micros() as f64 - mean) / deviation)
+        let deviation = variance.max(0.0).sqrt().max(mean * MIN_DEVIATION);
+        normal_tail_phi((self.silence(now).as_micros() as f64 - mean) / deviation)
     }
 
     fn mean_micros(&self) -> f64 {
@@ -139,12 +139,12 @@ impl Arrivals {
     }
 }
 
-/// -log10 P(X > z) of the standard normal distribution.
-fn later_than(z: f64) -> f64 {
+/// Returns -log10 P(X > z) for the standard normal distribution.
+fn normal_tail_phi(z: f64) -> f64 {
     if z < 30.0 {
         return -libm::log10(libm::erfc(z * std::f64::consts::FRAC_1_SQRT_2) / 2.0);
     }
-    // Beyond, P underflows; Mills' ratio: P = e^(-z^2/2) / (z sqrt(2 pi)) up to a factor of 1 - 1/z^2, one in 900.
+    // P underflows for larger z, so use Mills' ratio: P = e^(-z^2/2) / (z sqrt(2 pi)), with a relative error of 1/z^2 <= 1/900.
     z * z / 2.0 * LOG10_E + libm::log10(z) + 0.5 * libm::log10(2.0 * std::f64::consts::PI)
 }
 
@@ -154,9 +154,9 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn steady(n: u64) -> Arrivals {
-        let mut arrivals = Arrivals::new(Arrivals::WINDOW);
-        (1..=n).for_each(|i| arrivals.arrive(Time(i * 1_000_000), SECOND, 2 * SECOND));
+    fn steady(n: u64) -> ArrivalWindow {
+        let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
+        (1..=n).for_each(|i| arrivals.record(Time(i * 1_000_000), SECOND, 2 * SECOND));
         arrivals
     }
 
@@ -164,23 +164,23 @@ mod tests {
     #[test]
     fn exponential_phi_reaches_8_after_18_42_mean_gaps() {
         let arrivals = steady(50);
-        let at = |tenths: u64| arrivals.exponential(Time(50_000_000 + tenths * 100_000));
+        let at = |tenths: u64| arrivals.phi_exponential(Time(50_000_000 + tenths * 100_000));
         assert!(at(184) < 8.0 && at(185) > 8.0, "{} {}", at(184), at(185));
         assert_eq!(arrivals.mean(), SECOND);
     }
 
-    /// P(X > mean) is a half; one, two and three deviations beyond: .1587, .02275, .00135.
+    /// P(X > mean) is 0.5. At one, two and three standard deviations it is 0.1587, 0.02275 and 0.00135.
     #[test]
     fn normal_phi_is_the_tail_of_the_normal_distribution() {
-        let mut arrivals = Arrivals::new(Arrivals::WINDOW);
+        let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
         let mut now = Time::ZERO;
-        arrivals.arrive(now, SECOND, 9 * SECOND);
+        arrivals.record(now, SECOND, 9 * SECOND);
         for i in 0..999 {
             now = now + Duration::from_millis(if i % 2 == 0 { 900 } else { 1_100 });
-            arrivals.arrive(now, SECOND, 9 * SECOND);
+            arrivals.record(now, SECOND, 9 * SECOND);
         }
         let check = |millis: u64, p: f64| {
-            let phi = arrivals.normal(now + Duration::from_millis(millis));
+            let phi = arrivals.phi_normal(now + Duration::from_millis(millis));
             assert!((phi + libm::log10(p)).abs() < 0.01, "{millis} ms: {phi}, not {}", -libm::log10(p));
         };
         check(1000, 0.5);
@@ -189,18 +189,18 @@ mod tests {
         check(1300, 0.00135);
     }
 
-    /// Both sides of where the tail underflows agree.
+    /// The exact formula and the approximation agree at the point where one takes over from the other.
     #[test]
-    fn normal_phi_grows_without_end() {
-        let (near, far) = (later_than(29.99), later_than(30.0));
+    fn normal_phi_is_continuous_and_finite_in_the_far_tail() {
+        let (near, far) = (normal_tail_phi(29.99), normal_tail_phi(30.0));
         assert!(far > near && far - near < 0.2, "{near} {far}");
-        assert!(later_than(1e6).is_finite());
+        assert!(normal_tail_phi(1e6).is_finite());
     }
 
     #[test]
-    fn outages_are_no_habit_and_a_pause_is_no_silence() {
+    fn outages_and_local_pauses_are_discounted() {
         let mut arrivals = steady(10);
-        arrivals.arrive(Time(40_000_000), SECOND, 2 * SECOND);
+        arrivals.record(Time(40_000_000), SECOND, 2 * SECOND);
         assert_eq!((arrivals.mean(), arrivals.len()), (SECOND, 10));
         assert_eq!(arrivals.silence(Time(41_000_000)), SECOND);
         arrivals.pause(7 * SECOND);
@@ -208,25 +208,26 @@ mod tests {
     }
 
     #[test]
-    fn the_window_forgets_the_oldest() {
-        let mut arrivals = Arrivals::new(4);
-        (0..9).for_each(|i| arrivals.arrive(Time(i * 1_000_000), SECOND, 2 * SECOND));
-        (1..=4).for_each(|i| arrivals.arrive(Time(8_000_000 + i * 500_000), SECOND, 2 * SECOND));
+    fn window_discards_the_oldest_gaps() {
+        let mut arrivals = ArrivalWindow::new(4);
+        (0..9).for_each(|i| arrivals.record(Time(i * 1_000_000), SECOND, 2 * SECOND));
+        (1..=4).for_each(|i| arrivals.record(Time(8_000_000 + i * 500_000), SECOND, 2 * SECOND));
         assert_eq!((arrivals.len(), arrivals.mean()), (4, Duration::from_millis(500)));
     }
 
-    /// A habit that changed is the only one known a window later, and at no time are fewer gaps held than was said.
+    /// One window after the interval changes, only the new interval remains, and the window always holds at
+    /// least 95% of its size.
     #[test]
-    fn a_window_moves_by_a_block_and_forgets_all_of_what_was_before() {
+    fn window_slides_by_blocks_and_discards_old_intervals() {
         let mut arrivals = steady(3_000);
         assert!(arrivals.is_full() && !steady(900).is_full());
         for i in 1..=1_000 {
-            arrivals.arrive(Time(3_000_000_000 + i * 1_500_000), SECOND, 2 * SECOND);
+            arrivals.record(Time(3_000_000_000 + i * 1_500_000), SECOND, 2 * SECOND);
             assert!((951..=1_000).contains(&arrivals.len()), "{}", arrivals.len());
         }
         assert_eq!(arrivals.mean(), Duration::from_millis(1_500));
         let now = Time(4_500_000_000 + 1_500_000);
-        assert!((arrivals.normal(now) + libm::log10(0.5)).abs() < 1e-3, "{}", arrivals.normal(now));
-        assert_eq!(size_of::<Option<Arrivals>>(), 40);
+        assert!((arrivals.phi_normal(now) + libm::log10(0.5)).abs() < 1e-3, "{}", arrivals.phi_normal(now));
+        assert_eq!(size_of::<Option<ArrivalWindow>>(), 40);
     }
 }

@@ -1,72 +1,72 @@
 use bruit_proto::PeerId;
 
-/// Ids in a drawer: they fill a line of a processor's cache.
-const DRAWER: usize = 8;
+/// The average number of ids in a bucket, which fill one cache line.
+const BUCKET_SIZE: usize = 8;
 
-/// Ids in their order, none twice, each of whose places is found at once: ids are hashes, spread evenly, so an id tells where
-/// it lies (Perl, Itai, Avni 1978, "Interpolation search"). 8.5 bytes an id.
+/// An immutable sorted set of peer ids with expected O(1) lookup of an id's index, at 8.5 bytes per id.
 ///
-/// Ids that are not spread evenly are found as well, by bisection.
+/// Ids are uniform hashes, so an id's value predicts its index (Perl, Itai, Avni 1978, "Interpolation search"). For ids that are
+/// not uniform, lookup falls back to binary search.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     ids: Vec<PeerId>,
-    /// Where each drawer begins, and where the last ends.
-    drawers: Vec<u32>,
+    /// The start index of each bucket, followed by the end of the last.
+    buckets: Vec<u32>,
 }
 
 impl Roster {
-    /// Of these ids.
+    /// Creates the set from ids in any order, removing duplicates.
     pub fn new(ids: impl IntoIterator<Item = PeerId>) -> Roster {
         let mut ids: Vec<PeerId> = ids.into_iter().collect();
         ids.sort_unstable();
         ids.dedup();
-        let count = ids.len().div_ceil(DRAWER);
-        let drawers = (0..=count).map(|k| ids.partition_point(|id| drawer(*id, count) < k) as u32).collect();
-        Roster { ids, drawers }
+        let count = ids.len().div_ceil(BUCKET_SIZE);
+        let buckets = (0..=count).map(|k| ids.partition_point(|id| bucket(*id, count) < k) as u32).collect();
+        Roster { ids, buckets }
     }
 
-    /// How many they are.
+    /// Returns the number of ids.
     pub fn len(&self) -> usize {
         self.ids.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.ids.is_empty()
     }
 
-    /// The id at a place.
+    /// Returns the id at `index`.
     ///
     /// # Panics
-    /// If there is no such place.
-    pub fn id(&self, place: usize) -> PeerId {
-        self.ids[place]
+    /// If `index` is out of bounds.
+    pub fn id(&self, index: usize) -> PeerId {
+        self.ids[index]
     }
 
-    /// Where an id stands.
-    pub fn place(&self, id: PeerId) -> Option<usize> {
-        let place = self.before(id);
-        (self.ids.get(place) == Some(&id)).then_some(place)
+    /// Returns the index of `id`, if it is in the set.
+    pub fn index_of(&self, id: PeerId) -> Option<usize> {
+        let index = self.count_below(id);
+        (self.ids.get(index) == Some(&id)).then_some(index)
     }
 
-    /// How many stand before an id, which need not be here.
-    pub fn before(&self, id: PeerId) -> usize {
-        let Some(last) = self.drawers.len().checked_sub(2) else { return 0 };
-        let k = drawer(id, last + 1);
-        let (first, end) = (self.drawers[k] as usize, self.drawers[k + 1] as usize);
+    /// Returns the number of ids less than `id`, which need not be in the set.
+    pub fn count_below(&self, id: PeerId) -> usize {
+        let Some(last) = self.buckets.len().checked_sub(2) else { return 0 };
+        let k = bucket(id, last + 1);
+        let (first, end) = (self.buckets[k] as usize, self.buckets[k + 1] as usize);
         first + self.ids[first..end].partition_point(|other| *other < id)
     }
 
-    /// How many stand before an id or are it.
-    pub fn upto(&self, id: PeerId) -> usize {
-        let place = self.before(id);
-        place + usize::from(self.ids.get(place) == Some(&id))
+    /// Returns the number of ids less than or equal to `id`.
+    pub fn count_up_to(&self, id: PeerId) -> usize {
+        let index = self.count_below(id);
+        index + usize::from(self.ids.get(index) == Some(&id))
     }
 }
 
-/// Which of so many drawers an id belongs into. Names have ids of 63 bits; what is above them is in the last.
-fn drawer(id: PeerId, drawers: usize) -> usize {
-    ((u128::from(id.0) * drawers as u128) >> 63).min(drawers as u128 - 1) as usize
+/// Returns the bucket of an id. Ids derived from names have 63 bits; larger ids go into the last bucket.
+fn bucket(id: PeerId, buckets: usize) -> usize {
+    ((u128::from(id.0) * buckets as u128) >> 63).min(buckets as u128 - 1) as usize
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
     use bruit_proto::{Rng, mix};
     use std::collections::BTreeSet;
 
-    /// Hashes of 63 bits, few of which are in, dense ids and ids of contacts, above them all: places are those of a sorted set.
+    /// Covers 63-bit hashes, dense ids, duplicates, and contact ids, which are larger than all others.
     #[test]
     fn agrees_with_a_sorted_set() {
         let mut rng = Rng::seeded(1);
@@ -85,11 +85,11 @@ mod tests {
                 let set: BTreeSet<PeerId> = ids.iter().copied().map(PeerId).collect();
                 let roster = Roster::new(ids.iter().copied().map(PeerId));
                 assert_eq!((roster.len(), roster.is_empty()), (set.len(), set.is_empty()));
-                assert!(set.iter().enumerate().all(|(place, id)| roster.place(*id) == Some(place) && roster.id(place) == *id));
+                assert!(set.iter().enumerate().all(|(index, id)| roster.index_of(*id) == Some(index) && roster.id(index) == *id));
                 for id in (0..200).map(|_| PeerId(rng.bits() >> (rng.below(3) * 31))).chain([PeerId(0), PeerId(u64::MAX)]) {
-                    assert_eq!(roster.before(id), set.range(..id).count());
-                    assert_eq!(roster.upto(id), set.range(..=id).count());
-                    assert_eq!(roster.place(id).is_some(), set.contains(&id));
+                    assert_eq!(roster.count_below(id), set.range(..id).count());
+                    assert_eq!(roster.count_up_to(id), set.range(..=id).count());
+                    assert_eq!(roster.index_of(id).is_some(), set.contains(&id));
                 }
             }
         }

@@ -1,49 +1,49 @@
 use std::fmt;
 
-/// What values a key may take. What breaks it is refused where it is set, and dropped where it is received.
+/// A constraint on the values of a key. A violating value is refused when set locally, and dropped when received.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Schema {
-    /// A number.
+    /// A finite floating-point number.
     F64 {
-        /// The least.
+        /// The minimum, inclusive.
         min: f64,
-        /// The greatest.
+        /// The maximum, inclusive.
         max: f64,
-        /// How far it may move in a second.
+        /// The maximum change per second, if limited.
         max_change_per_s: Option<f64>,
     },
-    /// A whole number.
+    /// An integer.
     Int {
-        /// The least.
+        /// The minimum, inclusive.
         min: i64,
-        /// The greatest.
+        /// The maximum, inclusive.
         max: i64,
-        /// How far it may move in a second.
+        /// The maximum change per second, if limited.
         max_change_per_s: Option<f64>,
     },
-    /// Text.
+    /// A string.
     Text {
-        /// The most bytes of UTF-8.
+        /// The maximum length, in bytes of UTF-8.
         max: usize,
     },
-    /// One of these.
+    /// One of the listed strings.
     Enum(Vec<String>),
 }
 
-/// What is wrong with a value.
+/// A violation of a [`Schema`]. Its `Display` output is a predicate that follows the value, such as "is not a number".
 #[derive(Clone, Debug, PartialEq)]
 pub enum Breach {
-    /// Not of the schema's type, or not finite.
+    /// The value is not of the named type, or is not finite.
     Type(&'static str),
-    /// Outside of its bounds.
+    /// The value is outside the described range.
     Range(String),
-    /// None of those that there are.
+    /// The value is not among the listed choices.
     Unknown(String),
-    /// Further from the last one than it may move in that time.
+    /// The value changed faster than the schema allows.
     Change {
-        /// How far it moved.
+        /// The size of the change.
         by: f64,
-        /// How far it may.
+        /// The largest change allowed in the time since the previous value.
         most: f64,
     },
 }
@@ -52,18 +52,18 @@ impl fmt::Display for Breach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Breach::Type(kind) => write!(f, "is not {kind}"),
-            Breach::Range(bounds) => write!(f, "is outside of {bounds}"),
-            Breach::Unknown(known) => write!(f, "is none of {known}"),
-            Breach::Change { by, most } => write!(f, "moves by {by}, {most} is the most since the last"),
+            Breach::Range(bounds) => write!(f, "is outside the range {bounds}"),
+            Breach::Unknown(known) => write!(f, "is not one of {known}"),
+            Breach::Change { by, most } => write!(f, "changes by {by}, but at most {most} is allowed since the previous value"),
         }
     }
 }
 
 impl Schema {
-    /// Checks a value by itself; a number comes back.
+    /// Checks a value's type and range, but not its rate of change. Returns the parsed number if the schema is numeric.
     ///
     /// # Errors
-    /// [`Breach`] says what is wrong with it.
+    /// The [`Breach`] that describes the violation.
     pub fn check(&self, value: &str) -> Result<Option<f64>, Breach> {
         match self {
             Schema::F64 { min, max, .. } => {
@@ -72,7 +72,7 @@ impl Schema {
                 if inside { Ok(Some(number)) } else { Err(Breach::Range(format!("{min} to {max}"))) }
             }
             Schema::Int { min, max, .. } => {
-                let number = value.parse::<i64>().map_err(|_| Breach::Type("a whole number"))?;
+                let number = value.parse::<i64>().map_err(|_| Breach::Type("an integer"))?;
                 let inside = (*min..=*max).contains(&number);
                 if inside { Ok(Some(number as f64)) } else { Err(Breach::Range(format!("{min} to {max}"))) }
             }
@@ -83,7 +83,7 @@ impl Schema {
         }
     }
 
-    /// How far a number may move in a second, if that is bounded.
+    /// Returns the maximum change per second, if the schema limits it.
     pub fn rate(&self) -> Option<f64> {
         match self {
             Schema::F64 { max_change_per_s, .. } | Schema::Int { max_change_per_s, .. } => *max_change_per_s,
@@ -96,23 +96,23 @@ impl Schema {
 mod tests {
     use super::*;
 
-    fn check(schema: &Schema, value: &str, fine: bool) {
-        assert_eq!(schema.check(value).is_ok(), fine, "{schema:?} of {value:?}");
+    fn check(schema: &Schema, value: &str, is_valid: bool) {
+        assert_eq!(schema.check(value).is_ok(), is_valid, "{schema:?} of {value:?}");
     }
 
     #[test]
-    fn each_type_has_its_bounds() {
+    fn each_type_enforces_its_bounds() {
         let load = Schema::F64 { min: 0.0, max: 100.0, max_change_per_s: Some(50.0) };
         [("0", true), ("99.5", true), ("100.1", false), ("-1", false), ("NaN", false), ("inf", false), ("", false)]
             .into_iter()
-            .for_each(|(value, fine)| check(&load, value, fine));
+            .for_each(|(value, is_valid)| check(&load, value, is_valid));
         let int = Schema::Int { min: 1, max: 5, max_change_per_s: None };
         [("1", true), ("5", true), ("0", false), ("2.5", false), ("9223372036854775808", false)]
             .into_iter()
-            .for_each(|(value, fine)| check(&int, value, fine));
+            .for_each(|(value, is_valid)| check(&int, value, is_valid));
         let text = Schema::Text { max: 3 };
-        [("", true), ("abc", true), ("abcd", false)].into_iter().for_each(|(value, fine)| check(&text, value, fine));
+        [("", true), ("abc", true), ("abcd", false)].into_iter().for_each(|(value, is_valid)| check(&text, value, is_valid));
         let modes = Schema::Enum(vec!["on".into(), "off".into()]);
-        [("on", true), ("On", false), ("", false)].into_iter().for_each(|(value, fine)| check(&modes, value, fine));
+        [("on", true), ("On", false), ("", false)].into_iter().for_each(|(value, is_valid)| check(&modes, value, is_valid));
     }
 }

@@ -1,240 +1,252 @@
 use bruit_proto::{Duration, PeerId, Rng, Room, StreamId, Time};
 use std::collections::VecDeque;
 
-/// Sessions of others answered at once: 4. Each may queue all that a node holds, so their number bounds the memory.
-const MAX_ANSWERED: usize = 4;
+/// The maximum number of concurrent inbound sessions. Each may queue all of a node's items, so this bounds memory use.
+const MAX_INBOUND: usize = 4;
 
-/// Turns of the other side in one session: 16. Where each side splits by eight what differs, three turns of each single
-/// out one item in 8^6 = 262,144; then come a list, what was wanted, and the end.
+/// The maximum number of turns that the peer may take in one session. If each side splits a differing range eight ways, three
+/// turns each isolate one item among 8^6 = 262,144. The list, the requested items and the end of the session follow.
 const MAX_TURNS: u8 = 16;
 
-/// Two calls cross that begin this close together: a second is three slow round trips. An older call of ours that nobody
-/// has answered met a cut, and the other's may be the one that gets through.
-const AT_ONCE: Duration = Duration::from_secs(1);
+/// Sessions that two nodes open to each other within this time, three slow round trips, count as simultaneous. An older
+/// unanswered outbound session has probably hit a partition, so the peer's session may be the only one that works.
+const SIMULTANEOUS_OPEN_WINDOW: Duration = Duration::from_secs(1);
 
-/// How often sessions begin, and how long they last.
+/// The intervals and timeouts of anti-entropy sessions.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The shortest time between two sessions of ours.
+    /// The minimum interval between outbound sessions.
     pub every: Duration,
-    /// The longest such time: it doubles with each session that moved nothing.
+    /// The maximum interval between outbound sessions. The interval doubles after each session that transfers nothing.
     pub every_max: Duration,
-    /// How long one of ours may go without an answer. It keeps the next one waiting, and others that call.
+    /// The timeout for the first response to an outbound session, which meanwhile delays the next one and may block inbound ones.
     pub unanswered: Duration,
-    /// How long a session may take in all: nobody holds one for ever, silent or not.
+    /// The maximum duration of a session, so that a peer cannot hold one open indefinitely, whether idle or active.
     pub longest: Duration,
 }
 
-/// The anti-entropy sessions of a node: one of its own at a time, and at most four of others.
+/// The anti-entropy sessions of a node: at most one outbound and four inbound.
 ///
-/// Ours start by `may_begin` and `begin`, others by `admit`; then all go `say`, `give`, `fill`, `hears`, .., `end`, `finish`, `closed`.
-/// `S` is what the protocol knows of a session, `W` what it says there, and `I` names an item that it gives.
+/// An outbound session starts with `may_begin` and `begin`, and an inbound one with `admit`. Each turn then uses `accept_turn`,
+/// `queue_message`, `queue_items` and `fill`. A session ends with `end`, `finish` and `closed`.
+///
+/// `S` is the protocol's state for a session, `W` is its control message, and `I` identifies an item to transfer.
 #[derive(Debug)]
 pub struct Sessions<S, W, I> {
     me: PeerId,
     limits: Limits,
-    /// Ours first, if there is one.
+    /// The active sessions. The outbound one, if any, comes first.
     open: Vec<Session<S, W, I>>,
-    /// None of ours before this.
+    /// The earliest start of the next outbound session.
     next: Time,
-    /// How long to wait after one.
-    wait: Duration,
+    /// The current interval between outbound sessions, before jitter.
+    interval: Duration,
 }
 
 impl<S: Default, W, I> Sessions<S, W, I> {
-    /// None yet, and nothing to wait for.
+    /// Creates an empty set of sessions. An outbound session may begin immediately.
     pub fn new(me: PeerId, limits: Limits) -> Self {
-        Sessions { me, limits, open: Vec::new(), next: Time::ZERO, wait: limits.every }
+        Sessions { me, limits, open: Vec::new(), next: Time::ZERO, interval: limits.every }
     }
 
-    /// Whether one of ours may begin: none is under way, and the wait after the last one is over, or this one is `urgent`.
-    /// What took too long is given up first.
+    /// Returns whether an outbound session may begin: none is active, and the interval has elapsed or the session is `urgent`.
+    /// Sessions that have timed out are dropped first, and their streams passed to `close`.
     pub fn may_begin(&mut self, now: Time, urgent: bool, close: impl FnMut(StreamId)) -> bool {
         if now < self.next && !urgent {
             return false;
         }
         self.expire(now, close);
-        self.ours().is_none()
+        self.outbound().is_none()
     }
 
-    /// One of ours begins: this stream was just opened to `peer`.
+    /// Begins an outbound session on a stream that was just opened to `peer`.
     ///
     /// # Panics
-    /// If another is under way: ask [`may_begin`](Sessions::may_begin) first.
+    /// If an outbound session is already active. Check [`may_begin`](Sessions::may_begin) first.
     pub fn begin(&mut self, now: Time, stream: StreamId, peer: PeerId) -> &mut Session<S, W, I> {
-        assert!(self.ours().is_none(), "one session of ours at a time");
-        self.open.insert(0, Session::new(now, stream, Some(peer), Stage::Dialled));
+        assert!(self.outbound().is_none(), "an outbound session is already active");
+        self.open.insert(0, Session::new(now, stream, Some(peer), Stage::Connecting));
         &mut self.open[0]
     }
 
-    /// One of somebody else's begins, who speaks first; false if there is no room for it. Two that call each other at once
-    /// need one session: that of the greater id. What took too long is given up first.
+    /// Admits an inbound session, in which the peer sends first. Returns `false` if it is refused.
+    ///
+    /// A session is refused if too many are active. If two nodes open sessions to each other simultaneously, only the one opened
+    /// by the greater id is admitted. Sessions that have timed out are dropped first, and their streams passed to `close`.
     pub fn admit(&mut self, now: Time, stream: StreamId, peer: Option<PeerId>, close: impl FnMut(StreamId)) -> bool {
         self.expire(now, close);
-        let at_once = |ours: &Session<S, W, I>| !ours.is_heard() && now.since(ours.begun) < AT_ONCE;
-        let crossing = self.ours().is_some_and(|ours| at_once(ours) && ours.peer == peer);
-        let room = !(crossing && peer < Some(self.me)) && self.open.iter().filter(|session| !session.ours).count() < MAX_ANSWERED;
-        if room {
+        let is_simultaneous = |outbound: &Session<S, W, I>| {
+            !outbound.has_peer_responded() && now.since(outbound.started) < SIMULTANEOUS_OPEN_WINDOW
+        };
+        let crossing = self.outbound().is_some_and(|outbound| is_simultaneous(outbound) && outbound.peer == peer);
+        let is_admitted =
+            !(crossing && peer < Some(self.me)) && self.open.iter().filter(|session| !session.outbound).count() < MAX_INBOUND;
+        if is_admitted {
             self.open.push(Session::new(now, stream, peer, Stage::Open));
         }
-        room
+        is_admitted
     }
 
-    fn ours(&self) -> Option<&Session<S, W, I>> {
-        self.open.first().filter(|session| session.ours)
+    fn outbound(&self) -> Option<&Session<S, W, I>> {
+        self.open.first().filter(|session| session.outbound)
     }
 
     fn expire(&mut self, now: Time, mut close: impl FnMut(StreamId)) {
         self.open.retain(|session| {
-            let most = if session.ours && !session.is_heard() { self.limits.unanswered } else { self.limits.longest };
-            let lasts = now.since(session.begun) < most;
-            if !lasts && session.stage != Stage::Shut {
+            let timeout =
+                if session.outbound && !session.has_peer_responded() { self.limits.unanswered } else { self.limits.longest };
+            let is_active = now.since(session.started) < timeout;
+            if !is_active && session.stage != Stage::Closed {
                 close(session.stream);
             }
-            lasts
+            is_active
         });
     }
 
-    /// The session on this stream.
+    /// Returns the session on `stream`.
     pub fn get(&mut self, stream: StreamId) -> Option<&mut Session<S, W, I>> {
         self.open.iter_mut().find(|session| session.stream == stream)
     }
 
-    /// All of them, ours first.
+    /// Iterates over the active sessions, starting with the outbound one.
     pub fn iter(&self) -> impl Iterator<Item = &Session<S, W, I>> {
         self.open.iter()
     }
 
-    /// Whether none is under way.
+    /// Returns whether no session is active.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    /// Whoever we called is busy: nothing more is said. False if this is none of ours.
+    /// Aborts the outbound session because the peer is busy, discarding its queue. Returns `false` if `stream`
+    /// is not that session.
     pub fn stop(&mut self, stream: StreamId) -> bool {
-        let Some(session) = self.get(stream).filter(|session| session.ours) else { return false };
+        let Some(session) = self.get(stream).filter(|session| session.outbound) else { return false };
         session.queue.clear();
         session.end();
         true
     }
 
-    /// Closes my side of those in which all is said, once each.
+    /// Calls `close` once for each session that has ended and has sent its entire queue.
     pub fn finish(&mut self, mut close: impl FnMut(StreamId)) {
         for session in self.open.iter_mut().filter(|session| session.is_done()) {
-            session.stage = Stage::Shut;
+            session.stage = Stage::Closed;
             close(session.stream);
         }
     }
 
-    /// It is over. After one of ours the next must wait, longer each time that nothing moved; and up to half as long again,
-    /// so that nodes that were cut off together do not call together.
+    /// Removes and returns the session whose stream has closed.
+    ///
+    /// After an outbound session, this schedules the next one, backing off if nothing was transferred. It adds up to 50% jitter,
+    /// so that nodes that were partitioned together do not all reconnect at once.
     pub fn closed(&mut self, now: Time, stream: StreamId, rng: &mut Rng) -> Option<Session<S, W, I>> {
         let at = self.open.iter().position(|session| session.stream == stream)?;
         let session = self.open.remove(at);
-        if session.ours {
-            self.wait = if session.moved { self.limits.every } else { (2 * self.wait).min(self.limits.every_max) };
-            self.next = now + rng.between(self.wait, self.wait + self.wait / 2);
+        if session.outbound {
+            self.interval = if session.moved { self.limits.every } else { (2 * self.interval).min(self.limits.every_max) };
+            self.next = now + rng.between(self.interval, self.interval + self.interval / 2);
         }
         Some(session)
     }
 }
 
-/// How far a session is, on my side.
+/// The local side's progress in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
-    /// The other side has not answered the dial.
-    Dialled,
-    /// Both sides speak.
+    /// The session is outbound, and its first message is not queued yet.
+    Connecting,
+    /// Both sides are exchanging messages.
     Open,
-    /// Nothing will be added to the queue.
-    SaidAll,
-    /// My side is closed.
-    Shut,
+    /// Nothing more will be queued.
+    Ended,
+    /// The local side of the stream is closed.
+    Closed,
 }
 
 #[derive(Debug)]
 enum Outgoing<W, I> {
-    Word(W),
+    Control(W),
     Item(I),
 }
 
-/// One session, in which two nodes find out what differs between them and give each other what is lacking.
+/// One anti-entropy session, in which two nodes find their differences and exchange the missing items.
 #[derive(Debug)]
 pub struct Session<S, W, I> {
-    /// Who is on the other side, as far as it said so.
+    /// The peer's id, if it has identified itself.
     pub peer: Option<PeerId>,
-    /// Whether something moved, in either direction.
+    /// Whether any item was transferred, in either direction.
     pub moved: bool,
-    /// What the protocol knows of this session.
+    /// The protocol's state for this session.
     pub state: S,
-    ours: bool,
+    outbound: bool,
     stream: StreamId,
-    begun: Time,
-    heard: u8,
+    started: Time,
+    peer_turns: u8,
     queue: VecDeque<Outgoing<W, I>>,
     stage: Stage,
 }
 
 impl<S: Default, W, I> Session<S, W, I> {
-    fn new(begun: Time, stream: StreamId, peer: Option<PeerId>, stage: Stage) -> Self {
-        let (ours, queue) = (stage == Stage::Dialled, VecDeque::new());
-        Session { peer, moved: false, state: S::default(), ours, stream, begun, heard: 0, queue, stage }
+    fn new(started: Time, stream: StreamId, peer: Option<PeerId>, stage: Stage) -> Self {
+        let (outbound, queue) = (stage == Stage::Connecting, VecDeque::new());
+        Session { peer, moved: false, state: S::default(), outbound, stream, started, peer_turns: 0, queue, stage }
     }
 
-    /// Whether this node began it.
-    pub fn is_ours(&self) -> bool {
-        self.ours
+    /// Returns whether the local node opened the session.
+    pub fn is_outbound(&self) -> bool {
+        self.outbound
     }
 
-    /// Whether this node has yet to say its first word.
-    pub fn is_dialled(&self) -> bool {
-        self.stage == Stage::Dialled
+    /// Returns whether the session is outbound and its first message is not queued yet.
+    pub fn is_connecting(&self) -> bool {
+        self.stage == Stage::Connecting
     }
 
-    /// Whether the other side has had a turn.
-    pub fn is_heard(&self) -> bool {
-        self.heard > 0
+    /// Returns whether the peer has taken at least one turn.
+    pub fn has_peer_responded(&self) -> bool {
+        self.peer_turns > 0
     }
 
-    /// Whether nothing waits to be said.
-    pub fn is_silent(&self) -> bool {
+    /// Returns whether the send queue is empty.
+    pub fn is_queue_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// Whether all is said, and my side is to be closed.
+    /// Returns whether the session has ended and sent its entire queue, so that the local side should be closed.
     pub fn is_done(&self) -> bool {
-        self.stage == Stage::SaidAll && self.is_silent()
+        self.stage == Stage::Ended && self.is_queue_empty()
     }
 
-    /// The other side has a turn. False if it is not due, before my first word or after my last, or if there were too many.
-    pub fn hears(&mut self) -> bool {
-        let due = self.stage == Stage::Open && self.heard < MAX_TURNS;
-        self.heard += u8::from(due);
+    /// Counts a turn of the peer. Returns `false` if it comes before the first local message, after the end,
+    /// or exceeds the limit.
+    pub fn accept_turn(&mut self) -> bool {
+        let due = self.stage == Stage::Open && self.peer_turns < MAX_TURNS;
+        self.peer_turns += u8::from(due);
         due
     }
 
-    /// Says this, after what waits already.
-    pub fn say(&mut self, word: W) {
-        self.queue.push_back(Outgoing::Word(word));
+    /// Appends a control message to the send queue.
+    pub fn queue_message(&mut self, control: W) {
+        self.queue.push_back(Outgoing::Control(control));
         self.stage = self.stage.max(Stage::Open);
     }
 
-    /// Gives these, after what waits already. Each is looked up when its turn comes.
-    pub fn give(&mut self, items: impl IntoIterator<Item = I>) {
+    /// Appends items to the send queue. Each is looked up only when it is sent.
+    pub fn queue_items(&mut self, items: impl IntoIterator<Item = I>) {
         self.queue.extend(items.into_iter().map(Outgoing::Item));
     }
 
-    /// What waits is the last.
+    /// Marks the session as ended: nothing will be queued after the current contents of the send queue.
     pub fn end(&mut self) {
-        self.stage = self.stage.max(Stage::SaidAll);
+        self.stage = self.stage.max(Stage::Ended);
     }
 
-    /// Says what waits, as far as there is room, and returns the items given. One that `item` does not find is passed over.
-    pub fn fill<M>(&mut self, room: &mut Room<'_, M>, word: impl Fn(&W) -> M, item: impl Fn(&I) -> Option<M>) -> Vec<I> {
-        let mut given = Vec::new();
+    /// Sends from the queue until `room` is full, and returns the items sent. Items for which `item` returns `None` are skipped.
+    pub fn fill<M>(&mut self, room: &mut Room<'_, M>, control: impl Fn(&W) -> M, item: impl Fn(&I) -> Option<M>) -> Vec<I> {
+        let mut sent = Vec::new();
         while let Some(next) = self.queue.front() {
             let message = match next {
-                Outgoing::Word(next) => Some(word(next)),
+                Outgoing::Control(next) => Some(control(next)),
                 Outgoing::Item(next) => item(next),
             };
             let found = message.is_some();
@@ -242,11 +254,11 @@ impl<S: Default, W, I> Session<S, W, I> {
                 break;
             }
             if let Some(Outgoing::Item(item)) = self.queue.pop_front().filter(|_| found) {
-                given.push(item);
+                sent.push(item);
             }
         }
-        self.moved |= !given.is_empty();
-        given
+        self.moved |= !sent.is_empty();
+        sent
     }
 }
 
@@ -263,9 +275,9 @@ mod tests {
         longest: Duration::from_secs(60),
     };
 
-    type Subject = Sessions<(), u32, u32>;
+    type TestSessions = Sessions<(), u32, u32>;
 
-    fn sessions() -> Subject {
+    fn sessions() -> TestSessions {
         Sessions::new(PeerId(5), LIMITS)
     }
 
@@ -273,15 +285,15 @@ mod tests {
         Time::ZERO + S * seconds as u32
     }
 
-    /// Somebody calls; whether it is answered, and what was given up for it.
-    fn call(sessions: &mut Subject, now: Time, stream: u64, peer: u64) -> (bool, Vec<u64>) {
+    /// Opens an inbound session. Returns whether it was admitted, and the streams that timed out.
+    fn admit(sessions: &mut TestSessions, now: Time, stream: u64, peer: u64) -> (bool, Vec<u64>) {
         let mut closed = Vec::new();
         (sessions.admit(now, StreamId(stream), Some(PeerId(peer)), |stream| closed.push(stream.0)), closed)
     }
 
-    struct Few(Vec<u32>, usize);
+    struct Buffer(Vec<u32>, usize);
 
-    impl Offer<u32> for Few {
+    impl Offer<u32> for Buffer {
         fn offer(&mut self, message: u32) -> Result<(), u32> {
             self.1 = self.1.checked_sub(1).ok_or(message)?;
             self.0.push(message);
@@ -292,76 +304,76 @@ mod tests {
         }
     }
 
-    /// Says what waits into room for so many; what was said, and the items among it.
-    fn fill(session: &mut Session<(), u32, u32>, most: usize) -> (Vec<u32>, Vec<u32>) {
-        let mut room = Few(Vec::new(), most);
-        let given = session.fill(&mut Room::new(&mut room), |word| *word, |item| (*item != 13).then_some(*item));
-        (room.0, given)
+    /// Sends up to `capacity` messages from the queue. Returns all messages sent, and the items among them.
+    fn fill(session: &mut Session<(), u32, u32>, capacity: usize) -> (Vec<u32>, Vec<u32>) {
+        let mut room = Buffer(Vec::new(), capacity);
+        let sent = session.fill(&mut Room::new(&mut room), |control| *control, |item| (*item != 13).then_some(*item));
+        (room.0, sent)
     }
 
     #[test]
-    fn the_next_waits_longer_each_time_that_nothing_moved() {
+    fn interval_backs_off_while_nothing_is_transferred() {
         let (mut sessions, mut rng, mut now) = (sessions(), Rng::seeded(1), at(1));
-        for (moved, wait) in [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)] {
+        for (moved, interval) in [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)] {
             assert!(sessions.may_begin(now, false, |_| ()));
             sessions.begin(now, StreamId(1), PeerId(2)).moved = moved;
             assert!(!sessions.may_begin(now, true, |_| ()), "one at a time");
-            assert!(sessions.closed(now, StreamId(1), &mut rng).is_some_and(|session| session.is_ours()));
-            assert!(!sessions.may_begin(now + S * wait - S / 1000, false, |_| ()), "{wait} s");
-            assert!(sessions.may_begin(now, true, |_| ()), "what is urgent does not wait");
-            now = now + S * wait * 3 / 2;
+            assert!(sessions.closed(now, StreamId(1), &mut rng).is_some_and(|session| session.is_outbound()));
+            assert!(!sessions.may_begin(now + S * interval - S / 1000, false, |_| ()), "{interval} s");
+            assert!(sessions.may_begin(now, true, |_| ()), "an urgent session ignores the interval");
+            now = now + S * interval * 3 / 2;
         }
     }
 
     #[test]
-    fn of_two_that_call_each_other_the_greater_id_is_answered() {
-        for (peer, answered) in [(4, false), (6, true)] {
+    fn simultaneous_open_admits_the_greater_id() {
+        for (peer, admitted) in [(4, false), (6, true)] {
             let mut sessions = sessions();
             sessions.begin(at(1), StreamId(1), PeerId(peer));
-            assert_eq!(call(&mut sessions, at(1), 2, peer), (answered, vec![]));
-            assert_eq!(call(&mut sessions, at(1), 3, 3), (true, vec![]), "this one was not called");
-            assert_eq!(call(&mut sessions, at(2), 4, peer), (true, vec![]), "ours may have met a cut");
-            assert_eq!(call(&mut sessions, at(3), 5, peer), (true, vec![1]), "and did");
+            assert_eq!(admit(&mut sessions, at(1), 2, peer), (admitted, vec![]));
+            assert_eq!(admit(&mut sessions, at(1), 3, 3), (true, vec![]), "there is no outbound session to this peer");
+            assert_eq!(admit(&mut sessions, at(2), 4, peer), (true, vec![]), "the outbound session is no longer simultaneous");
+            assert_eq!(admit(&mut sessions, at(3), 5, peer), (true, vec![1]), "the outbound session has timed out");
         }
     }
 
     #[test]
-    fn others_are_few_and_hold_nobody_up_for_ever() {
+    fn inbound_sessions_are_limited_and_time_out() {
         let mut sessions = sessions();
-        let answered = |sessions: &mut Subject, now| (10..20).filter(|i| call(sessions, now, *i, *i).0).count();
-        assert_eq!(answered(&mut sessions, at(1)), 4);
-        assert_eq!(call(&mut sessions, at(60), 30, 2), (false, vec![]));
-        assert_eq!(call(&mut sessions, at(61), 30, 2), (true, vec![10, 11, 12, 13]));
+        let admitted = |sessions: &mut TestSessions, now| (10..20).filter(|i| admit(sessions, now, *i, *i).0).count();
+        assert_eq!(admitted(&mut sessions, at(1)), 4);
+        assert_eq!(admit(&mut sessions, at(60), 30, 2), (false, vec![]));
+        assert_eq!(admit(&mut sessions, at(61), 30, 2), (true, vec![10, 11, 12, 13]));
         assert!(sessions.closed(at(61), StreamId(30), &mut Rng::seeded(1)).is_some() && sessions.is_empty());
-        assert!(sessions.may_begin(at(61), false, |_| ()), "theirs cost no wait");
+        assert!(sessions.may_begin(at(61), false, |_| ()), "inbound sessions do not delay outbound ones");
     }
 
     #[test]
-    fn what_waits_is_said_in_order_and_what_is_gone_is_passed_over() {
+    fn queue_is_sent_in_order_and_missing_items_are_skipped() {
         let mut sessions = sessions();
         let session = sessions.begin(at(1), StreamId(1), PeerId(2));
-        assert!(session.is_dialled() && !session.hears());
-        session.say(1);
-        session.give([13]);
+        assert!(session.is_connecting() && !session.accept_turn());
+        session.queue_message(1);
+        session.queue_items([13]);
         assert_eq!((fill(session, 9), session.moved), ((vec![1], vec![]), false));
-        session.give([7, 13, 8]);
-        session.say(2);
+        session.queue_items([7, 13, 8]);
+        session.queue_message(2);
         session.end();
         assert_eq!((fill(session, 1), session.moved), ((vec![7], vec![7]), true));
         assert!(!session.is_done());
         assert_eq!(fill(session, 9), (vec![8, 2], vec![8]));
         let mut closed = Vec::new();
         (0..2).for_each(|_| sessions.finish(|stream| closed.push(stream)));
-        assert_eq!(closed, [StreamId(1)], "once");
+        assert_eq!(closed, [StreamId(1)], "the stream is closed only once");
     }
 
     #[test]
-    fn nobody_is_heard_without_end() {
+    fn peer_turns_are_limited() {
         let mut sessions = sessions();
         let session = sessions.begin(at(1), StreamId(1), PeerId(2));
-        session.say(1);
-        assert_eq!((0..100).filter(|_| session.hears()).count(), 16);
+        session.queue_message(1);
+        assert_eq!((0..100).filter(|_| session.accept_turn()).count(), 16);
         assert!(sessions.stop(StreamId(1)) && !sessions.stop(StreamId(2)));
-        assert!(sessions.iter().all(Session::is_done), "unsaid");
+        assert!(sessions.iter().all(Session::is_done), "`stop` discards the queue");
     }
 }

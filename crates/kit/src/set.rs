@@ -1,27 +1,27 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-/// Data that spreads item by item: what rumor mongering, anti-entropy and multicast carry, owned by whoever the data is for.
+/// A collection of items that rumor mongering, anti-entropy or multicast disseminates. The owner of the data implements it.
 pub trait Set {
-    /// Names an item.
+    /// The identifier of an item.
     type Id: Copy + Ord + Debug;
-    /// One piece of data. A handle where copying it is dear.
+    /// An item, or a handle to one if items are expensive to clone.
     type Item: Clone + Debug;
 
-    /// The name of an item.
+    /// Returns the id of an item.
     fn id(item: &Self::Item) -> Self::Id;
 
-    /// Whether it is here, or was and is obsolete.
+    /// Returns whether the item is present, or was present and is now obsolete.
     fn has(&self, id: Self::Id) -> bool;
 
-    /// The item, if it is here.
+    /// Returns the item if it is present.
     fn get(&self, id: Self::Id) -> Option<Self::Item>;
 
-    /// Takes an item; whether it was news.
+    /// Inserts an item, and returns whether it was new.
     fn insert(&mut self, item: Self::Item) -> bool;
 }
 
-/// Items that are their own names.
+/// A set in which each item is its own id.
 impl<T: Copy + Ord + Debug> Set for BTreeSet<T> {
     type Id = T;
     type Item = T;

@@ -29,7 +29,7 @@ pub trait Part {
     fn said(event: <Self::Of as Protocol>::Event) -> Self::Said;
 }
 
-/// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks; [`compose!`](crate::compose) does.
+/// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks; [`compose!`](crate::compose!) does.
 ///
 /// The arguments are the marker, the composition, the part's protocol, the variant name and the part's index. The composition's
 /// enums `Message`, `Timer` and `Said` (the parts' events) must be in scope, each with a variant of that name.

@@ -2,7 +2,7 @@
 
 use crate::agreement::Agreement;
 use crate::control::Control;
-use crate::{BALANCED_OWNERS, Ring, RingStatus};
+use crate::{BALANCED_OWNERS, Ring};
 use bruit_proto::{Context, PeerId};
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl Agreement {
 impl Control {
     /// Former name of [`next_status`](Self::next_status).
     #[deprecated(since = "0.2.0", note = "renamed to `next_status`")]
-    pub fn next_standing(&self) -> Option<RingStatus> {
+    pub fn next_standing(&self) -> Option<crate::RingStatus> {
         self.next_status()
     }
 }

@@ -1,127 +1,128 @@
+use crate::encryption::is_encrypted;
 use crate::envelope::Envelope;
-use crate::frames::{Buffer, Frame, Hello, MAGIC, Piece};
-use crate::mismatch::{OPEN, SEALED};
-use crate::noise::{Noise, OPENING, key_bits};
-use crate::sealing::is_sealed;
+use crate::frames::{Buffer, Frame, Hello, MAGIC, StreamItem};
+use crate::mismatch::{NO_LOCAL_KEY, PLAINTEXT_REFUSED};
+use crate::noise::{INITIATION_SIZE, Noise, key_bits};
 use bruit_proto::{Malformed, PeerId, Time};
 use std::net::SocketAddr;
 
-/// One stream, between messages and bytes that are cut anywhere: in the open or sealed, as the dialler decided.
+/// The codec of one stream. It converts between messages and a byte stream that may be split at any point. The connecting side
+/// chooses between plaintext and encryption.
 ///
-/// It holds what came and no more: a length is checked before it is waited for, and never allocated by. At most
-/// [`MAX_FRAME`](crate::MAX_FRAME) and one record stay behind when everything that [`next`](Channel::next) gives was taken;
-/// and until the other side has proved that it has the key, one record alone.
+/// The channel buffers only bytes that have arrived. It validates a length before waiting for the data, and never allocates based
+/// on it. Once [`next`](Channel::next) has been drained, at most [`MAX_FRAME`](crate::MAX_FRAME) bytes and one Noise record
+/// remain buffered. Until the peer has proved that it has the key, the limit is one record.
 #[derive(Debug)]
 pub struct Channel {
     kind: Kind,
-    /// What came.
-    came: Buffer,
-    /// What of it was sealed, opened.
-    text: Buffer,
+    /// The received bytes.
+    received: Buffer,
+    /// The decrypted contents of received records.
+    decrypted: Buffer,
 }
 
 #[derive(Debug)]
 enum Kind {
-    /// We dial, and have said nothing yet.
-    Dialled(Option<SocketAddr>),
-    /// Somebody else dialled; its first byte decides.
-    Accepted,
-    Open {
-        said: bool,
-        heard: bool,
+    /// An outbound stream on which nothing has been sent yet.
+    Outbound(Option<SocketAddr>),
+    /// An inbound stream. Its first byte determines whether it is encrypted.
+    Inbound,
+    Plaintext {
+        hello_sent: bool,
+        hello_received: bool,
     },
-    Sealed(Box<Noise>),
+    Encrypted(Box<Noise>),
 }
 
 impl Channel {
-    /// For a stream that somebody opens to us.
-    pub fn accepted() -> Channel {
-        Channel { kind: Kind::Accepted, came: Buffer::default(), text: Buffer::default() }
+    /// Creates the channel for an inbound stream.
+    pub fn inbound() -> Channel {
+        Channel { kind: Kind::Inbound, received: Buffer::default(), decrypted: Buffer::default() }
     }
 
-    /// For a stream that we open, to this address if there is one.
-    pub fn dialled(at: Option<SocketAddr>) -> Channel {
-        Channel { kind: Kind::Dialled(at), ..Channel::accepted() }
+    /// Creates the channel for an outbound stream to the address `at`, if it is known.
+    pub fn outbound(at: Option<SocketAddr>) -> Channel {
+        Channel { kind: Kind::Outbound(at), ..Channel::inbound() }
     }
 
-    /// Adds what came.
+    /// Buffers received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
-        self.came.push(bytes);
+        self.received.push(bytes);
     }
 
-    /// The next whole piece, if it is there.
+    /// Returns the next hello or frame, or `None` if it has not fully arrived.
     ///
     /// # Errors
-    /// [`Malformed`]: what follows cannot be understood any more; drop the stream.
-    pub fn next(&mut self, envelope: &Envelope) -> Result<Option<Piece<'_>>, Malformed> {
-        if matches!(self.kind, Kind::Accepted) {
-            return Ok(self.accept(envelope)?.map(Piece::Hello));
+    /// [`Malformed`] if the input is invalid. The stream cannot recover and must be dropped.
+    pub fn next(&mut self, envelope: &Envelope) -> Result<Option<StreamItem<'_>>, Malformed> {
+        if matches!(self.kind, Kind::Inbound) {
+            return Ok(self.accept(envelope)?.map(StreamItem::Hello));
         }
         match &mut self.kind {
-            Kind::Dialled(_) if self.came.held() > 0 => Err(Malformed("answer on a stream that asked nothing")),
-            Kind::Dialled(_) | Kind::Accepted => Ok(None),
-            Kind::Open { heard: true, .. } => open_frame(envelope, &mut self.came),
-            Kind::Open { heard, .. } => {
-                let hello = open_hello(envelope, &mut self.came)?;
-                *heard = hello.is_some();
-                Ok(hello.map(Piece::Hello))
+            Kind::Outbound(_) if self.received.buffered() > 0 => Err(Malformed("answer on a stream that asked nothing")),
+            Kind::Outbound(_) | Kind::Inbound => Ok(None),
+            Kind::Plaintext { hello_received: true, .. } => read_plaintext_frame(envelope, &mut self.received),
+            Kind::Plaintext { hello_received, .. } => {
+                let hello = read_plaintext_hello(envelope, &mut self.received)?;
+                *hello_received = hello.is_some();
+                Ok(hello.map(StreamItem::Hello))
             }
-            Kind::Sealed(noise) if !noise.is_ready() => {
-                let own = envelope.own().ok_or(SEALED)?;
-                Ok(noise.answered(own, &mut self.came)?.map(Piece::Hello))
+            Kind::Encrypted(noise) if !noise.is_ready() => {
+                let local = envelope.local_session().ok_or(NO_LOCAL_KEY)?;
+                Ok(noise.read_response(local, &mut self.received)?.map(StreamItem::Hello))
             }
-            Kind::Sealed(noise) => sealed_frame(noise, &mut self.came, &mut self.text),
+            Kind::Encrypted(noise) => read_encrypted_frame(noise, &mut self.received, &mut self.decrypted),
         }
     }
 
-    /// The first byte says how the dialler speaks; then comes its hello.
+    /// Detects from the first byte whether an inbound stream is encrypted, and reads its hello.
     fn accept(&mut self, envelope: &Envelope) -> Result<Option<Hello>, Malformed> {
-        let Some(first) = self.came.rest().first() else { return Ok(None) };
-        if !is_sealed(&[*first]) {
-            if !envelope.takes_open() {
-                return if is_open(&self.came)? { Err(OPEN) } else { Ok(None) };
+        let Some(first) = self.received.rest().first() else { return Ok(None) };
+        if !is_encrypted(&[*first]) {
+            if !envelope.accepts_plaintext() {
+                return if has_plaintext_magic(&self.received)? { Err(PLAINTEXT_REFUSED) } else { Ok(None) };
             }
-            let hello = open_hello(envelope, &mut self.came)?;
+            let hello = read_plaintext_hello(envelope, &mut self.received)?;
             if hello.is_some() {
-                self.kind = Kind::Open { said: false, heard: true };
+                self.kind = Kind::Plaintext { hello_sent: false, hello_received: true };
             }
             return Ok(hello);
         }
         key_bits(*first)?;
-        if self.came.held() < OPENING {
+        if self.received.buffered() < INITIATION_SIZE {
             return Ok(None);
         }
-        let own = envelope.own().ok_or(SEALED)?;
-        let (noise, hello) = Noise::answer(own, self.came.take(OPENING))?;
-        self.kind = Kind::Sealed(Box::new(noise));
+        let local = envelope.local_session().ok_or(NO_LOCAL_KEY)?;
+        let (noise, hello) = Noise::respond(local, self.received.take(INITIATION_SIZE))?;
+        self.kind = Kind::Encrypted(Box::new(noise));
         Ok(Some(hello))
     }
 
-    /// Appends what is to be written now: what of the handshake is due, and a frame around `body`, messages back to back, once
-    /// that may be said; then it is empty.
+    /// Appends any pending handshake bytes to `out`, followed by a frame that contains `body`, a sequence of encoded messages.
+    /// `body` is cleared once it is written, and is left unchanged while the handshake is incomplete.
     ///
     /// # Panics
-    /// If `body` is longer than [`MAX_FRAME`](crate::MAX_FRAME): nobody would take it.
+    /// If `body` is longer than [`MAX_FRAME`](crate::MAX_FRAME), which no peer would accept.
     pub fn write(&mut self, now: Time, envelope: &Envelope, to: PeerId, body: &mut Vec<u8>, out: &mut Vec<u8>) {
-        if let Kind::Dialled(at) = self.kind
+        if let Kind::Outbound(at) = self.kind
             && !body.is_empty()
         {
-            self.kind = match envelope.own().filter(|_| envelope.seals(now, to, at)) {
-                Some(own) => Kind::Sealed(Box::new(Noise::dial(own, to))),
-                None => Kind::Open { said: false, heard: false },
+            self.kind = match envelope.local_session().filter(|_| envelope.encrypts_to(now, to, at)) {
+                Some(local) => Kind::Encrypted(Box::new(Noise::initiate(local, to))),
+                None => Kind::Plaintext { hello_sent: false, hello_received: false },
             };
         }
         match &mut self.kind {
-            Kind::Dialled(_) | Kind::Accepted => return,
-            Kind::Open { .. } if body.is_empty() => return,
-            Kind::Open { said, .. } => {
-                if !std::mem::replace(said, true) {
+            Kind::Outbound(_) | Kind::Inbound => return,
+            Kind::Plaintext { .. } if body.is_empty() => return,
+            Kind::Plaintext { hello_sent, .. } => {
+                if !std::mem::replace(hello_sent, true) {
                     envelope.hello(to, out);
                 }
                 envelope.frame(body, out);
             }
-            Kind::Sealed(noise) => {
-                noise.say(out);
+            Kind::Encrypted(noise) => {
+                noise.write_handshake(out);
                 if body.is_empty() || !noise.is_ready() {
                     return;
                 }
@@ -131,78 +132,82 @@ impl Channel {
         *body = Vec::new();
     }
 
-    /// Appends who we are, if that was not said: for whom nothing else will be told.
-    pub fn greet(&mut self, envelope: &Envelope, to: PeerId, out: &mut Vec<u8>) {
+    /// Appends the local hello if it has not been sent, for streams on which no frame will follow.
+    pub fn write_hello(&mut self, envelope: &Envelope, to: PeerId, out: &mut Vec<u8>) {
         match &mut self.kind {
-            Kind::Open { said: said @ false, .. } => {
-                *said = true;
+            Kind::Plaintext { hello_sent: hello_sent @ false, .. } => {
+                *hello_sent = true;
                 envelope.hello(to, out);
             }
-            Kind::Sealed(noise) => noise.say(out),
+            Kind::Encrypted(noise) => noise.write_handshake(out),
             _ => {}
         }
     }
 
-    /// Whether it travels in the open.
-    pub fn is_open(&self) -> bool {
-        matches!(self.kind, Kind::Open { .. })
+    /// Returns whether the stream is known to be plaintext.
+    pub fn is_plaintext(&self) -> bool {
+        matches!(self.kind, Kind::Plaintext { .. })
     }
 
-    /// Whether we have spoken.
-    pub fn has_spoken(&self) -> bool {
-        !matches!(self.kind, Kind::Dialled(_) | Kind::Accepted | Kind::Open { said: false, .. })
+    /// Returns whether the local side has produced its hello or handshake message.
+    pub fn has_sent_hello(&self) -> bool {
+        !matches!(self.kind, Kind::Outbound(_) | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. })
     }
 
-    /// Appends what says that nothing follows; then comes the half-close.
+    /// Appends the end-of-stream record of an encrypted stream. Call it before half-closing.
     pub fn end(&mut self, out: &mut Vec<u8>) {
-        if let Kind::Sealed(noise) = &mut self.kind {
+        if let Kind::Encrypted(noise) = &mut self.kind {
             noise.end(out);
         }
     }
 
-    /// Whether the other side must not half-close here: a piece has begun and not ended, or a sealed stream has not said
-    /// that it ends.
-    pub fn is_amid(&self) -> bool {
-        self.held() > 0 || matches!(&self.kind, Kind::Sealed(noise) if !noise.has_ended())
+    /// Returns whether a half-close by the peer would truncate the stream: a hello or frame is incomplete, or an encrypted stream
+    /// has not delivered its end-of-stream record.
+    pub fn is_incomplete(&self) -> bool {
+        self.buffered() > 0 || matches!(&self.kind, Kind::Encrypted(noise) if !noise.has_ended())
     }
 
-    /// Bytes held.
-    pub fn held(&self) -> usize {
-        self.came.held() + self.text.held()
+    /// Returns the number of buffered bytes.
+    pub fn buffered(&self) -> usize {
+        self.received.buffered() + self.decrypted.buffered()
     }
 }
 
-/// Whether it begins as a stream in the open does; what is wrong from its first byte on is not worth waiting for the rest.
-fn is_open(came: &Buffer) -> Result<bool, Malformed> {
-    if !came.rest().iter().zip(MAGIC).all(|(a, b)| *a == b) {
+/// Returns whether the plaintext magic has fully arrived. Fails at the first wrong byte, without waiting for the rest.
+fn has_plaintext_magic(received: &Buffer) -> Result<bool, Malformed> {
+    if !received.rest().iter().zip(MAGIC).all(|(a, b)| *a == b) {
         return Err(Malformed("stream of an unknown kind or version"));
     }
-    Ok(came.held() >= MAGIC.len())
+    Ok(received.buffered() >= MAGIC.len())
 }
 
-fn open_hello(envelope: &Envelope, came: &mut Buffer) -> Result<Option<Hello>, Malformed> {
-    is_open(came)?;
-    if came.held() < Hello::SIZE {
+fn read_plaintext_hello(envelope: &Envelope, received: &mut Buffer) -> Result<Option<Hello>, Malformed> {
+    has_plaintext_magic(received)?;
+    if received.buffered() < Hello::SIZE {
         return Ok(None);
     }
-    envelope.unseal_hello(came.take(Hello::SIZE)).map(Some)
+    envelope.read_hello(received.take(Hello::SIZE)).map(Some)
 }
 
-fn open_frame<'a>(envelope: &Envelope, came: &'a mut Buffer) -> Result<Option<Piece<'a>>, Malformed> {
-    let Some(frame) = Frame::read(came.rest(), true)?.filter(|f| f.size() <= came.held()) else { return Ok(None) };
-    let body = &came.take(frame.size())[frame.header..];
-    if frame.sum != Some(envelope.frame_sum(body)) {
+fn read_plaintext_frame<'a>(envelope: &Envelope, received: &'a mut Buffer) -> Result<Option<StreamItem<'a>>, Malformed> {
+    let Some(frame) = Frame::read(received.rest(), true)?.filter(|f| f.size() <= received.buffered()) else { return Ok(None) };
+    let body = &received.take(frame.size())[frame.header..];
+    if frame.checksum != Some(envelope.frame_checksum(body)) {
         return Err(Malformed("frame damaged"));
     }
-    Ok(Some(Piece::Body(body)))
+    Ok(Some(StreamItem::Body(body)))
 }
 
-fn sealed_frame<'a>(noise: &mut Noise, came: &mut Buffer, text: &'a mut Buffer) -> Result<Option<Piece<'a>>, Malformed> {
+fn read_encrypted_frame<'a>(
+    noise: &mut Noise,
+    received: &mut Buffer,
+    decrypted: &'a mut Buffer,
+) -> Result<Option<StreamItem<'a>>, Malformed> {
     loop {
-        if let Some(frame) = Frame::read(text.rest(), false)?.filter(|f| f.size() <= text.held()) {
-            return Ok(Some(Piece::Body(&text.take(frame.size())[frame.header..])));
+        if let Some(frame) = Frame::read(decrypted.rest(), false)?.filter(|f| f.size() <= decrypted.buffered()) {
+            return Ok(Some(StreamItem::Body(&decrypted.take(frame.size())[frame.header..])));
         }
-        if !noise.open(came, text)? {
+        if !noise.open(received, decrypted)? {
             return Ok(None);
         }
     }

@@ -1,85 +1,85 @@
+use crate::encryption::is_encrypted;
 use crate::envelope::{Envelope, parts};
-use crate::header::{Header, KEY, NAME, NAMED};
+use crate::header::{HAS_SENDER, Header, KEY, SENDER_SIZE};
 use crate::keys::KeyRing;
 use crate::local_session::{associated, open};
-use crate::sealing::is_sealed;
 use bruit_proto::{Malformed, PeerId, Reader};
 
-/// What anybody can read of a captured datagram, without being its receiver.
+/// The parts of a captured datagram that can be read without a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Captured<'a> {
-    /// In the open. Whether it verifies, only who knows label and receiver can tell.
+    /// A plaintext datagram. Verifying its checksum requires the cluster label and the receiver's id.
     Open {
-        /// It is said to a group.
+        /// Whether it was sent by IP multicast.
         group: bool,
-        /// Who says it sent this.
+        /// The claimed sender.
         sender: PeerId,
-        /// Its messages, back to back.
+        /// The concatenated messages.
         body: &'a [u8],
     },
-    /// Sealed: this is all that stands in the open.
+    /// The plaintext header of an encrypted datagram.
     Sealed {
-        /// It asks who is there, and holds nothing else.
+        /// Whether it is a hello, which requests the receiver's session and carries no messages.
         hello: bool,
-        /// It is said to a group.
+        /// Whether it was sent by IP multicast.
         group: bool,
-        /// Its sender's name is inside.
+        /// Whether the ciphertext includes the sender's id.
         named: bool,
         /// The low five bits of the key's id.
         key: u8,
-        /// Its sender's process.
+        /// The sender's session, which identifies its process.
         session: u64,
-        /// Its number in the session.
+        /// The packet's sequence number within the session.
         counter: u64,
     },
 }
 
 impl<'a> Captured<'a> {
-    /// Reads a datagram as far as anybody can.
+    /// Parses a datagram without decrypting or verifying it.
     ///
     /// # Errors
-    /// [`Malformed`]: it is none of bruit's, or is cut off.
+    /// [`Malformed`] if it is not a bruit datagram, or is truncated.
     pub fn read(packet: &'a [u8]) -> Result<Captured<'a>, Malformed> {
-        if is_sealed(packet) {
+        if is_encrypted(packet) {
             let header = Header::read(packet)?;
             let (hello, group, Header { flags, session, counter }) = (header.is_hello(), header.is_group(), header);
-            return Ok(Captured::Sealed { hello, group, named: flags & NAMED != 0, key: flags & KEY, session, counter });
+            return Ok(Captured::Sealed { hello, group, named: flags & HAS_SENDER != 0, key: flags & KEY, session, counter });
         }
         let (group, sender, body) = parts(packet)?;
         Ok(Captured::Open { group, sender, body })
     }
 }
 
-/// What was sealed in a captured datagram.
+/// The decrypted contents of a captured datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsealed {
-    /// Who sent it, if it says so: its receiver may know by the session.
+    /// The sender's id, if it is included. Otherwise the receiver infers it from the session.
     pub sender: Option<PeerId>,
-    /// Its messages, back to back.
+    /// The concatenated messages.
     pub body: Vec<u8>,
 }
 
-/// Opens a captured datagram, for whoever holds the cluster's keys and knows the receiver's session. `None`: it does not
-/// verify; it may be for another session.
+/// Decrypts a captured datagram, given the cluster's keys and label and the receiver's session. Returns `None` if authentication
+/// fails, for example because the datagram is for another session.
 ///
 /// # Errors
-/// [`Malformed`]: it is cut off, or sealed by none of these keys.
+/// [`Malformed`] if the datagram is truncated, or its key id matches none of `keys`.
 pub fn unseal(keys: &KeyRing, label: &str, receiver: u64, packet: &[u8]) -> Result<Option<Unsealed>, Malformed> {
     let header = Header::read(packet)?;
     let Some(mut text) = open(keys, header, &associated(label.as_bytes(), receiver, header.flags), packet)? else {
         return Ok(None);
     };
-    if header.flags & NAMED == 0 {
+    if header.flags & HAS_SENDER == 0 {
         return Ok(Some(Unsealed { sender: None, body: text }));
     }
     let sender = Some(PeerId(Reader::new(&text).u64()?));
-    text.drain(..NAME);
+    text.drain(..SENDER_SIZE);
     Ok(Some(Unsealed { sender, body: text }))
 }
 
-/// Whether a captured datagram in the open verifies for this receiver; [`PeerId::NONE`] of one that anyone may open, or that
-/// is said to a group.
+/// Returns whether the checksum of a captured plaintext datagram is valid for `receiver`. Pass [`PeerId::NONE`] for a datagram
+/// that was multicast or addressed to a contact.
 pub fn verifies(label: &str, receiver: PeerId, packet: &[u8]) -> bool {
-    let mut envelope = Envelope::clear(label, receiver);
-    !is_sealed(packet) && (envelope.unseal(packet).is_ok() || envelope.open_group(packet).is_ok())
+    let mut envelope = Envelope::plaintext(label, receiver);
+    !is_encrypted(packet) && (envelope.open_plaintext(packet).is_ok() || envelope.open_group(packet).is_ok())
 }

@@ -1,82 +1,82 @@
 use bruit_proto::{Malformed, PeerId, Reader, put_varint};
 
-/// The longest frame body: 256 KiB, four of the desk's stream buffers, so that one large message passes whole.
+/// The maximum size of a frame body: 256 KiB. This is four stream buffers, so that a large message fits in one frame.
 pub const MAX_FRAME: usize = 256 * 1024;
 
-/// `bru`, then the version of the stream's layout.
+/// The first bytes of a plaintext stream: `bru` and the format version.
 pub(crate) const MAGIC: [u8; 4] = *b"bru\x01";
 
-/// A buffer larger than this is given back once it is empty.
-const KEEP: usize = 4 * 1024;
+/// A buffer with a larger capacity, in bytes, is freed once it is empty.
+const MAX_IDLE_CAPACITY: usize = 4 * 1024;
 
-/// What each side says first on a stream.
+/// The first message from each side of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Who says it speaks; never [`PeerId::NONE`], never a contact.
+    /// The claimed sender. It is never [`PeerId::NONE`] or a contact.
     pub sender: PeerId,
-    /// Whether it knows us by address only.
+    /// Whether the sender knows the local node only by address.
     pub by_address: bool,
 }
 
 impl Hello {
-    /// Its bytes on the wire, in the open: magic, sender, receiver, checksum.
+    /// The size of a plaintext hello in bytes: magic, sender, receiver and checksum.
     pub const SIZE: usize = 4 + 8 + 8 + 4;
 }
 
-/// What comes off a stream.
+/// An item decoded from a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Piece<'a> {
-    /// First, once.
+pub enum StreamItem<'a> {
+    /// The peer's hello, which is always the first item and occurs once.
     Hello(Hello),
-    /// Messages back to back.
+    /// The body of a frame: a sequence of encoded messages.
     Body(&'a [u8]),
 }
 
-/// Bytes that came and were not taken yet.
+/// A buffer of received bytes that have not been consumed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Buffer {
     bytes: Vec<u8>,
-    taken: usize,
+    consumed: usize,
 }
 
 impl Buffer {
     pub(crate) fn push(&mut self, bytes: &[u8]) {
-        self.bytes.drain(..self.taken);
-        self.taken = 0;
-        if self.bytes.is_empty() && self.bytes.capacity() > KEEP {
+        self.bytes.drain(..self.consumed);
+        self.consumed = 0;
+        if self.bytes.is_empty() && self.bytes.capacity() > MAX_IDLE_CAPACITY {
             self.bytes = Vec::new();
         }
         self.bytes.extend_from_slice(bytes);
     }
 
     pub(crate) fn rest(&self) -> &[u8] {
-        &self.bytes[self.taken..]
+        &self.bytes[self.consumed..]
     }
 
-    pub(crate) fn held(&self) -> usize {
-        self.bytes.len() - self.taken
+    pub(crate) fn buffered(&self) -> usize {
+        self.bytes.len() - self.consumed
     }
 
-    /// Takes this many bytes, which are there.
+    /// Consumes `n` bytes, which must be buffered.
     pub(crate) fn take(&mut self, n: usize) -> &[u8] {
-        let start = self.taken;
-        self.taken += n;
-        &self.bytes[start..self.taken]
+        let start = self.consumed;
+        self.consumed += n;
+        &self.bytes[start..self.consumed]
     }
 }
 
-/// Where a frame's body is, behind its length and, in the open, its checksum.
+/// A parsed frame header: its own size, the length of the body, and the checksum of a plaintext frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
     pub(crate) header: usize,
     pub(crate) length: usize,
-    pub(crate) sum: Option<u32>,
+    pub(crate) checksum: Option<u32>,
 }
 
 impl Frame {
-    /// Reads a frame's header; `None` while it is not all there. A length is checked before its body is waited for.
-    pub(crate) fn read(bytes: &[u8], summed: bool) -> Result<Option<Frame>, Malformed> {
-        // Three bytes of varint say up to 2^21 - 1, more than a frame may have.
+    /// Parses a frame header, or returns `None` if it is incomplete. The length is validated before the body has arrived.
+    pub(crate) fn read(bytes: &[u8], has_checksum: bool) -> Result<Option<Frame>, Malformed> {
+        // A three-byte varint holds up to 2^21 - 1, which already exceeds the maximum frame size.
         let head = &bytes[..bytes.len().min(3)];
         if head.iter().all(|b| b & 0x80 != 0) {
             return if head.len() < 3 { Ok(None) } else { Err(Malformed("frame longer than its bound")) };
@@ -86,12 +86,12 @@ impl Frame {
         if length == 0 || length > MAX_FRAME {
             return Err(Malformed("frame empty or longer than its bound"));
         }
-        let sum = if summed { input.u32().ok() } else { None };
+        let checksum = if has_checksum { input.u32().ok() } else { None };
         let header = bytes.len() - input.rest().len();
-        Ok((summed == sum.is_some()).then_some(Frame { header, length, sum }))
+        Ok((has_checksum == checksum.is_some()).then_some(Frame { header, length, checksum }))
     }
 
-    /// Its bytes, header and body.
+    /// Returns the size of the header and body in bytes.
     pub(crate) fn size(&self) -> usize {
         self.header + self.length
     }
@@ -100,8 +100,8 @@ impl Frame {
 /// Appends the length that begins a frame.
 ///
 /// # Panics
-/// If the body is longer than [`MAX_FRAME`]: nobody would take it.
+/// If the body is longer than [`MAX_FRAME`], which no peer would accept.
 pub(crate) fn put_length(body: &[u8], out: &mut Vec<u8>) {
-    assert!(body.len() <= MAX_FRAME, "a frame of {} bytes", body.len());
+    assert!(body.len() <= MAX_FRAME, "a frame of {} bytes exceeds the maximum size", body.len());
     put_varint(out, body.len() as u64);
 }

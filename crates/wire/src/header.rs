@@ -1,25 +1,27 @@
-//! The layout of a sealed datagram.
+//! The layout of an encrypted datagram.
 
 use bruit_proto::{Malformed, Reader};
 
-/// First byte: a sealed datagram or stream. The low five bits are the key id's.
-pub(crate) const SEALED: u8 = 0x80;
-/// Bound to receiver 0. [Named](NAMED) it only asks who is there, a hello; otherwise it is said to a group.
-pub(crate) const NOBODY: u8 = 0x40;
-/// The sealed text begins with the sender.
-pub(crate) const NAMED: u8 = 0x20;
-/// What a hello has set, and what a group datagram has of it.
-pub(crate) const HELLO: u8 = NOBODY | NAMED;
-pub(crate) const GROUP: u8 = NOBODY;
-/// The bits of the key id.
+/// Flag in the first byte: the datagram or stream is encrypted. The low five bits come from the key id.
+pub(crate) const ENCRYPTED: u8 = 0x80;
+/// Flag: the datagram is bound to receiver session 0. With [`HAS_SENDER`] it is a hello, and otherwise it is multicast.
+pub(crate) const UNBOUND: u8 = 0x40;
+/// Flag: the encrypted payload begins with the sender's id.
+pub(crate) const HAS_SENDER: u8 = 0x20;
+/// The flags of a hello, which requests the receiver's session.
+pub(crate) const HELLO: u8 = UNBOUND | HAS_SENDER;
+/// The flags of a multicast datagram.
+pub(crate) const GROUP: u8 = UNBOUND;
+/// The mask for the key id bits in the first byte.
 pub(crate) const KEY: u8 = 0x1F;
-/// Flags, session, counter.
+/// The size of the header in bytes: flags, session and counter.
 pub(crate) const HEADER: usize = 1 + 8 + 6;
+/// The size of the AES-GCM authentication tag in bytes.
 pub(crate) const TAG: usize = 16;
-/// The sender in the sealed text.
-pub(crate) const NAME: usize = 8;
+/// The size of the sender's id in the encrypted payload, in bytes.
+pub(crate) const SENDER_SIZE: usize = 8;
 
-/// What stands in the open before a sealed datagram's text.
+/// The plaintext header of an encrypted datagram.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Header {
     pub(crate) flags: u8,
@@ -38,12 +40,12 @@ impl Header {
         Ok(Header { flags, session, counter })
     }
 
-    /// Whether it asks who is there.
+    /// Returns whether the datagram is a hello.
     pub(crate) fn is_hello(self) -> bool {
         self.flags & HELLO == HELLO
     }
 
-    /// Whether it is said to a group.
+    /// Returns whether the datagram is multicast.
     pub(crate) fn is_group(self) -> bool {
         self.flags & HELLO == GROUP
     }

@@ -1,81 +1,81 @@
+use crate::config::{EncryptionConfig, EntropySource};
 use crate::envelope::Envelope;
-use crate::header::{HEADER, Header, KEY, NAME, NAMED, SEALED, TAG};
+use crate::header::{ENCRYPTED, HAS_SENDER, HEADER, Header, KEY, SENDER_SIZE, TAG};
 use crate::keys::KeyRing;
-use crate::mismatch::FOREIGN_KEY;
-use crate::seal::{Fresh, Seal};
+use crate::mismatch::UNKNOWN_KEY;
 use bruit_proto::{Malformed, PeerId};
 use ring::aead::{Aad, LessSafeKey, Nonce};
 use std::collections::VecDeque;
 
-/// What a sealed datagram takes more than one in the open, at most.
-pub(crate) const RESERVE: usize = HEADER + NAME + TAG - Envelope::HEADER;
+/// The maximum number of bytes by which an encrypted datagram is larger than a plaintext one.
+pub(crate) const ENCRYPTION_OVERHEAD: usize = HEADER + SENDER_SIZE + TAG - Envelope::HEADER;
 
-/// A session ends before it has sealed this many packets: AES-256-GCM allows 2^32 blocks a packet and any number of
-/// packets whose nonces differ, so this is far from its bounds (NIST SP 800-38D, section 8), and 48 bits hold it.
+/// The maximum number of packets in a session. AES-256-GCM allows 2^32 blocks per packet and any number of packets with distinct
+/// nonces, so this is far below its limits (NIST SP 800-38D, section 8). It fits in the 48-bit counter.
 pub(crate) const MAX_PACKETS: u64 = 1 << 40;
 
-/// Earlier sessions of one's own that are recognized, to tell peers of the new one.
+/// The number of earlier local sessions that are still recognised, so that peers that use them can be sent the current one.
 const MAX_EARLIER: usize = 4;
 
-/// My session, which numbers its packets once and never again, and what it seals with.
+/// The local encryption session: its keys, and the packet counter that guarantees that no nonce is reused.
 pub(crate) struct LocalSession {
     pub(crate) me: PeerId,
     pub(crate) label: Box<[u8]>,
     pub(crate) keys: KeyRing,
-    pub(crate) fresh: Fresh,
+    pub(crate) fresh: EntropySource,
     pub(crate) session: u64,
     pub(crate) counter: u64,
-    /// The newest last.
+    /// The earlier local sessions, oldest first.
     pub(crate) earlier: VecDeque<u64>,
     bits: u8,
     key: LessSafeKey,
 }
 
 impl LocalSession {
-    pub(crate) fn new(seal: Seal, label: &str, me: PeerId) -> LocalSession {
-        assert!(seal.session != 0, "session 0 is nobody's");
-        let (bits, key) = seal.keys.sealing(seal.session);
-        let Seal { keys, session, fresh, .. } = seal;
+    pub(crate) fn new(config: EncryptionConfig, label: &str, me: PeerId) -> LocalSession {
+        assert!(config.session != 0, "session 0 is reserved");
+        let (bits, key) = config.keys.datagram_encryption_key(config.session);
+        let EncryptionConfig { keys, session, fresh, .. } = config;
         LocalSession { me, label: label.as_bytes().into(), keys, fresh, session, counter: 0, earlier: VecDeque::new(), bits, key }
     }
 
-    /// Other keys: the first seals from now on. The session goes on, and so does its counter.
+    /// Replaces the keys. The session and its counter continue.
     pub(crate) fn rekey(&mut self, keys: KeyRing) {
-        (self.bits, self.key) = keys.sealing(self.session);
+        (self.bits, self.key) = keys.datagram_encryption_key(self.session);
         self.keys = keys;
     }
 
-    /// A new session.
+    /// Starts a new session.
     ///
     /// # Panics
-    /// If one is drawn that was there before: then there is no entropy, and no nonce would be safe.
+    /// If the new session is zero or repeats an earlier one. The entropy source is then broken, and no nonce would be safe.
     pub(crate) fn renew(&mut self) {
         if self.earlier.len() == MAX_EARLIER {
-            // The first is in our record: whoever learns of us from others seals for it.
+            // Keep the first session: it is in the local node's record, so peers that learn of the node by gossip encrypt for it.
             self.earlier.remove(1);
         }
         self.earlier.push_back(self.session);
         self.session = (self.fresh)();
-        assert!(self.session != 0 && !self.earlier.contains(&self.session), "a session that is not fresh");
+        assert!(self.session != 0 && !self.earlier.contains(&self.session), "the entropy source returned zero or a used session");
         self.counter = 0;
-        (self.bits, self.key) = self.keys.sealing(self.session);
+        (self.bits, self.key) = self.keys.datagram_encryption_key(self.session);
     }
 
-    /// Whether the next packet must be another session's.
-    pub(crate) fn is_spent(&self) -> bool {
+    /// Returns whether the counter is exhausted, so that the next packet needs a new session.
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.counter >= MAX_PACKETS
     }
 
-    /// The next packet, bound to the receiver's session.
+    /// Encrypts the next packet, bound to the receiver's session.
     pub(crate) fn write(&mut self, kind: u8, receiver: u64, body: &[u8]) -> Vec<u8> {
-        assert!(!self.is_spent(), "a session beyond its last packet");
+        assert!(!self.is_exhausted(), "the session's packet counter is exhausted");
         let counter = self.counter;
         self.counter += 1;
-        let mut packet = Vec::with_capacity(HEADER + NAME + body.len() + TAG);
-        packet.push(SEALED | kind | self.bits);
+        let mut packet = Vec::with_capacity(HEADER + SENDER_SIZE + body.len() + TAG);
+        packet.push(ENCRYPTED | kind | self.bits);
         packet.extend_from_slice(&self.session.to_be_bytes());
         packet.extend_from_slice(&counter.to_be_bytes()[2..]);
-        if kind & NAMED != 0 {
+        if kind & HAS_SENDER != 0 {
             packet.extend_from_slice(&self.me.0.to_be_bytes());
         }
         packet.extend_from_slice(body);
@@ -85,7 +85,7 @@ impl LocalSession {
         packet
     }
 
-    /// What is sealed in this packet; `None` if it does not verify for this receiver's session.
+    /// Decrypts a packet. Returns `None` if it does not authenticate for the session `receiver`.
     pub(crate) fn read(&self, header: Header, receiver: u64, packet: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
         open(&self.keys, header, &self.associated(header.flags, receiver), packet)
     }
@@ -95,11 +95,11 @@ impl LocalSession {
     }
 }
 
-/// What is sealed in this packet; `None` if it does not verify with what is `associated`.
+/// Decrypts a packet. Returns `None` if it does not authenticate with the `associated` data.
 pub(crate) fn open(keys: &KeyRing, header: Header, associated: &[u8], packet: &[u8]) -> Result<Option<Vec<u8>>, Malformed> {
-    let mut mine = false;
-    for key in keys.opening(header.flags & KEY, header.session) {
-        mine = true;
+    let mut has_candidate_key = false;
+    for key in keys.datagram_decryption_keys(header.flags & KEY, header.session) {
+        has_candidate_key = true;
         let mut text = packet[HEADER..].to_vec();
         let opened = key.open_in_place(nonce(header.counter), Aad::from(associated), &mut text).map(|text| text.len());
         if let Ok(size) = opened {
@@ -107,11 +107,11 @@ pub(crate) fn open(keys: &KeyRing, header: Header, associated: &[u8], packet: &[
             return Ok(Some(text));
         }
     }
-    if mine { Ok(None) } else { Err(FOREIGN_KEY) }
+    if has_candidate_key { Ok(None) } else { Err(UNKNOWN_KEY) }
 }
 
-/// Label, receiver's session, and the byte that no key or nonce depends on. All but the label are of fixed length, so
-/// no two differ in one and agree in the whole.
+/// Returns the associated data: the label, the receiver's session, and the flags byte, which neither key nor nonce covers. Only
+/// the label has a variable length, so the concatenation is unambiguous.
 pub(crate) fn associated(label: &[u8], receiver: u64, flags: u8) -> Vec<u8> {
     [label, &receiver.to_be_bytes()[..], &[flags]].concat()
 }
@@ -125,40 +125,44 @@ fn nonce(counter: u64) -> Nonce {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seal::Mode;
+    use crate::config::Mode;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    fn own(session: u64) -> LocalSession {
+    fn local(session: u64) -> LocalSession {
         let next = AtomicU64::new(session + 1);
         let fresh = Arc::new(move || next.fetch_add(1, Ordering::Relaxed));
-        LocalSession::new(Seal { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session, fresh }, "test", PeerId(1))
+        LocalSession::new(
+            EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session, fresh },
+            "test",
+            PeerId(1),
+        )
     }
 
     #[test]
-    fn other_keys_do_not_reset_the_counter() {
-        let mut own = own(100);
+    fn rekey_does_not_reset_the_counter() {
+        let mut local = local(100);
         let mut headers = Vec::new();
         for key in [7, 8, 7] {
-            own.rekey(KeyRing::generate([key; 32]));
-            headers.push(own.write(0, 9, &[])[1..15].to_vec());
+            local.rekey(KeyRing::generate([key; 32]));
+            headers.push(local.write(0, 9, &[])[1..15].to_vec());
         }
         headers.dedup();
-        assert_eq!(headers.len(), 3, "one key, session and counter seal one packet");
+        assert_eq!(headers.len(), 3, "each combination of key, session and counter is used once");
     }
 
     #[test]
-    #[should_panic(expected = "not fresh")]
-    fn entropy_that_repeats_is_noticed() {
-        let mut own = own(100);
-        own.fresh = Arc::new(|| 100);
-        own.renew();
+    #[should_panic(expected = "a used session")]
+    fn repeated_entropy_panics() {
+        let mut local = local(100);
+        local.fresh = Arc::new(|| 100);
+        local.renew();
     }
 
     #[test]
-    fn of_earlier_sessions_the_first_and_the_last_are_recognized() {
-        let mut own = own(100);
-        (0..9).for_each(|_| own.renew());
-        assert_eq!(own.earlier, [100, 106, 107, 108]);
+    fn first_and_latest_earlier_sessions_are_kept() {
+        let mut local = local(100);
+        (0..9).for_each(|_| local.renew());
+        assert_eq!(local.earlier, [100, 106, 107, 108]);
     }
 }

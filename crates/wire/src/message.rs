@@ -1,27 +1,27 @@
 use crate::frames::MAX_FRAME;
 use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
 
-/// The first tag whose messages are preceded by their length. Below it are those of Core, which every node reads: they end
-/// where their layout ends, and an idle cluster, which says hardly anything else, pays nothing.
-pub const FIRST_ENCLOSED: u8 = 48;
+/// The first tag whose messages are prefixed with their length. Lower tags belong to membership and events, which every node can
+/// decode without a prefix. An idle cluster sends little else, so it pays no overhead.
+pub const FIRST_LENGTH_PREFIXED_TAG: u8 = 48;
 
-/// Begins a length, whose low six bits follow.
+/// The flag that marks the first byte of a length prefix. The byte also holds the low six bits of the length.
 const LENGTH: u8 = 0x80;
-/// The rest of the length follows as a varint.
+/// The flag that indicates that the remaining bits of the length follow as a varint.
 const LONG: u8 = 0x40;
 const LOW: u64 = 0x3F;
 
-/// Bytes of the length before an enclosed message of `size` bytes: 1 below 64, 2 below 8 KiB, at most 3 in a frame.
+/// Returns the size of the length prefix for a message of `size` bytes: 1 below 64, 2 below 8 KiB, and at most 3 in a frame.
 pub const fn length_size(size: usize) -> usize {
     let high = size as u64 >> 6;
     if high == 0 { 1 } else { 1 + varint_size(high) }
 }
 
-/// Appends a message as packets and frames carry it.
+/// Appends an encoded message, with a length prefix if its tag requires one.
 pub fn put_message<M: Wire>(out: &mut Vec<u8>, message: &M) {
     let start = out.len();
     message.encode(out);
-    if out.get(start).is_none_or(|tag| *tag < FIRST_ENCLOSED) {
+    if out.get(start).is_none_or(|tag| *tag < FIRST_LENGTH_PREFIXED_TAG) {
         return;
     }
     let (size, end) = ((out.len() - start) as u64, out.len());
@@ -34,15 +34,15 @@ pub fn put_message<M: Wire>(out: &mut Vec<u8>, message: &M) {
     out[start..].rotate_right(length);
 }
 
-/// Takes the next message off a packet or frame; `None`: one that this node does not know, of another version or of a part
-/// that it lacks. It was skipped by its length.
+/// Decodes the next message of a packet or frame. Returns `None` after skipping an unknown length-prefixed message, which may
+/// come from another version or from a protocol that this node does not run.
 ///
 /// # Errors
-/// [`Malformed`]: then where the next one begins is not known either.
+/// [`Malformed`] if the message is invalid. The rest of the input is then unreadable.
 pub fn take_message<M: Wire>(input: &mut Reader<'_>) -> Result<Option<M>, Malformed> {
     match input.peek() {
         Some(LENGTH..) => {}
-        Some(FIRST_ENCLOSED..) => return Err(Malformed("message without its length")),
+        Some(FIRST_LENGTH_PREFIXED_TAG..) => return Err(Malformed("message without its length")),
         _ => return M::decode(input).map(Some),
     }
     let size = length(input)?;
@@ -51,7 +51,7 @@ pub fn take_message<M: Wire>(input: &mut Reader<'_>) -> Result<Option<M>, Malfor
         Ok(_) if !message.is_empty() => Err(Malformed("message shorter than its length")),
         Ok(message) => Ok(Some(message)),
         Err(Malformed::UNKNOWN) => Ok(None),
-        Err(why) => Err(why),
+        Err(reason) => Err(reason),
     }
 }
 
@@ -72,7 +72,7 @@ fn length(input: &mut Reader<'_>) -> Result<usize, Malformed> {
 mod tests {
     use super::*;
 
-    /// Tag and as many bytes as it says: `.0` is the tag that is known.
+    /// A message with a tag and a length-prefixed payload. Only tags 7 and 200 decode.
     #[derive(Debug, PartialEq)]
     struct Known(u8, Vec<u8>);
 
@@ -95,15 +95,15 @@ mod tests {
         out.split_off(1)
     }
 
-    /// A message of another kind costs its length in front; one of Core's is as it ever was.
+    /// Tag 200 gets a length prefix, and tag 7 does not.
     #[test]
-    fn a_message_comes_back_in_its_size() {
+    fn messages_round_trip_with_the_expected_size() {
         for len in [0, 1, 61, 62, 126, 8_100, 8_200, 200_000] {
             let plain = Known(7, vec![7; len]).size();
             assert_eq!(encoded(7, len).len(), plain);
-            let enclosed = encoded(200, len);
-            assert_eq!(enclosed.len(), plain + length_size(plain), "{len}");
-            let mut input = Reader::new(&enclosed);
+            let prefixed = encoded(200, len);
+            assert_eq!(prefixed.len(), plain + length_size(plain), "{len}");
+            let mut input = Reader::new(&prefixed);
             assert_eq!(take_message(&mut input), Ok(Some(Known(200, vec![200; len]))));
             assert!(input.is_empty());
         }
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_skipped_and_what_follows_is_read() {
+    fn unknown_messages_are_skipped() {
         let bytes = [encoded(56, 100), encoded(201, 0), encoded(7, 3)].concat();
         let mut input = Reader::new(&bytes);
         let mut next = || take_message::<Known>(&mut input);
@@ -119,14 +119,14 @@ mod tests {
     }
 
     #[test]
-    fn a_length_has_one_form_and_is_within_the_packet() {
-        let why = |bytes: &[u8]| take_message::<Known>(&mut Reader::new(bytes)).unwrap_err().0;
-        assert_eq!(why(&[0x80]), "length not in its shortest form");
-        assert_eq!(why(&[0xC2, 0, 200, 0]), "length not in its shortest form");
-        assert_eq!(why(&[0xC0, 0x81, 0x80, 1]), "message longer than a frame");
-        assert_eq!(why(&[0x83, 200, 0]), "truncated");
-        assert_eq!(why(&[0x83, 200, 0, 0]), "message shorter than its length");
-        assert_eq!(why(&[0x82, 200, 1]), "truncated");
-        assert_eq!(why(&[60, 0]), "message without its length");
+    fn invalid_length_prefixes_are_rejected() {
+        let reason = |bytes: &[u8]| take_message::<Known>(&mut Reader::new(bytes)).unwrap_err().0;
+        assert_eq!(reason(&[0x80]), "length not in its shortest form");
+        assert_eq!(reason(&[0xC2, 0, 200, 0]), "length not in its shortest form");
+        assert_eq!(reason(&[0xC0, 0x81, 0x80, 1]), "message longer than a frame");
+        assert_eq!(reason(&[0x83, 200, 0]), "truncated");
+        assert_eq!(reason(&[0x83, 200, 0, 0]), "message shorter than its length");
+        assert_eq!(reason(&[0x82, 200, 1]), "truncated");
+        assert_eq!(reason(&[60, 0]), "message without its length");
     }
 }

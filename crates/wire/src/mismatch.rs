@@ -1,65 +1,67 @@
 use bruit_proto::Malformed;
 use std::fmt;
 
-/// Why two nodes that reach each other cannot talk, as far as this one can tell from the first bytes of a stream. Nothing of it
-/// is said on the wire: whoever has neither key nor label learns no more than that the other side hangs up.
+/// The reason why a reachable peer cannot communicate with this node, inferred from the first bytes of a stream.
+///
+/// The reason is never sent on the wire. A peer without the key or label only sees the connection close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mismatch {
-    /// It seals with a key that this node does not have.
+    /// The peer encrypts with a key that this node does not have.
     Key,
-    /// It seals, and this node has no key.
+    /// The peer uses encryption, and this node has no key.
     NoKeyHere,
-    /// It does not seal, and this node takes nothing in the open.
+    /// The peer sends plaintext, and this node requires encryption.
     NoKeyThere,
-    /// It has another label.
+    /// The peer has a different cluster label.
     Label,
-    /// It has another label, or another key: 1 in 32 keys shows the same on the wire.
+    /// The peer has a different label, or a different key with the same id bits on the wire (a chance of 1 in 32).
     LabelOrKey,
-    /// It runs under this node's name.
+    /// The peer has the same name as this node.
     Name,
-    /// It is this node.
+    /// The peer is this node itself.
     Itself,
-    /// It took the call and hung up at the first word, without one of its own.
+    /// The peer accepted the connection, and closed it after the first message without replying.
     HungUp,
 }
 
-/// What is refused because its sender is of another kind or cluster.
-pub(crate) const FOREIGN_KEY: Malformed = Malformed("sealed by a key that is not ours");
-pub(crate) const SEALED: Malformed = Malformed("sealed stream without a key");
-pub(crate) const OPEN: Malformed = Malformed("stream in the open");
-pub(crate) const FOREIGN_LABEL: Malformed = Malformed("hello damaged, or for another cluster");
-pub(crate) const UNOPENED: Malformed = Malformed("stream damaged, of another key or cluster");
+// The rejection reasons that indicate a configuration mismatch.
+pub(crate) const UNKNOWN_KEY: Malformed = Malformed("sealed by a key that is not ours");
+pub(crate) const NO_LOCAL_KEY: Malformed = Malformed("sealed stream without a key");
+pub(crate) const PLAINTEXT_REFUSED: Malformed = Malformed("stream in the open");
+pub(crate) const WRONG_LABEL: Malformed = Malformed("hello damaged, or for another cluster");
+pub(crate) const HANDSHAKE_FAILED: Malformed = Malformed("stream damaged, of another key or cluster");
 
 impl Mismatch {
-    /// What the reason for which a stream was refused says of its other side; `None`: nothing, it may be anybody's mistake.
-    pub fn of(why: Malformed) -> Option<Mismatch> {
+    /// Returns the mismatch indicated by the reason for rejecting a stream, or `None` if the reason does not indicate one.
+    pub fn of(reason: Malformed) -> Option<Mismatch> {
         let all = [
-            (FOREIGN_KEY, Mismatch::Key),
-            (SEALED, Mismatch::NoKeyHere),
-            (OPEN, Mismatch::NoKeyThere),
-            (FOREIGN_LABEL, Mismatch::Label),
-            (UNOPENED, Mismatch::LabelOrKey),
+            (UNKNOWN_KEY, Mismatch::Key),
+            (NO_LOCAL_KEY, Mismatch::NoKeyHere),
+            (PLAINTEXT_REFUSED, Mismatch::NoKeyThere),
+            (WRONG_LABEL, Mismatch::Label),
+            (HANDSHAKE_FAILED, Mismatch::LabelOrKey),
         ];
-        all.into_iter().find(|x| x.0 == why).map(|x| x.1)
+        all.into_iter().find(|x| x.0 == reason).map(|x| x.1)
     }
 }
 
-/// What follows the other side's address, with the remedy.
+/// Formats the problem and its remedy as a predicate that follows the peer's address.
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Mismatch::Key => "seals with a key that this node does not have: give both the same key file",
-            Mismatch::NoKeyHere => "seals with a key, and this node has none: give it the cluster's key file",
+            Mismatch::Key => "encrypts with a key that this node does not have; use the same key file on both nodes",
+            Mismatch::NoKeyHere => "uses encryption, but this node has no key; give this node the cluster's key file",
             Mismatch::NoKeyThere => {
-                "speaks in the open, and this node takes only what is sealed: if it has no key, give it the cluster's key file"
+                "sends plaintext, but this node requires encryption; if it has no key, give it the cluster's key file"
             }
-            Mismatch::Label => "has another label: give both the same",
-            Mismatch::LabelOrKey => "has another label, or another key: give both the same",
-            Mismatch::Name => "runs under this node's name: give one of them another",
+            Mismatch::Label => "has a different cluster label; use the same label on both nodes",
+            Mismatch::LabelOrKey => "has a different cluster label or key; use the same label and key file on both nodes",
+            Mismatch::Name => "has the same name as this node; rename one of them",
             Mismatch::Itself => "is this node itself",
             Mismatch::HungUp => {
-                "hung up at the first word: another key, a key on one side only, or another label; the log there says which"
+                "closed the connection during the handshake: the keys or cluster labels differ, or only one node has a key; \
+                 see its log for the cause"
             }
         })
     }

@@ -1,102 +1,103 @@
-//! One sealed stream: Noise NNpsk0 (revision 34) with X25519, AES-256-GCM and SHA-256.
+//! Stream encryption: Noise NNpsk0 (revision 34) with X25519, AES-256-GCM and SHA-256.
 //!
 //! ```text
-//! dialler:   flags and key id 1 | ephemeral 32 | [sender 8 | receiver 8] | tag 16
-//! answerer:  ephemeral 32 | [sender 8 | receiver 8] | tag 16
-//! then each: length 2 | [up to 16 KiB of frames] | tag 16, and at the end one with nothing in it
+//! initiator: flags and key id 1 | ephemeral 32 | [sender 8 | receiver 8] | tag 16
+//! responder: ephemeral 32 | [sender 8 | receiver 8] | tag 16
+//! records:   length 2 | [up to 16 KiB of frames] | tag 16; an empty record ends the stream
 //! ```
 //!
-//! The dialler's message can be recorded and sent again; what comes of that is an answer and a stream that ends at its
-//! deadline, for nobody who recorded it can seal a record for the answer's ephemeral key.
+//! An attacker can replay the initiator's message. That yields only a response and a stream that times out, because the attacker
+//! cannot encrypt a record for the responder's new ephemeral key.
 
-use crate::envelope::nameable;
+use crate::config::EntropySource;
+use crate::envelope::validate_sender;
 use crate::frames::{Buffer, Hello, put_length};
-use crate::header::{KEY, SEALED, TAG};
+use crate::header::{ENCRYPTED, KEY, TAG};
 use crate::local_session::LocalSession;
-use crate::mismatch::{FOREIGN_KEY, UNOPENED};
+use crate::mismatch::{HANDSHAKE_FAILED, UNKNOWN_KEY};
 use crate::noise_resolver::NoiseResolver;
-use crate::seal::Fresh;
 use bruit_proto::{Malformed, PeerId, Reader};
 use snow::{Builder, HandshakeState, TransportState};
 use std::fmt;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
 
-/// Sender and receiver, sealed in each handshake message.
-const NAMES: usize = 8 + 8;
+/// The size of a handshake message's payload in bytes: the ids of the sender and the receiver.
+const IDS_SIZE: usize = 8 + 8;
 
-/// The answerer's handshake message.
-pub(crate) const ANSWER: usize = 32 + NAMES + TAG;
+/// The size of the responder's handshake message in bytes.
+pub(crate) const RESPONSE_SIZE: usize = 32 + IDS_SIZE + TAG;
 
-/// The dialler's, which its key id stands before.
-pub(crate) const OPENING: usize = 1 + ANSWER;
+/// The size of the initiator's handshake message in bytes, including the leading flags and key id.
+pub(crate) const INITIATION_SIZE: usize = 1 + RESPONSE_SIZE;
 
-/// The most text of a record: 16 KiB costs 0.1 % in headers and tags, and is all that waits before it is known to be good.
+/// The maximum plaintext size of a record. At 16 KiB, headers and tags add 0.1%. It also bounds the
+/// unauthenticated data buffered.
 pub(crate) const MAX_RECORD: usize = 16 * 1024;
 
-/// Bytes of a record's length.
+/// The size of a record's length prefix in bytes.
 const LENGTH: usize = 2;
 
-/// How far the two have come.
+/// The state of the handshake.
 enum Handshake {
-    /// The dialler's message is written.
-    Asked(Box<HandshakeState>),
+    /// The initiator has produced its message and awaits the response.
+    AwaitingResponse(Box<HandshakeState>),
     Ready(Box<TransportState>),
-    /// The answer was no answer; the stream ends.
+    /// The response was invalid, and the stream must be dropped.
     Broken,
 }
 
-/// One end of a sealed stream.
+/// One end of an encrypted stream.
 pub(crate) struct Noise {
     state: Handshake,
-    /// The handshake message that is still to be written.
-    unsaid: Vec<u8>,
-    /// The other side has said that it says no more.
+    /// The handshake message that has not been written yet.
+    pending_handshake: Vec<u8>,
+    /// Whether the peer's end-of-stream record has arrived.
     ended: bool,
 }
 
 impl Noise {
-    /// The dialler's end, to `to`, which is [`PeerId::NONE`] if only an address is known.
-    pub(crate) fn dial(own: &LocalSession, to: PeerId) -> Noise {
-        let (bits, psk) = own.keys.dialling();
-        let mut handshake = builder(own, psk, |b| b.build_initiator());
-        let mut unsaid = vec![0; OPENING];
-        unsaid[0] = SEALED | bits;
-        write(&mut handshake, own.me, to, &mut unsaid[1..]).expect("the first message of a handshake");
-        Noise { state: Handshake::Asked(Box::new(handshake)), unsaid, ended: false }
+    /// Starts a handshake with `to`, which is [`PeerId::NONE`] if only the address is known.
+    pub(crate) fn initiate(local: &LocalSession, to: PeerId) -> Noise {
+        let (bits, psk) = local.keys.initiator_psk();
+        let mut handshake = builder(local, psk, |b| b.build_initiator());
+        let mut pending_handshake = vec![0; INITIATION_SIZE];
+        pending_handshake[0] = ENCRYPTED | bits;
+        write(&mut handshake, local.me, to, &mut pending_handshake[1..]).expect("the first handshake message cannot fail");
+        Noise { state: Handshake::AwaitingResponse(Box::new(handshake)), pending_handshake, ended: false }
     }
 
-    /// The answerer's end: `opening` is the dialler's message.
-    pub(crate) fn answer(own: &LocalSession, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
+    /// Responds to `opening`, the initiator's handshake message.
+    pub(crate) fn respond(local: &LocalSession, opening: &[u8]) -> Result<(Noise, Hello), Malformed> {
         let bits = key_bits(opening[0])?;
-        let mut why = FOREIGN_KEY;
-        for psk in own.keys.answering(bits) {
-            why = UNOPENED;
-            let mut handshake = builder(own, psk, |b| b.build_responder());
-            let Some(hello) = read(&mut handshake, own.me, &opening[1..])? else { continue };
-            let mut unsaid = vec![0; ANSWER];
-            write(&mut handshake, own.me, hello.sender, &mut unsaid)?;
-            return Ok((Noise { state: ready(handshake), unsaid, ended: false }, hello));
+        let mut reason = UNKNOWN_KEY;
+        for psk in local.keys.responder_psks(bits) {
+            reason = HANDSHAKE_FAILED;
+            let mut handshake = builder(local, psk, |b| b.build_responder());
+            let Some(hello) = read(&mut handshake, local.me, &opening[1..])? else { continue };
+            let mut pending_handshake = vec![0; RESPONSE_SIZE];
+            write(&mut handshake, local.me, hello.sender, &mut pending_handshake)?;
+            return Ok((Noise { state: ready(handshake), pending_handshake, ended: false }, hello));
         }
-        Err(why)
+        Err(reason)
     }
 
-    /// What of the handshake is to be written now.
-    pub(crate) fn say(&mut self, out: &mut Vec<u8>) {
-        out.append(&mut self.unsaid);
+    /// Appends the pending handshake message, if any.
+    pub(crate) fn write_handshake(&mut self, out: &mut Vec<u8>) {
+        out.append(&mut self.pending_handshake);
     }
 
-    /// Whether frames may be written.
+    /// Returns whether the handshake is complete, so that frames may be written.
     pub(crate) fn is_ready(&self) -> bool {
         matches!(self.state, Handshake::Ready(_))
     }
 
-    /// Whether the other side has said that it says no more.
+    /// Returns whether the peer's end-of-stream record has arrived.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended
     }
 
-    /// Appends a frame around `body`, in records.
+    /// Appends a frame that contains `body`, split into encrypted records.
     pub(crate) fn frame(&mut self, body: &[u8], out: &mut Vec<u8>) {
         let mut text = Vec::with_capacity(4 + body.len());
         put_length(body, &mut text);
@@ -104,7 +105,7 @@ impl Noise {
         text.chunks(MAX_RECORD).for_each(|text| self.record(text, out));
     }
 
-    /// Appends the record that says that nothing follows: a stream that was cut off is not taken for one that ended.
+    /// Appends the end-of-stream record, which lets the peer distinguish a normal end from truncation.
     pub(crate) fn end(&mut self, out: &mut Vec<u8>) {
         if self.is_ready() {
             self.record(&[], out);
@@ -112,42 +113,45 @@ impl Noise {
     }
 
     fn record(&mut self, text: &[u8], out: &mut Vec<u8>) {
-        let Handshake::Ready(transport) = &mut self.state else { unreachable!("a record before the handshake") };
+        let Handshake::Ready(transport) = &mut self.state else { unreachable!("records are written only after the handshake") };
         let size = text.len() + TAG;
         out.extend_from_slice(&(size as u16).to_be_bytes());
         let start = out.len();
         out.resize(start + size, 0);
         let written = transport.write_message(text, &mut out[start..]);
-        assert_eq!(written, Ok(size), "a record is short and no stream has 2^64 of them");
+        assert_eq!(written, Ok(size), "a record is within Noise's size limit, and a stream has fewer than 2^64 records");
     }
 
-    /// Takes the answer to the dialler's message, once it is all there.
-    pub(crate) fn answered(&mut self, own: &LocalSession, came: &mut Buffer) -> Result<Option<Hello>, Malformed> {
-        if !matches!(self.state, Handshake::Asked(_)) || came.held() < ANSWER {
+    /// Reads the responder's handshake message. Returns `None` until it has fully arrived.
+    pub(crate) fn read_response(&mut self, local: &LocalSession, received: &mut Buffer) -> Result<Option<Hello>, Malformed> {
+        if !matches!(self.state, Handshake::AwaitingResponse(_)) || received.buffered() < RESPONSE_SIZE {
             return Ok(None);
         }
-        let Handshake::Asked(mut handshake) = std::mem::replace(&mut self.state, Handshake::Broken) else { return Ok(None) };
-        let hello = read(&mut handshake, own.me, came.take(ANSWER))?.ok_or(Malformed("answer on a stream damaged"))?;
+        let Handshake::AwaitingResponse(mut handshake) = std::mem::replace(&mut self.state, Handshake::Broken) else {
+            return Ok(None);
+        };
+        let hello =
+            read(&mut handshake, local.me, received.take(RESPONSE_SIZE))?.ok_or(Malformed("answer on a stream damaged"))?;
         self.state = ready(*handshake);
         Ok(Some(hello))
     }
 
-    /// Opens the next record, once it is all there; whether one was.
-    pub(crate) fn open(&mut self, came: &mut Buffer, text: &mut Buffer) -> Result<bool, Malformed> {
+    /// Decrypts the next record into `text`. Returns `false` if no complete record has arrived.
+    pub(crate) fn open(&mut self, received: &mut Buffer, text: &mut Buffer) -> Result<bool, Malformed> {
         let Handshake::Ready(transport) = &mut self.state else { return Ok(false) };
-        if self.ended && came.held() > 0 {
+        if self.ended && received.buffered() > 0 {
             return Err(Malformed("record after the last"));
         }
-        let Some(length) = came.rest().first_chunk::<LENGTH>() else { return Ok(false) };
+        let Some(length) = received.rest().first_chunk::<LENGTH>() else { return Ok(false) };
         let size = usize::from(u16::from_be_bytes(*length));
         if !(TAG..=MAX_RECORD + TAG).contains(&size) {
             return Err(Malformed("record longer or shorter than its bounds"));
         }
-        if came.held() < LENGTH + size {
+        if received.buffered() < LENGTH + size {
             return Ok(false);
         }
         let mut opened = vec![0; size];
-        let n = transport.read_message(&came.take(LENGTH + size)[LENGTH..], &mut opened);
+        let n = transport.read_message(&received.take(LENGTH + size)[LENGTH..], &mut opened);
         let n = n.map_err(|_| Malformed("record damaged"))?;
         self.ended = n == 0;
         text.push(&opened[..n]);
@@ -161,43 +165,43 @@ impl fmt::Debug for Noise {
     }
 }
 
-/// The bits of a key's id in a stream's first byte.
+/// Extracts the key id bits from the first byte of an encrypted stream.
 pub(crate) fn key_bits(first: u8) -> Result<u8, Malformed> {
-    if first & !KEY == SEALED { Ok(first & KEY) } else { Err(Malformed("stream of an unknown kind or version")) }
+    if first & !KEY == ENCRYPTED { Ok(first & KEY) } else { Err(Malformed("stream of an unknown kind or version")) }
 }
 
 fn builder(
-    own: &LocalSession,
+    local: &LocalSession,
     psk: &[u8; 32],
     build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
 ) -> HandshakeState {
-    let params = PATTERN.parse().expect("a pattern that snow knows");
-    let builder = Builder::with_resolver(params, Box::new(NoiseResolver(Fresh::clone(&own.fresh))));
-    let built = builder.psk(0, psk).and_then(|b| b.prologue(&own.label)).and_then(build);
-    built.expect("everything that the pattern needs")
+    let params = PATTERN.parse().expect("snow supports this pattern");
+    let builder = Builder::with_resolver(params, Box::new(NoiseResolver(EntropySource::clone(&local.fresh))));
+    let built = builder.psk(0, psk).and_then(|b| b.prologue(&local.label)).and_then(build);
+    built.expect("all inputs of the pattern are set")
 }
 
 fn ready(handshake: HandshakeState) -> Handshake {
-    Handshake::Ready(Box::new(handshake.into_transport_mode().expect("both messages went")))
+    Handshake::Ready(Box::new(handshake.into_transport_mode().expect("both handshake messages were exchanged")))
 }
 
-/// Fails if the other side's ephemeral key is none that a secret can be made with.
+/// Writes a handshake message. Fails if the peer's ephemeral key is a low-order point, which yields no usable secret.
 fn write(handshake: &mut HandshakeState, me: PeerId, to: PeerId, message: &mut [u8]) -> Result<(), Malformed> {
     let to = if to.is_contact() { PeerId::NONE } else { to };
-    let names = [me.0.to_be_bytes(), to.0.to_be_bytes()].concat();
-    let written = handshake.write_message(&names, message).map_err(|_| Malformed("stream with a worthless key"))?;
-    assert_eq!(written, message.len(), "a message of another size");
+    let ids = [me.0.to_be_bytes(), to.0.to_be_bytes()].concat();
+    let written = handshake.write_message(&ids, message).map_err(|_| Malformed("stream with a worthless key"))?;
+    assert_eq!(written, message.len(), "unexpected size of a handshake message");
     Ok(())
 }
 
-/// Who sent a handshake message; `None` if it does not verify.
+/// Reads a handshake message. Returns `None` if it does not authenticate.
 fn read(handshake: &mut HandshakeState, me: PeerId, message: &[u8]) -> Result<Option<Hello>, Malformed> {
-    let mut names = [0; NAMES + TAG];
-    if handshake.read_message(message, &mut names) != Ok(NAMES) {
+    let mut ids = [0; IDS_SIZE + TAG];
+    if handshake.read_message(message, &mut ids) != Ok(IDS_SIZE) {
         return Ok(None);
     }
-    let mut input = Reader::new(&names);
-    let (sender, to) = (nameable(PeerId(input.u64()?))?, PeerId(input.u64()?));
+    let mut input = Reader::new(&ids);
+    let (sender, to) = (validate_sender(PeerId(input.u64()?))?, PeerId(input.u64()?));
     if to != PeerId::NONE && to != me {
         return Err(Malformed("hello for another node"));
     }
@@ -207,17 +211,17 @@ fn read(handshake: &mut HandshakeState, me: PeerId, message: &[u8]) -> Result<Op
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{EncryptionConfig, Mode};
     use crate::keys::KeyRing;
-    use crate::seal::{Mode, Seal};
     use snow::params::{CipherChoice, DHChoice, HashChoice};
     use snow::resolvers::CryptoResolver;
     use snow::types::{Cipher, Dh, Hash, Random};
     use std::sync::Arc;
 
-    /// Computes as [`NoiseResolver`] does, with a public key of small order.
-    struct Worthless(NoiseResolver);
+    /// Behaves like [`NoiseResolver`], but uses a low-order public key.
+    struct LowOrderResolver(NoiseResolver);
 
-    impl CryptoResolver for Worthless {
+    impl CryptoResolver for LowOrderResolver {
         fn resolve_rng(&self) -> Option<Box<dyn Random>> {
             self.0.resolve_rng()
         }
@@ -260,15 +264,16 @@ mod tests {
     }
 
     #[test]
-    fn a_member_whose_key_no_secret_can_be_made_with_is_refused() {
-        let fresh: Fresh = Arc::new(|| 7);
-        let seal = Seal { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 1, fresh: Arc::clone(&fresh) };
-        let own = LocalSession::new(seal, "test", PeerId(2));
-        let (bits, psk) = own.keys.dialling();
-        let builder = Builder::with_resolver(PATTERN.parse().unwrap(), Box::new(Worthless(NoiseResolver(fresh))));
+    fn low_order_ephemeral_key_is_rejected() {
+        let fresh: EntropySource = Arc::new(|| 7);
+        let config =
+            EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 1, fresh: Arc::clone(&fresh) };
+        let local = LocalSession::new(config, "test", PeerId(2));
+        let (bits, psk) = local.keys.initiator_psk();
+        let builder = Builder::with_resolver(PATTERN.parse().unwrap(), Box::new(LowOrderResolver(NoiseResolver(fresh))));
         let mut handshake = builder.psk(0, psk).unwrap().prologue(b"test").unwrap().build_initiator().unwrap();
-        let mut opening = vec![SEALED | bits; OPENING];
+        let mut opening = vec![ENCRYPTED | bits; INITIATION_SIZE];
         write(&mut handshake, PeerId(1), PeerId(2), &mut opening[1..]).unwrap();
-        assert_eq!(Noise::answer(&own, &opening).err(), Some(Malformed("stream with a worthless key")));
+        assert_eq!(Noise::respond(&local, &opening).err(), Some(Malformed("stream with a worthless key")));
     }
 }

@@ -1,17 +1,17 @@
-use crate::seal::Fresh;
+use crate::config::EntropySource;
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, RingResolver};
 use snow::types::{Cipher, Dh, Hash, Random};
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
-/// What snow computes with: ring, X25519 of dalek, for ring hands out no key that was not drawn by itself, and entropy that
-/// was handed in.
-pub(crate) struct NoiseResolver(pub(crate) Fresh);
+/// Supplies snow's cryptographic primitives: the hash and cipher from ring, X25519 from dalek, and the caller's entropy source.
+/// ring's X25519 is unsuitable because it only accepts private keys that it generated itself.
+pub(crate) struct NoiseResolver(pub(crate) EntropySource);
 
 impl CryptoResolver for NoiseResolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
-        Some(Box::new(Drawn(Fresh::clone(&self.0))))
+        Some(Box::new(EntropyRng(EntropySource::clone(&self.0))))
     }
     fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn Dh>> {
         (*choice == DHChoice::Curve25519).then(|| Box::new(Ephemeral::blank()) as _)
@@ -24,9 +24,9 @@ impl CryptoResolver for NoiseResolver {
     }
 }
 
-struct Drawn(Fresh);
+struct EntropyRng(EntropySource);
 
-impl Random for Drawn {
+impl Random for EntropyRng {
     fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), snow::Error> {
         for chunk in out.chunks_mut(8) {
             let drawn = Zeroizing::new((self.0)().to_be_bytes());
@@ -36,19 +36,19 @@ impl Random for Drawn {
     }
 }
 
-/// A key pair of one stream, wiped when it is dropped.
+/// The ephemeral key pair of one stream, zeroed on drop.
 struct Ephemeral {
     secret: StaticSecret,
     public: PublicKey,
 }
 
 impl Ephemeral {
-    /// None yet.
+    /// Returns a placeholder, which snow replaces by calling `generate` or `set`.
     fn blank() -> Ephemeral {
         Ephemeral { secret: StaticSecret::from([0; 32]), public: PublicKey::from([0; 32]) }
     }
 
-    fn of(bytes: &[u8; 32]) -> Ephemeral {
+    fn from_secret(bytes: &[u8; 32]) -> Ephemeral {
         let secret = StaticSecret::from(*bytes);
         Ephemeral { public: PublicKey::from(&secret), secret }
     }
@@ -67,12 +67,12 @@ impl Dh for Ephemeral {
     fn set(&mut self, privkey: &[u8]) {
         let mut bytes = Zeroizing::new([0; 32]);
         bytes.copy_from_slice(privkey);
-        *self = Ephemeral::of(&bytes);
+        *self = Ephemeral::from_secret(&bytes);
     }
     fn generate(&mut self, rng: &mut dyn Random) -> Result<(), snow::Error> {
         let mut bytes = Zeroizing::new([0; 32]);
         rng.try_fill_bytes(&mut *bytes)?;
-        *self = Ephemeral::of(&bytes);
+        *self = Ephemeral::from_secret(&bytes);
         Ok(())
     }
     fn pubkey(&self) -> &[u8] {
@@ -84,7 +84,7 @@ impl Dh for Ephemeral {
     fn dh(&self, pubkey: &[u8], out: &mut [u8]) -> Result<(), snow::Error> {
         let theirs: [u8; 32] = pubkey.get(..32).and_then(|key| key.try_into().ok()).ok_or(snow::Error::Dh)?;
         let shared = self.secret.diffie_hellman(&PublicKey::from(theirs));
-        // A point of small order would make a secret that everybody knows.
+        // A low-order point would yield a publicly known secret.
         if !shared.was_contributory() {
             return Err(snow::Error::Dh);
         }
@@ -101,11 +101,11 @@ mod tests {
         std::array::from_fn(|i| u8::from_str_radix(&hex[2 * i..2 * i + 2], 16).unwrap())
     }
 
-    /// RFC 7748, section 6.1.
+    /// Uses the test vector of RFC 7748, section 6.1.
     #[test]
-    fn keys_are_exchanged_as_the_standard_says() {
+    fn key_exchange_matches_rfc_7748() {
         let alice = bytes("8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a");
-        let bob = Ephemeral::of(&bytes("5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb"));
+        let bob = Ephemeral::from_secret(&bytes("5dab087e624a8a4b79e17f8b83800ee66f3bb1292618b6fd1c2f8b27ff88e0eb"));
         assert_eq!(bob.pubkey(), bytes("de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f"));
         let mut shared = [0; 32];
         bob.dh(&alice, &mut shared).unwrap();
@@ -113,8 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn a_point_that_makes_a_secret_of_everybodys_is_refused() {
-        let alice = Ephemeral::of(&[7; 32]);
+    fn invalid_public_keys_are_rejected() {
+        let alice = Ephemeral::from_secret(&[7; 32]);
         assert_eq!(alice.dh(&[0; 32], &mut [0; 32]), Err(snow::Error::Dh));
         assert_eq!(alice.dh(&[1; 31], &mut [0; 32]), Err(snow::Error::Dh));
     }

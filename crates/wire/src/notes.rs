@@ -1,16 +1,16 @@
 use crate::message::take_message;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 
-/// One message, written down.
+/// A message formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// As [`Notation::kind`]; `unknown` for one that was skipped.
+    /// The result of [`Notation::kind`], or `unknown` for a skipped message.
     pub kind: &'static str,
-    /// As [`Notation::note`].
+    /// The result of [`Notation::note`].
     pub text: String,
 }
 
-/// The messages that stand back to back, as in a packet, up to the first that cannot be read; without those not known here.
+/// Decodes the concatenated messages of a packet or frame. Skips unknown messages, and stops at the first invalid one.
 pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
     let (mut input, mut messages) = (Reader::new(body), Vec::new());
     while !input.is_empty() {
@@ -20,8 +20,8 @@ pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
     messages
 }
 
-/// Writes down messages that stand back to back, as in a packet; what is wrong with the first one that cannot be read, and
-/// where it begins: it makes all behind it unreadable.
+/// Formats the concatenated messages of a packet or frame. If a message is invalid, also returns its offset and the error; the
+/// messages after it cannot be read.
 pub fn notes<M: Wire + Notation>(body: &[u8], name: &dyn Fn(PeerId) -> String) -> (Vec<Note>, Option<(usize, Malformed)>) {
     let (mut input, mut notes) = (Reader::new(body), Vec::new());
     while !input.is_empty() {
@@ -32,7 +32,7 @@ pub fn notes<M: Wire + Notation>(body: &[u8], name: &dyn Fn(PeerId) -> String) -
                 let bytes = body.len() - at - input.rest().len();
                 notes.push(Note { kind: "unknown", text: format!("unknown, {bytes} bytes") });
             }
-            Err(wrong) => return (notes, Some((at, wrong))),
+            Err(error) => return (notes, Some((at, error))),
         }
     }
     (notes, None)

@@ -1,29 +1,29 @@
 use crate::envelope::Envelope;
-use crate::local_session::RESERVE;
+use crate::local_session::ENCRYPTION_OVERHEAD;
 use crate::message::{length_size, put_message};
 use bruit_proto::{MAX_MESSAGE, Offer, PeerId, Wire};
 
-/// The packet limit unless told otherwise, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 less 40 for IPv6, 8 for
-/// UDP and 32 for a tunnel (RFC 8200, section 5).
+/// The default packet size limit, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 (RFC 8200, section 5), minus 40 for
+/// IPv6, 8 for UDP and 32 for a tunnel.
 pub const DEFAULT_PACKET: usize = 1_200;
 
-const _: () = assert!(Envelope::HEADER + RESERVE + length_size(MAX_MESSAGE) + MAX_MESSAGE <= DEFAULT_PACKET);
+const _: () = assert!(Envelope::HEADER + ENCRYPTION_OVERHEAD + length_size(MAX_MESSAGE) + MAX_MESSAGE <= DEFAULT_PACKET);
 
-/// The smallest packet limit: 576 bytes that any IPv4 host takes, less 60 for the longest IPv4 header and 8 for UDP (RFC
-/// 791, section 3.2).
+/// The smallest packet size limit: the 576 bytes that every IPv4 host accepts (RFC 791, section 3.2), minus 60 for the longest
+/// IPv4 header and 8 for UDP.
 pub const MIN_PACKET: usize = 508;
 
-/// The largest packet limit: 65,535 bytes of IPv4 packet less 20 and 8.
+/// The largest packet size limit: an IPv4 packet of 65,535 bytes, minus 20 for IPv4 and 8 for UDP.
 pub const MAX_PACKET: usize = 65_507;
 
-/// First allocation of a packet: a ping or an ack with its digests takes 30 bytes, so most packets never grow.
-const FIRST: usize = 64;
+/// The initial buffer capacity in bytes. A ping or ack with its digests takes 30, so most packets never reallocate.
+const INITIAL_CAPACITY: usize = 64;
 
-/// This message fits into no packet, even alone.
+/// The error for a message that does not fit even in an empty packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooLarge;
 
-/// A datagram being packed: messages are encoded in place until the limit.
+/// Builds a datagram by encoding messages in place, up to a size limit.
 #[derive(Debug)]
 pub struct Packer {
     bytes: Vec<u8>,
@@ -31,28 +31,28 @@ pub struct Packer {
 }
 
 impl Packer {
-    /// An empty packet of at most `limit` bytes, envelope included.
+    /// Starts an empty packet of at most `limit` bytes, including the envelope.
     pub fn new(envelope: &Envelope, limit: usize) -> Packer {
-        Packer::begun(envelope, limit.saturating_sub(envelope.reserve()))
+        Packer::with_limit(envelope, limit.saturating_sub(envelope.reserve()))
     }
 
-    fn begun(envelope: &Envelope, limit: usize) -> Packer {
-        let mut bytes = Vec::with_capacity(FIRST.min(limit));
+    fn with_limit(envelope: &Envelope, limit: usize) -> Packer {
+        let mut bytes = Vec::with_capacity(INITIAL_CAPACITY.min(limit));
         envelope.begin(&mut bytes);
         Packer { bytes, limit }
     }
 
-    /// Whether it holds no message yet.
+    /// Returns whether the packet has no messages.
     pub fn is_empty(&self) -> bool {
         self.bytes.len() <= Envelope::HEADER
     }
 
-    /// Bytes left.
+    /// Returns the remaining capacity in bytes.
     pub fn left(&self) -> usize {
         self.limit.saturating_sub(self.bytes.len())
     }
 
-    /// Appends a message, or leaves the packet as it was: it does not fit.
+    /// Appends a message. Returns `false` and leaves the packet unchanged if the message does not fit.
     pub fn push<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.bytes.len();
         put_message(&mut self.bytes, message);
@@ -63,11 +63,10 @@ impl Packer {
         fits
     }
 
-    /// Appends a message in any case: if this packet has no room for it, the packet is returned, and the message
-    /// starts the next.
+    /// Appends a message. If it does not fit, returns the full packet and starts a new one with the message.
     ///
     /// # Errors
-    /// [`TooLarge`] if it fits into no packet; nothing was changed.
+    /// [`TooLarge`] if the message does not fit even in an empty packet. The packer is then unchanged.
     pub fn append<M: Wire>(&mut self, envelope: &Envelope, message: &M) -> Result<Option<Packer>, TooLarge> {
         let start = self.bytes.len();
         put_message(&mut self.bytes, message);
@@ -78,20 +77,20 @@ impl Packer {
             self.bytes.truncate(start);
             return Err(TooLarge);
         }
-        let mut next = Packer::begun(envelope, self.limit);
+        let mut next = Packer::with_limit(envelope, self.limit);
         next.bytes.extend_from_slice(&self.bytes[start..]);
         self.bytes.truncate(start);
         Ok(Some(std::mem::replace(self, next)))
     }
 
-    /// What was packed, for [`Envelope::close`].
+    /// Returns the unfinished datagram, to be passed to [`Envelope::finish`].
     pub fn into_draft(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// Closes it for `to`, in the open.
-    pub fn seal(mut self, envelope: &Envelope, to: PeerId) -> Vec<u8> {
-        envelope.seal(to, &mut self.bytes);
+    /// Completes the packet as a plaintext datagram for `to`.
+    pub fn finish_plaintext(mut self, envelope: &Envelope, to: PeerId) -> Vec<u8> {
+        envelope.finish_plaintext(to, &mut self.bytes);
         self.bytes
     }
 }

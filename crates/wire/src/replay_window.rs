@@ -1,37 +1,37 @@
-/// Which of a session's last [`ReplayWindow::SIZE`] packets came, so that none is taken twice (RFC 4303, section 3.4.3).
+/// Tracks which of a session's last [`ReplayWindow::SIZE`] packets have arrived, to reject replays (RFC 4303, section 3.4.3).
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ReplayWindow {
-    top: u64,
-    /// Bit `i`: packet `top - i` came. All zero before the first one.
-    came: u128,
+    highest: u64,
+    /// A bitmap in which bit `i` is set if packet `highest - i` has arrived. It is zero before the first packet.
+    seen: u128,
 }
 
 impl ReplayWindow {
-    /// A packet overtaken by more than this is taken for a replay.
+    /// The window size in packets. A packet that is this far behind the highest counter is treated as a replay.
     pub(crate) const SIZE: u64 = 128;
 
-    /// Whether this packet has not come yet, as far as the window reaches.
+    /// Returns whether the packet is new and not too old for the window.
     pub(crate) fn is_fresh(&self, counter: u64) -> bool {
-        match self.top.checked_sub(counter) {
-            _ if self.came == 0 => true,
+        match self.highest.checked_sub(counter) {
+            _ if self.seen == 0 => true,
             None => true,
-            Some(back) => back < ReplayWindow::SIZE && self.came >> back & 1 == 0,
+            Some(age) => age < ReplayWindow::SIZE && self.seen >> age & 1 == 0,
         }
     }
 
-    /// Whether so many later ones came that this one is out of the window's reach.
-    pub(crate) fn is_beyond(&self, counter: u64) -> bool {
-        self.came != 0 && self.top.saturating_sub(counter) >= ReplayWindow::SIZE
+    /// Returns whether the packet is too old for the window.
+    pub(crate) fn is_too_old(&self, counter: u64) -> bool {
+        self.seen != 0 && self.highest.saturating_sub(counter) >= ReplayWindow::SIZE
     }
 
-    /// It came, and it verified.
+    /// Records the arrival of an authenticated packet.
     pub(crate) fn mark(&mut self, counter: u64) {
-        if self.came == 0 || counter > self.top {
-            let ahead = counter - if self.came == 0 { counter } else { self.top };
-            self.came = if ahead < ReplayWindow::SIZE { self.came << ahead } else { 0 } | 1;
-            self.top = counter;
+        if self.seen == 0 || counter > self.highest {
+            let ahead = counter - if self.seen == 0 { counter } else { self.highest };
+            self.seen = if ahead < ReplayWindow::SIZE { self.seen << ahead } else { 0 } | 1;
+            self.highest = counter;
         } else {
-            self.came |= 1 << (self.top - counter);
+            self.seen |= 1 << (self.highest - counter);
         }
     }
 }
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_packet_may_be_any_and_zero_too() {
+    fn first_packet_may_have_counter_zero() {
         let mut window = ReplayWindow::default();
         assert!(window.is_fresh(0));
         window.mark(0);

@@ -4,19 +4,19 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// The most packets that wait for an answer to a hello: 64 of 1,200 bytes are 77 KB.
+/// The maximum number of packets held back while awaiting replies to hellos. 64 packets of 1,200 bytes take 77 KB.
 pub const MAX_WAITING: usize = 64;
 
-/// A packet waits no longer than this: then its protocol has given up or tried again.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a packet is held back. After this time its protocol has given up or retried.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same address is asked again after this long: twice the slowest round trip on Earth's surface.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
+/// The minimum interval between hellos to one address: twice the slowest terrestrial round trip.
+const HELLO_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whom an address that was only an address turned out to be is believed for this long: as long as a join takes.
-const DOOR: Duration = Duration::from_secs(10);
+/// How long the peer id discovered for a contact's address is cached, which is long enough for a join.
+const CONTACT_TTL: Duration = Duration::from_secs(10);
 
-/// A packet in the open, not closed yet, for somebody whose session is unknown.
+/// An unfinished plaintext packet for a peer whose session is unknown.
 pub(crate) struct Waiting {
     pub(crate) to: PeerId,
     pub(crate) at: SocketAddr,
@@ -25,30 +25,30 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
-    /// For whoever is there.
-    pub(crate) fn is_nameless(&self) -> bool {
-        is_nobody(self.to)
+    /// Returns whether the receiver is known only by address.
+    pub(crate) fn is_for_contact(&self) -> bool {
+        is_unidentified(self.to)
     }
 
     fn is_for(&self, peer: PeerId, from: SocketAddr) -> bool {
-        self.to == peer || self.is_nameless() && self.at == from
+        self.to == peer || self.is_for_contact() && self.at == from
     }
 }
 
-/// Who is being asked for their session, what waits for the answers, and who turned out to be where.
+/// Tracks outstanding hellos, the packets that await their replies, and the peer ids discovered for contacts.
 pub(crate) struct SessionDiscovery {
     waiting: VecDeque<Waiting>,
-    asked: VecDeque<(SocketAddr, Time)>,
+    recent_hellos: VecDeque<(SocketAddr, Time)>,
     resolved: VecDeque<(SocketAddr, PeerId, Time)>,
     limit: RateLimit,
 }
 
 impl Default for SessionDiscovery {
     fn default() -> SessionDiscovery {
-        // A burst is a whole view of contacts.
+        // The rate limit allows a burst of hellos to an entire view of contacts.
         SessionDiscovery {
             waiting: VecDeque::new(),
-            asked: VecDeque::new(),
+            recent_hellos: VecDeque::new(),
             resolved: VecDeque::new(),
             limit: RateLimit::new(256),
         }
@@ -56,70 +56,70 @@ impl Default for SessionDiscovery {
 }
 
 impl SessionDiscovery {
-    /// Whether to ask this address: `Some(false)`, too many are asked; `None`, it was asked a moment ago.
-    pub(crate) fn ask(&mut self, now: Time, at: SocketAddr) -> Option<bool> {
-        self.asked.retain(|a| now.since(a.1) < ASK_AGAIN);
-        if self.asked.iter().any(|a| a.0 == at) {
+    /// Decides whether to send a hello to `at`. Returns `None` if one was sent recently, and `Some(false)` if a limit is reached.
+    pub(crate) fn request_session(&mut self, now: Time, at: SocketAddr) -> Option<bool> {
+        self.recent_hellos.retain(|a| now.since(a.1) < HELLO_RETRY_INTERVAL);
+        if self.recent_hellos.iter().any(|a| a.0 == at) {
             return None;
         }
-        let yes = self.asked.len() < MAX_WAITING && self.limit.allow(now);
-        if yes {
-            self.asked.push_back((at, now));
+        let is_allowed = self.recent_hellos.len() < MAX_WAITING && self.limit.allow(now);
+        if is_allowed {
+            self.recent_hellos.push_back((at, now));
         }
-        Some(yes)
+        Some(is_allowed)
     }
 
-    /// Whether this address was asked.
-    pub(crate) fn has_asked(&self, at: SocketAddr) -> bool {
-        self.asked.iter().any(|a| a.0 == at)
+    /// Returns whether a hello was recently sent to `at`.
+    pub(crate) fn has_sent_hello(&self, at: SocketAddr) -> bool {
+        self.recent_hellos.iter().any(|a| a.0 == at)
     }
 
-    /// Keeps a packet; how many were given up for it.
+    /// Holds back a packet. Returns the number of older packets dropped by timeout or overflow.
     pub(crate) fn wait(&mut self, waiting: Waiting) -> u64 {
-        let mut over = self.expire(waiting.since);
+        let mut dropped = self.expire(waiting.since);
         if self.waiting.len() == MAX_WAITING {
             self.waiting.pop_front();
-            over += 1;
+            dropped += 1;
         }
         self.waiting.push_back(waiting);
-        over
+        dropped
     }
 
-    /// Gives up what has waited too long; how many.
+    /// Drops the packets that have timed out, and returns their number.
     pub(crate) fn expire(&mut self, now: Time) -> u64 {
         let before = self.waiting.len();
-        self.waiting.retain(|w| now.since(w.since) < PATIENCE);
+        self.waiting.retain(|w| now.since(w.since) < HOLD_TIMEOUT);
         (before - self.waiting.len()) as u64
     }
 
-    /// Whether something waits for this peer.
+    /// Returns whether any packet is held back for this peer.
     pub(crate) fn awaits(&self, peer: PeerId, from: SocketAddr) -> bool {
         self.waiting.iter().any(|w| w.is_for(peer, from))
     }
 
-    /// The next packet that waited for this peer.
+    /// Removes and returns the oldest packet held back for this peer.
     pub(crate) fn next(&mut self, peer: PeerId, from: SocketAddr) -> Option<Waiting> {
         let i = self.waiting.iter().position(|w| w.is_for(peer, from))?;
         self.waiting.remove(i)
     }
 
-    /// Who is meant by a contact, once somebody has answered there.
+    /// Returns the peer id for `to`. A contact resolves only after a peer has replied from its address.
     pub(crate) fn resolve(&self, now: Time, to: PeerId, at: SocketAddr) -> Option<PeerId> {
-        if !is_nobody(to) {
+        if !is_unidentified(to) {
             return Some(to);
         }
-        self.resolved.iter().find(|d| d.0 == at && now.since(d.2) < DOOR).map(|d| d.1)
+        self.resolved.iter().find(|d| d.0 == at && now.since(d.2) < CONTACT_TTL).map(|d| d.1)
     }
 
-    /// Whoever answers at an address that was asked is meant by it.
-    pub(crate) fn open_door(&mut self, now: Time, at: SocketAddr, peer: PeerId) {
+    /// Records that `peer` replied from the address `at`, so that contacts with this address resolve to it.
+    pub(crate) fn resolve_contact(&mut self, now: Time, at: SocketAddr, peer: PeerId) {
         self.resolved.retain(|d| d.0 != at);
         self.resolved.truncate(MAX_WAITING - 1);
         self.resolved.push_front((at, peer, now));
     }
 }
 
-fn is_nobody(to: PeerId) -> bool {
+fn is_unidentified(to: PeerId) -> bool {
     to.is_contact() || to == PeerId::NONE
 }
 
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waited_for_longer_than_its_protocol_does_is_not_said_any_more() {
+    fn held_packets_expire() {
         let (mut discovery, at) = (SessionDiscovery::default(), SocketAddr::from(([10, 0, 0, 1], 1)));
         let waiting = |s: u64| Waiting { to: PeerId(7), at, draft: vec![s as u8], since: Time(s * 1_000_000) };
         assert_eq!(discovery.wait(waiting(0)), 0);

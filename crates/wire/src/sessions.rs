@@ -3,19 +3,19 @@ use bruit_proto::{Malformed, PeerId};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The most peers whose session is kept although no record vouches for them: joiners, and members that were forgotten.
-/// 1,024 of 400 to 600 bytes, their boxes and owners included, are 600 KiB.
-pub const MAX_GUESTS: usize = 1_024;
+/// The maximum number of peers without a member record whose sessions are kept: joining nodes and removed members. At 400 to 600
+/// bytes each, including their boxes and index entries, 1,024 take 600 KiB.
+pub const MAX_NON_MEMBERS: usize = 1_024;
 
-/// The most sessions remembered as over, each with its windows: 4,096 of 88 bytes are 352 KiB.
+/// The maximum number of retired sessions that are kept with their replay windows. At 88 bytes each, 4,096 take 352 KiB.
 pub const MAX_RETIRED: usize = 4_096;
 
-/// Which packets of a session came.
+/// The replay windows of one remote session.
 #[derive(Clone, Copy, Debug, Default)]
 struct Windows {
-    /// Of those bound to mine.
-    mine: ReplayWindow,
-    /// Of those said to a group. Both are numbered in one row, and come by different ways.
+    /// The window for packets bound to the local session.
+    unicast: ReplayWindow,
+    /// The window for multicast packets. They share the counter with unicast packets, but take a different path.
     group: ReplayWindow,
 }
 
@@ -24,174 +24,190 @@ struct Windows {
 struct PeerSession {
     session: u64,
     windows: Windows,
-    /// Where its last packet came from.
+    /// The source address of the session's last packet.
     at: Option<SocketAddr>,
-    /// Where its record says that it is.
-    home: Option<SocketAddr>,
-    /// It has sealed a packet for my session of now: it is able to.
-    heard: bool,
-    /// It has sealed messages for it, which nobody does in answer to a hello: it knows whose session that is.
-    knows_me: bool,
-    /// When it last spoke, or was first told of: greater is later.
-    turn: u64,
+    /// The address in the peer's record.
+    record_address: Option<SocketAddr>,
+    /// Whether the peer has encrypted a packet for the current local session, which proves that it supports encryption.
+    is_confirmed: bool,
+    /// Whether such a packet carried messages. Replies to hellos do not, so the peer can map the local session to this node's id.
+    knows_local_id: bool,
+    /// The logical time of the session's last packet, or of its registration from a record.
+    last_active: u64,
 }
 
-/// For which session a packet is sealed.
+/// The remote session for which a packet is encrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Binding {
     pub(crate) session: u64,
-    /// It has sealed for mine, so it is able to.
-    pub(crate) heard: bool,
-    /// It knows whose session mine is.
-    pub(crate) knows_me: bool,
+    /// Whether the peer has encrypted a packet for the current local session.
+    pub(crate) is_confirmed: bool,
+    /// Whether the peer can map the local session to this node's id, so that packets may omit the id.
+    pub(crate) knows_local_id: bool,
 }
 
-/// What is remembered of a session that is over.
+/// The state that is kept for a retired session.
 #[derive(Clone, Copy, Debug)]
 struct EndedSession {
     windows: Windows,
-    turn: u64,
+    last_active: u64,
 }
 
 impl PeerSession {
     fn new(session: u64) -> PeerSession {
-        PeerSession { session, windows: Windows::default(), at: None, home: None, heard: false, knows_me: false, turn: 0 }
+        PeerSession {
+            session,
+            windows: Windows::default(),
+            at: None,
+            record_address: None,
+            is_confirmed: false,
+            knows_local_id: false,
+            last_active: 0,
+        }
     }
 
-    fn is_at(&self, place: SocketAddr) -> bool {
-        [self.at, self.home].contains(&Some(place))
+    fn is_at(&self, address: SocketAddr) -> bool {
+        [self.at, self.record_address].contains(&Some(address))
     }
 
-    /// Two processes under one name are at two places: what comes from one place is one process, or one after another.
-    fn shares_place(&self, with: &PeerSession) -> bool {
-        [self.at, self.home].into_iter().flatten().any(|place| with.is_at(place))
+    /// Returns whether the sessions share an address. Concurrent processes with the same name have different addresses, so such
+    /// sessions belong to one process or to consecutive ones.
+    fn shares_address(&self, with: &PeerSession) -> bool {
+        [self.at, self.record_address].into_iter().flatten().any(|address| with.is_at(address))
     }
 }
 
-/// A peer has at most three, so that of two processes under one name each is heard although its session is not the one in its
-/// record any more. Most have one, so the others are boxed.
+/// The active sessions of one peer id. There are up to three, so that two processes with the same name are both accepted even if
+/// their sessions are no longer the one in the record. Most peers have one, so the others are boxed.
 #[derive(Debug, Default)]
 struct Peer {
-    /// The one in its record.
-    home: Option<PeerSession>,
-    /// At the same place: the one before it, or the last that only packets told of.
-    beside: Option<Box<PeerSession>>,
-    /// At another place.
-    other: Option<Box<PeerSession>>,
+    /// The session in the peer's record.
+    recorded: Option<PeerSession>,
+    /// Another session at the record's address: the previous one, or the latest one learned only from packets.
+    same_address: Option<Box<PeerSession>>,
+    /// A session at a different address.
+    other_address: Option<Box<PeerSession>>,
     member: bool,
 }
 
 impl Peer {
     fn all(&self) -> impl Iterator<Item = &PeerSession> {
-        self.home.iter().chain(self.beside.as_deref()).chain(self.other.as_deref())
+        self.recorded.iter().chain(self.same_address.as_deref()).chain(self.other_address.as_deref())
     }
 
     fn all_mut(&mut self) -> impl Iterator<Item = &mut PeerSession> {
-        self.home.iter_mut().chain(self.beside.as_deref_mut()).chain(self.other.as_deref_mut())
+        self.recorded.iter_mut().chain(self.same_address.as_deref_mut()).chain(self.other_address.as_deref_mut())
     }
 
     fn find(&self, session: u64) -> Option<&PeerSession> {
         self.all().find(|k| k.session == session)
     }
 
-    /// One that only a packet told of, from this place; which goes for it.
-    fn guest(&mut self, session: u64, from: SocketAddr) -> Option<PeerSession> {
-        let slot = if self.home.is_some_and(|home| home.is_at(from)) { &mut self.beside } else { &mut self.other };
+    /// Adds a session learned only from a packet sent by `from`. Returns the session that it evicts.
+    fn add_from_packet(&mut self, session: u64, from: SocketAddr) -> Option<PeerSession> {
+        let slot = if self.recorded.is_some_and(|recorded| recorded.is_at(from)) {
+            &mut self.same_address
+        } else {
+            &mut self.other_address
+        };
         slot.replace(Box::new(PeerSession::new(session))).map(|old| *old)
     }
 
-    /// The record names another; which go for it.
-    fn settle(&mut self, home: PeerSession) -> Vec<PeerSession> {
-        let mut before = [self.home.replace(home), self.beside.take().map(|k| *k)];
-        // Whose place was taken may live, if two go by one name, and speaks by its latest: both are heard, until a third comes.
-        before.sort_by_key(|known| std::cmp::Reverse(known.map(|k| k.turn)));
-        let old = [before[0], before[1], self.other.take().map(|k| *k)].into_iter().flatten();
-        let mut gone = Vec::new();
-        for old in old.filter(|old| old.session != home.session) {
-            let slot = if home.shares_place(&old) { &mut self.beside } else { &mut self.other };
-            if slot.is_some() { gone.push(old) } else { *slot = Some(Box::new(old)) }
+    /// Installs the session from a new record. Returns the sessions that it evicts.
+    fn set_from_record(&mut self, recorded: PeerSession) -> Vec<PeerSession> {
+        let mut before = [self.recorded.replace(recorded), self.same_address.take().map(|k| *k)];
+        // With duplicate names, the displaced process may be alive and using its latest session. Accept both
+        // until a third appears.
+        before.sort_by_key(|known| std::cmp::Reverse(known.map(|k| k.last_active)));
+        let old = [before[0], before[1], self.other_address.take().map(|k| *k)].into_iter().flatten();
+        let mut evicted = Vec::new();
+        for old in old.filter(|old| old.session != recorded.session) {
+            let slot = if recorded.shares_address(&old) { &mut self.same_address } else { &mut self.other_address };
+            if slot.is_some() { evicted.push(old) } else { *slot = Some(Box::new(old)) }
         }
-        gone
+        evicted
     }
 }
 
-/// Whose packets are sealed by which session, and which of them came.
+/// The table of remote sessions, with their owners and replay windows.
 ///
-/// Nothing that was ever taken is taken again: a session is in the table with its window, or among the retired. When
-/// either is [full](Sessions::is_full), a new session of one's own makes all that was recorded worthless, and both empty.
+/// No packet is accepted twice, because every session seen is either active with its window, or retired. When a limit is
+/// [exceeded](Sessions::is_full), the node renews its own session. That invalidates all captured packets, so the retired sessions
+/// and those of non-members can be dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     peers: BTreeMap<PeerId, Peer>,
     owners: BTreeMap<u64, PeerId>,
-    guests: usize,
-    /// No packet brings them back. A record can: of two processes under one name the one may be dead for a while.
+    non_members: usize,
+    /// The retired sessions. Packets cannot revive them, but a record can: with duplicate names, a process may be presumed dead
+    /// only temporarily.
     retired: BTreeMap<u64, EndedSession>,
-    turns: u64,
+    clock: u64,
 }
 
 impl Sessions {
-    /// A member's record says so, and where it is; `None`: there is no record any more.
-    pub(crate) fn know(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
+    /// Registers the session and address from a member's record. A session of `None` means that the record was removed.
+    pub(crate) fn set_peer_session(&mut self, peer: PeerId, session: Option<u64>, at: Option<SocketAddr>) {
         let Some(session) = session else {
             if let Some(p) = self.peers.get_mut(&peer).filter(|p| p.member) {
                 p.member = false;
-                self.guests += 1;
+                self.non_members += 1;
             }
             return;
         };
-        // A false record may speak of somebody else's.
+        // A forged record may claim another peer's session.
         let foreign = self.owners.get(&session).is_some_and(|owner| *owner != peer);
         if session == 0 || foreign {
             return;
         }
         let p = self.peers.entry(peer).or_insert_with(|| {
-            self.guests += 1;
+            self.non_members += 1;
             Peer::default()
         });
         if !p.member {
             p.member = true;
-            self.guests -= 1;
+            self.non_members -= 1;
         }
-        if let Some(known) = p.home.as_mut().filter(|k| k.session == session) {
-            known.home = at;
+        if let Some(known) = p.recorded.as_mut().filter(|k| k.session == session) {
+            known.record_address = at;
             return;
         }
-        self.turns += 1;
-        let new = PeerSession { turn: self.turns, ..p.find(session).copied().unwrap_or(PeerSession::new(session)) };
-        // That the record brings it back does not say that it speaks: what came after it from its place still does.
-        let over = self.retired.remove(&session);
-        let known = over.map_or(new, |EndedSession { windows, turn }| PeerSession { windows, turn, ..new });
-        let old = p.settle(PeerSession { home: at, ..known });
+        self.clock += 1;
+        let new = PeerSession { last_active: self.clock, ..p.find(session).copied().unwrap_or(PeerSession::new(session)) };
+        // A revived session keeps its old activity time, so that a later session from the same address still takes precedence.
+        let revived = self.retired.remove(&session);
+        let known = revived.map_or(new, |EndedSession { windows, last_active }| PeerSession { windows, last_active, ..new });
+        let old = p.set_from_record(PeerSession { record_address: at, ..known });
         self.owners.insert(session, peer);
         old.into_iter().for_each(|old| self.retire(old));
     }
 
-    /// Whose session this is.
+    /// Returns the peer that owns an active session.
     pub(crate) fn owner(&self, session: u64) -> Option<PeerId> {
         self.owners.get(&session).copied()
     }
 
-    /// Whether a packet can be refused before it is opened. Writes nothing.
+    /// Rejects a replayed packet, or one from a retired session, before it is decrypted. Changes no state.
     pub(crate) fn precheck(&self, session: u64, counter: u64) -> Result<(), Malformed> {
         if self.retired.contains_key(&session) {
             return Err(Malformed("sealed packet of a session that is over"));
         }
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
         match peer.and_then(|p| p.find(session)) {
-            Some(known) if !known.windows.mine.is_fresh(counter) => Err(Malformed("sealed packet replayed, or too late")),
+            Some(known) if !known.windows.unicast.is_fresh(counter) => Err(Malformed("sealed packet replayed, or too late")),
             _ => Ok(()),
         }
     }
 
-    /// A packet verified that is bound to my session: it is marked, and its session believed. Whether that is new.
-    /// `says`: it carries messages.
+    /// Records an authenticated packet that is bound to the local session, and activates the sender's session. Returns whether it
+    /// is the first such packet from that session.
     pub(crate) fn accept(
         &mut self,
         peer: PeerId,
         session: u64,
         counter: u64,
         from: SocketAddr,
-        says: bool,
+        has_messages: bool,
     ) -> Result<bool, Malformed> {
         self.precheck(session, counter)?;
         let owner = self.owner(session);
@@ -199,43 +215,44 @@ impl Sessions {
             return Err(Malformed("session of another peer"));
         }
         let p = self.peers.entry(peer).or_insert_with(|| {
-            self.guests += 1;
+            self.non_members += 1;
             Peer::default()
         });
-        let old = if owner.is_none() { p.guest(session, from) } else { None };
-        self.turns += 1;
-        let mut heard = false;
+        let old = if owner.is_none() { p.add_from_packet(session, from) } else { None };
+        self.clock += 1;
+        let mut was_confirmed = false;
         if let Some(known) = p.all_mut().find(|k| k.session == session) {
-            known.windows.mine.mark(counter);
-            (known.at, known.turn) = (Some(from), self.turns);
-            heard = std::mem::replace(&mut known.heard, true);
-            known.knows_me |= says;
+            known.windows.unicast.mark(counter);
+            (known.at, known.last_active) = (Some(from), self.clock);
+            was_confirmed = std::mem::replace(&mut known.is_confirmed, true);
+            known.knows_local_id |= has_messages;
         }
         self.owners.insert(session, peer);
-        old.into_iter().for_each(|old| self.retire(old));
-        Ok(!heard)
+        if let Some(old) = old {
+            self.retire(old);
+        }
+        Ok(!was_confirmed)
     }
 
-    /// Whether a packet said to a group can be refused before it is opened. Writes nothing.
+    /// Rejects a replayed multicast packet, or one from an unknown session, before it is decrypted. Changes no state.
     ///
-    /// It is bound to no session of mine, so nothing but its number says that it is no recorded one of before I knew this
-    /// session: what came from it since, to me or to the group, must not lie a window ahead.
+    /// A multicast packet is not bound to the local session, so only its counter shows that it was not captured before this node
+    /// learned of the session. It must therefore be less than one window behind the session's unicast and multicast packets.
     pub(crate) fn precheck_group(&self, session: u64, counter: u64) -> Result<(), Malformed> {
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
-        let Some(Windows { mine, group }) = peer.and_then(|p| p.find(session)).map(|k| k.windows) else {
+        let Some(Windows { unicast, group }) = peer.and_then(|p| p.find(session)).map(|k| k.windows) else {
             return Err(Malformed("group packet of a session that is not believed"));
         };
-        if mine.is_beyond(counter) || !group.is_fresh(counter) {
+        if unicast.is_too_old(counter) || !group.is_fresh(counter) {
             return Err(Malformed("group packet replayed, or too late"));
         }
         Ok(())
     }
 
-    /// A packet verified that was said to a group, of a session that is believed: it is marked, and nothing else is written.
-    /// Whose it is.
+    /// Marks an authenticated multicast packet in its replay window, changing nothing else. Returns the owner of the session.
     pub(crate) fn accept_group(&mut self, session: u64, counter: u64) -> Result<PeerId, Malformed> {
         self.precheck_group(session, counter)?;
-        let owner = self.owner(session).expect("it was just looked up");
+        let owner = self.owner(session).expect("the precheck found the session");
         let known = self.peers.get_mut(&owner).and_then(|p| p.all_mut().find(|k| k.session == session));
         if let Some(known) = known {
             known.windows.group.mark(counter);
@@ -243,33 +260,34 @@ impl Sessions {
         Ok(owner)
     }
 
-    /// For which session a packet to this peer at this address is sealed: of two processes under one name the one that is
-    /// there or wrote from there, else the one that wrote last.
+    /// Returns the session to encrypt for when sending to `peer` at `at`. Among several, it prefers one associated with that
+    /// address, and then the most recently active one.
     pub(crate) fn binding(&self, peer: PeerId, at: SocketAddr) -> Option<Binding> {
-        let known = self.peers.get(&peer)?.all().max_by_key(|k| (k.is_at(at), k.turn))?;
-        Some(Binding { session: known.session, heard: known.heard, knows_me: known.knows_me })
+        let known = self.peers.get(&peer)?.all().max_by_key(|k| (k.is_at(at), k.last_active))?;
+        Some(Binding { session: known.session, is_confirmed: known.is_confirmed, knows_local_id: known.knows_local_id })
     }
 
-    /// Whether it is time for a new session of one's own.
+    /// Returns whether a limit is exceeded, so that the local session must be renewed.
     pub(crate) fn is_full(&self) -> bool {
-        self.guests > MAX_GUESTS || self.retired.len() > MAX_RETIRED
+        self.non_members > MAX_NON_MEMBERS || self.retired.len() > MAX_RETIRED
     }
 
-    /// My session is a new one: nothing recorded verifies any more, and nobody has sealed for it yet.
+    /// Resets the table after the local session was renewed. Captured packets are now invalid, and no peer has
+    /// used the new session.
     pub(crate) fn renewed(&mut self) {
         self.peers.retain(|_, p| p.member);
         let peers = &self.peers;
         self.owners.retain(|_, peer| peers.contains_key(peer));
-        self.guests = 0;
+        self.non_members = 0;
         self.retired.clear();
         for known in self.peers.values_mut().flat_map(Peer::all_mut) {
-            (known.heard, known.knows_me) = (false, false);
+            (known.is_confirmed, known.knows_local_id) = (false, false);
         }
     }
 
     fn retire(&mut self, old: PeerSession) {
         self.owners.remove(&old.session);
-        self.retired.insert(old.session, EndedSession { windows: old.windows, turn: old.turn });
+        self.retired.insert(old.session, EndedSession { windows: old.windows, last_active: old.last_active });
     }
 }
 
@@ -284,73 +302,73 @@ mod tests {
     }
 
     #[test]
-    fn no_packet_brings_back_a_session_that_was_replaced() {
+    fn packets_cannot_revive_a_retired_session() {
         let mut table = Sessions::default();
         assert_eq!(table.accept(PEER, 1, 0, at(1), true), Ok(true));
         assert_eq!(table.accept(PEER, 1, 1, at(1), true), Ok(false));
         assert_eq!(table.accept(PEER, 2, 0, at(1), true), Ok(true));
         assert!(table.accept(PEER, 1, 2, at(1), true).is_err());
-        assert_eq!(table.binding(PEER, at(1)), Some(Binding { session: 2, heard: true, knows_me: true }));
+        assert_eq!(table.binding(PEER, at(1)), Some(Binding { session: 2, is_confirmed: true, knows_local_id: true }));
     }
 
     #[test]
-    fn of_two_that_take_each_others_place_both_are_heard_and_a_third_ends_the_first() {
+    fn two_recorded_sessions_are_accepted_until_a_third_appears() {
         let mut table = Sessions::default();
-        table.know(PEER, Some(1), None);
+        table.set_peer_session(PEER, Some(1), None);
         table.accept(PEER, 1, 5, at(1), true).unwrap();
-        table.know(PEER, Some(2), None);
+        table.set_peer_session(PEER, Some(2), None);
         table.accept(PEER, 2, 0, at(2), true).unwrap();
         assert!(table.accept(PEER, 1, 6, at(1), true).is_ok() && table.accept(PEER, 1, 5, at(1), true).is_err());
         assert_eq!([1, 2].map(|port| table.binding(PEER, at(port)).unwrap().session), [1, 2]);
-        table.know(PEER, Some(3), None);
+        table.set_peer_session(PEER, Some(3), None);
         assert!(table.accept(PEER, 1, 7, at(1), true).is_err() && table.accept(PEER, 2, 1, at(2), true).is_ok());
-        table.know(PEER, Some(1), None);
-        assert!(table.accept(PEER, 1, 6, at(1), true).is_err(), "its window came back with it");
+        table.set_peer_session(PEER, Some(1), None);
+        assert!(table.accept(PEER, 1, 6, at(1), true).is_err(), "a revived session keeps its replay window");
         assert!(table.accept(PEER, 1, 7, at(1), true).is_ok() && table.accept(PEER, 2, 2, at(2), true).is_err());
     }
 
-    /// Both had their clocks set, so that neither speaks by the session in its record.
+    /// Both processes renewed their sessions after a clock change, so neither uses the session in its record.
     #[test]
-    fn of_two_that_take_each_others_place_both_are_heard_by_sessions_that_only_packets_told_of() {
+    fn duplicate_names_keep_sessions_learned_only_from_packets() {
         let mut table = Sessions::default();
-        table.know(PEER, Some(1), Some(at(1)));
+        table.set_peer_session(PEER, Some(1), Some(at(1)));
         table.accept(PEER, 1, 0, at(1), true).unwrap();
         table.accept(PEER, 10, 0, at(1), true).unwrap();
         for counter in 1..5 {
-            table.know(PEER, Some(2), Some(at(2)));
-            assert_eq!(table.accept(PEER, 10, counter, at(1), true), Ok(false), "its place was taken");
+            table.set_peer_session(PEER, Some(2), Some(at(2)));
+            assert_eq!(table.accept(PEER, 10, counter, at(1), true), Ok(false), "the record names the second process");
             assert!(table.accept(PEER, 20, counter, at(2), true).is_ok());
             assert_eq!([1, 2].map(|port| table.binding(PEER, at(port)).unwrap().session), [10, 20]);
-            table.know(PEER, Some(1), Some(at(1)));
-            assert_eq!(table.accept(PEER, 20, counter + 10, at(2), true), Ok(false), "it was taken back");
+            table.set_peer_session(PEER, Some(1), Some(at(1)));
+            assert_eq!(table.accept(PEER, 20, counter + 10, at(2), true), Ok(false), "the record names the first process");
             assert!(table.peers[&PEER].all().count() <= 3 && table.owners.len() <= 3);
         }
     }
 
     #[test]
-    fn what_packets_told_keeps_its_window_when_the_record_says_it_too() {
+    fn replay_window_survives_record_changes() {
         let mut table = Sessions::default();
         table.accept(PEER, 1, 5, at(1), true).unwrap();
-        table.know(PEER, Some(1), None);
+        table.set_peer_session(PEER, Some(1), None);
         assert!(table.accept(PEER, 1, 5, at(1), true).is_err());
-        table.know(PEER, None, None);
-        assert!(table.accept(PEER, 1, 5, at(1), true).is_err(), "a member that was forgotten is a guest");
+        table.set_peer_session(PEER, None, None);
+        assert!(table.accept(PEER, 1, 5, at(1), true).is_err(), "a removed member keeps its replay window");
         assert_eq!(table.accept(PEER, 1, 6, at(1), true), Ok(false));
     }
 
     #[test]
-    fn of_two_processes_under_one_name_each_is_answered_for_its_own_session() {
+    fn duplicate_names_are_bound_by_address() {
         let mut table = Sessions::default();
-        table.know(PEER, Some(1), None);
+        table.set_peer_session(PEER, Some(1), None);
         table.accept(PEER, 1, 0, at(1), true).unwrap();
         table.accept(PEER, 2, 0, at(2), true).unwrap();
         assert_eq!([1, 2, 3].map(|port| table.binding(PEER, at(port)).unwrap().session), [1, 2, 2]);
     }
 
     #[test]
-    fn a_holder_that_has_not_spoken_is_asked_in_its_own_session_although_another_takes_its_name() {
+    fn silent_member_keeps_its_binding_despite_a_duplicate_name() {
         let mut table = Sessions::default();
-        table.know(PEER, Some(1), Some(at(1)));
+        table.set_peer_session(PEER, Some(1), Some(at(1)));
         table.accept(PEER, 2, 0, at(2), true).unwrap();
         assert_eq!([1, 2].map(|port| table.binding(PEER, at(port)).unwrap().session), [1, 2]);
         table.accept(PEER, 1, 0, at(3), true).unwrap();
@@ -358,19 +376,19 @@ mod tests {
     }
 
     #[test]
-    fn nobody_takes_the_session_of_another() {
+    fn peer_cannot_claim_the_session_of_another() {
         let mut table = Sessions::default();
-        table.know(PEER, Some(1), None);
+        table.set_peer_session(PEER, Some(1), None);
         assert!(table.accept(PeerId(8), 1, 0, at(1), true).is_err());
-        table.know(PeerId(8), Some(1), None);
+        table.set_peer_session(PeerId(8), Some(1), None);
         assert_eq!((table.owner(1), table.binding(PeerId(8), at(1))), (Some(PEER), None));
     }
 
     #[test]
-    fn guests_and_what_is_over_are_bounded_by_a_session_of_ones_own() {
+    fn non_members_and_retired_sessions_are_bounded_by_renewal() {
         let mut table = Sessions::default();
-        table.know(PeerId(1), Some(1), None);
-        for i in 2..MAX_GUESTS as u64 + 3 {
+        table.set_peer_session(PeerId(1), Some(1), None);
+        for i in 2..MAX_NON_MEMBERS as u64 + 3 {
             assert!(!table.is_full());
             table.accept(PeerId(i), i, 0, at(1), true).unwrap();
         }

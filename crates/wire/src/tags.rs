@@ -1,14 +1,14 @@
-//! Who owns which tag, the first byte of every message.
+//! The registry of message tags. A tag is the first byte of a message.
 //!
-//! Each protocol's own tags stand beside its messages; this table only keeps them apart. Tag 0 is nobody's, so that a
-//! run of zero bytes is no message.
+//! Each protocol defines its own tags next to its messages; this table only keeps their ranges disjoint. Tag 0 is unassigned, so
+//! that a run of zero bytes is not a valid message.
 
 use std::ops::RangeInclusive;
 
-/// Tags of a user's own protocols.
+/// The tags reserved for custom protocols.
 pub const USER: RangeInclusive<u8> = bruit_proto::guest::FIRST_TAG..=255;
 
-/// The table: ranges in order, with the crate that owns each.
+/// The tag ranges in ascending order, each with the name of the protocol that owns it.
 pub const OWNERS: [(RangeInclusive<u8>, &str); 15] = [
     (1..=31, "swim"),
     (32..=47, "events"),
@@ -27,7 +27,7 @@ pub const OWNERS: [(RangeInclusive<u8>, &str); 15] = [
     (USER, "user"),
 ];
 
-/// Whose message this is.
+/// Returns the name of the protocol that owns `tag`.
 pub fn owner(tag: u8) -> Option<&'static str> {
     OWNERS.iter().find(|x| x.0.contains(&tag)).map(|x| x.1)
 }

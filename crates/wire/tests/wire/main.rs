@@ -1,6 +1,6 @@
 //! Integration tests of `bruit-wire`.
 
+mod encryption;
 mod hostile;
-mod sealing;
 mod streams;
 mod vectors;

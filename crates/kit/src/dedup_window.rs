@@ -1,25 +1,24 @@
 use std::collections::BTreeMap;
 
-/// Whether something was seen before.
+/// The status of a key in a [`DedupWindow`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// It is news, and kept now.
+    /// The key was not seen before.
     New,
-    /// It was.
+    /// The key is a duplicate of one in the window.
     Again,
-    /// It is below the window: it was seen, or is too late to be.
+    /// The key is at or below the floor: it is either a duplicate or too late to be accepted.
     Old,
 }
 
-/// The greatest keys ever seen, as many as two bounds allow: a de-duplication window that converges.
+/// A convergent deduplication window that retains the greatest keys seen, up to a count limit and a cost limit.
 ///
-/// Keys carry their order (Lamport time first), so the order of arrival does not matter: whoever heard the same keys
-/// keeps the same ones. What falls out leaves a *floor* behind, and nothing at or below the floor comes in again;
-/// that is why nothing is ever [`New`](Seen::New) twice. Two windows that exchange what each lacks and take the
-/// higher floor are equal, whatever their bounds: the state is a join semilattice (Shapiro et al. 2011, "Conflict-free
-/// replicated data types").
+/// Keys are ordered (Lamport time first), so nodes that receive the same keys in any order retain the same ones. Evicting a key
+/// raises the *floor* to it, and keys at or below the floor are refused, so no key is ever [`New`](Seen::New) twice. Two windows
+/// that exchange their missing keys and adopt the higher floor become equal, even with different limits: the state is a join
+/// semilattice (Shapiro et al. 2011, "Conflict-free replicated data types").
 #[derive(Clone, Debug)]
-pub struct Window<K, V> {
+pub struct DedupWindow<K, V> {
     entries: BTreeMap<K, (V, usize)>,
     floor: Option<K>,
     cost: usize,
@@ -27,13 +26,13 @@ pub struct Window<K, V> {
     max_cost: usize,
 }
 
-impl<K: Copy + Ord, V> Window<K, V> {
-    /// At most `max_len` keys that cost at most `max_cost` together.
+impl<K: Copy + Ord, V> DedupWindow<K, V> {
+    /// Creates a window of at most `max_len` keys with a total cost of at most `max_cost`.
     pub fn new(max_len: usize, max_cost: usize) -> Self {
-        Window { entries: BTreeMap::new(), floor: None, cost: 0, max_len, max_cost }
+        DedupWindow { entries: BTreeMap::new(), floor: None, cost: 0, max_len, max_cost }
     }
 
-    /// Whether this key was seen, without keeping it.
+    /// Returns the status of a key without inserting it.
     pub fn seen(&self, key: &K) -> Seen {
         if self.floor.as_ref().is_some_and(|floor| key <= floor) {
             Seen::Old
@@ -44,7 +43,7 @@ impl<K: Copy + Ord, V> Window<K, V> {
         }
     }
 
-    /// Keeps a key if it is new. Then call [`shrink`](Window::shrink) until it has nothing more.
+    /// Inserts a key if it is new. Afterwards, call [`shrink`](DedupWindow::shrink) until it returns `None`.
     pub fn insert(&mut self, key: K, value: V, cost: usize) -> Seen {
         let seen = self.seen(&key);
         if seen == Seen::New {
@@ -54,11 +53,11 @@ impl<K: Copy + Ord, V> Window<K, V> {
         seen
     }
 
-    /// Takes out the smallest entry if a bound is exceeded, or if it is not above the floor.
+    /// Evicts and returns the smallest entry if a limit is exceeded or the entry is at or below the floor.
     pub fn shrink(&mut self) -> Option<(K, V)> {
-        let (&least, _) = self.entries.first_key_value()?;
-        let sunk = self.floor.is_some_and(|floor| least <= floor);
-        if !sunk && self.entries.len() <= self.max_len && self.cost <= self.max_cost {
+        let (&smallest, _) = self.entries.first_key_value()?;
+        let is_below_floor = self.floor.is_some_and(|floor| smallest <= floor);
+        if !is_below_floor && self.entries.len() <= self.max_len && self.cost <= self.max_cost {
             return None;
         }
         let (key, (value, cost)) = self.entries.pop_first()?;
@@ -67,37 +66,37 @@ impl<K: Copy + Ord, V> Window<K, V> {
         Some((key, value))
     }
 
-    /// Raises the floor. Then call [`shrink`](Window::shrink) until it has nothing more.
+    /// Raises the floor. Afterwards, call [`shrink`](DedupWindow::shrink) until it returns `None`.
     pub fn raise(&mut self, floor: K) {
         self.floor = self.floor.max(Some(floor));
     }
 
-    /// Nothing at or below this key comes in.
+    /// Returns the floor. Keys at or below it are refused.
     pub fn floor(&self) -> Option<K> {
         self.floor
     }
 
-    /// What is kept under a key.
+    /// Returns the value of a key in the window.
     pub fn get(&self, key: &K) -> Option<&V> {
         self.entries.get(key).map(|x| &x.0)
     }
 
-    /// All entries, smallest key first.
+    /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.entries.iter().map(|(k, x)| (k, &x.0))
     }
 
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the window is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// What all entries cost together.
+    /// Returns the total cost of all entries.
     pub fn cost(&self) -> usize {
         self.cost
     }
@@ -108,35 +107,35 @@ mod tests {
     use super::*;
     use bruit_proto::Rng;
 
-    fn keep(window: &mut Window<u32, ()>, key: u32, cost: usize) -> Seen {
+    fn insert_and_shrink(window: &mut DedupWindow<u32, ()>, key: u32, cost: usize) -> Seen {
         let seen = window.insert(key, (), cost);
         while window.shrink().is_some() {}
         seen
     }
 
-    fn keys(window: &Window<u32, ()>) -> Vec<u32> {
+    fn keys(window: &DedupWindow<u32, ()>) -> Vec<u32> {
         window.iter().map(|x| *x.0).collect()
     }
 
     #[test]
-    fn nothing_is_new_twice() {
+    fn no_key_is_new_twice() {
         let mut rng = Rng::seeded(7);
-        let mut window = Window::new(16, usize::MAX);
+        let mut window = DedupWindow::new(16, usize::MAX);
         let mut new = [0; 64];
         for _ in 0..2_000 {
             let key = rng.below(64);
-            if keep(&mut window, key, 1) == Seen::New {
+            if insert_and_shrink(&mut window, key, 1) == Seen::New {
                 new[key as usize] += 1;
             }
         }
         assert!(new.iter().all(|n| *n <= 1), "{new:?}");
         assert_eq!(keys(&window), (48..64).collect::<Vec<_>>());
-        assert_eq!(keep(&mut window, 3, 1), Seen::Old);
+        assert_eq!(insert_and_shrink(&mut window, 3, 1), Seen::Old);
     }
 
-    /// The order of arrival does not matter, with the byte bound either.
+    /// This holds under the cost limit as well as the count limit.
     #[test]
-    fn equal_knowledge_is_an_equal_window() {
+    fn contents_are_independent_of_arrival_order() {
         for seed in 0..200 {
             let mut rng = Rng::seeded(seed);
             let mut all: Vec<(u32, usize)> = (0..40).map(|k| (k, 1 + rng.below(20) as usize)).collect();
@@ -144,9 +143,9 @@ mod tests {
                 for i in (1..all.len()).rev() {
                     all.swap(i, rng.below(i as u32 + 1) as usize);
                 }
-                let mut window = Window::new(20, 100);
+                let mut window = DedupWindow::new(20, 100);
                 all.iter().for_each(|(key, cost)| {
-                    keep(&mut window, *key, *cost);
+                    insert_and_shrink(&mut window, *key, *cost);
                 });
                 assert!(window.cost() <= 100 && window.len() <= 20);
                 keys(&window)
@@ -156,11 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn windows_of_different_bounds_meet_at_the_higher_floor() {
-        let (mut small, mut large) = (Window::new(2, 99), Window::new(9, 99));
+    fn windows_with_different_limits_converge_at_the_higher_floor() {
+        let (mut small, mut large) = (DedupWindow::new(2, 99), DedupWindow::new(9, 99));
         for key in 1..=5 {
-            keep(&mut small, key, 1);
-            keep(&mut large, key, 1);
+            insert_and_shrink(&mut small, key, 1);
+            insert_and_shrink(&mut large, key, 1);
         }
         large.raise(small.floor().unwrap());
         while large.shrink().is_some() {}

@@ -1,8 +1,8 @@
 use std::ops::{Deref, DerefMut};
 
-/// A list that holds one item or none nearly always: that one needs no memory of its own.
+/// A list that stores a single item without allocating, for lists that nearly always hold at most one.
 #[derive(Clone, Debug)]
-pub struct Few<T>(Storage<T>);
+pub struct InlineVec<T>(Storage<T>);
 
 #[derive(Clone, Debug)]
 enum Storage<T> {
@@ -11,14 +11,14 @@ enum Storage<T> {
     Many(Vec<T>),
 }
 
-impl<T> Default for Few<T> {
+impl<T> Default for InlineVec<T> {
     fn default() -> Self {
-        Few(Storage::None)
+        InlineVec(Storage::None)
     }
 }
 
-impl<T> Few<T> {
-    /// Adds an item behind the others.
+impl<T> InlineVec<T> {
+    /// Appends an item.
     pub fn push(&mut self, item: T) {
         self.0 = match std::mem::replace(&mut self.0, Storage::None) {
             Storage::None => Storage::One(item),
@@ -30,10 +30,10 @@ impl<T> Few<T> {
         };
     }
 
-    /// Takes the `i`-th item out.
+    /// Removes and returns the item at index `i`.
     ///
     /// # Panics
-    /// If there is none.
+    /// If `i` is out of bounds.
     pub fn remove(&mut self, i: usize) -> T {
         match std::mem::replace(&mut self.0, Storage::None) {
             Storage::One(item) if i == 0 => item,
@@ -42,11 +42,11 @@ impl<T> Few<T> {
                 self.0 = Storage::Many(items);
                 item
             }
-            _ => panic!("there is no item {i}"),
+            _ => panic!("index {i} is out of bounds"),
         }
     }
 
-    /// Keeps the items for which `keep` holds, each of which it may change.
+    /// Retains only the items for which `keep` returns `true`. `keep` may modify them.
     pub fn retain_mut(&mut self, mut keep: impl FnMut(&mut T) -> bool) {
         match &mut self.0 {
             Storage::None => {}
@@ -60,7 +60,7 @@ impl<T> Few<T> {
     }
 }
 
-impl<T> Deref for Few<T> {
+impl<T> Deref for InlineVec<T> {
     type Target = [T];
 
     fn deref(&self) -> &[T] {
@@ -72,7 +72,7 @@ impl<T> Deref for Few<T> {
     }
 }
 
-impl<T> DerefMut for Few<T> {
+impl<T> DerefMut for InlineVec<T> {
     fn deref_mut(&mut self) -> &mut [T] {
         match &mut self.0 {
             Storage::None => &mut [],
@@ -82,7 +82,7 @@ impl<T> DerefMut for Few<T> {
     }
 }
 
-impl<T> IntoIterator for Few<T> {
+impl<T> IntoIterator for InlineVec<T> {
     type Item = T;
     type IntoIter = std::iter::Chain<std::option::IntoIter<T>, std::vec::IntoIter<T>>;
 
@@ -101,15 +101,14 @@ mod tests {
     use super::*;
     use bruit_proto::Rng;
 
-    /// Whatever is added and taken, it holds what a `Vec` would.
     #[test]
-    fn agrees_with_a_vec() {
-        let (mut rng, mut few, mut model) = (Rng::seeded(1), Few::default(), Vec::new());
+    fn behaves_like_a_vec() {
+        let (mut rng, mut list, mut model) = (Rng::seeded(1), InlineVec::default(), Vec::new());
         for item in 0..10_000 {
             match rng.below(4) {
                 0 if !model.is_empty() => {
                     let i = rng.below(model.len() as u32) as usize;
-                    assert_eq!(few.remove(i), model.remove(i));
+                    assert_eq!(list.remove(i), model.remove(i));
                 }
                 1 => {
                     let third = rng.below(3);
@@ -117,25 +116,25 @@ mod tests {
                         *x += 1;
                         *x % 3 != third
                     };
-                    few.retain_mut(keep);
+                    list.retain_mut(keep);
                     model.retain_mut(keep);
                 }
                 _ if model.len() < 4 => {
-                    few.push(item);
+                    list.push(item);
                     model.push(item);
                 }
-                _ => few.iter_mut().chain(&mut model).for_each(|x| *x += 1),
+                _ => list.iter_mut().chain(&mut model).for_each(|x| *x += 1),
             }
-            assert_eq!(*few, *model);
-            assert!(few.clone().into_iter().eq(model.iter().copied()));
+            assert_eq!(*list, *model);
+            assert!(list.clone().into_iter().eq(model.iter().copied()));
         }
     }
 
     #[test]
-    #[should_panic(expected = "no item 1")]
-    fn what_is_not_there_is_not_taken() {
-        let mut few = Few::default();
-        few.push('a');
-        few.remove(1);
+    #[should_panic(expected = "index 1 is out of bounds")]
+    fn remove_panics_out_of_bounds() {
+        let mut list = InlineVec::default();
+        list.push('a');
+        list.remove(1);
     }
 }
