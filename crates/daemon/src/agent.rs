@@ -1,4 +1,4 @@
-//! What all parts of an agent share.
+//! The state shared by an agent's tasks and request handlers.
 
 use super::log::Log;
 use super::seed_lookup::SeedLookup;
@@ -16,49 +16,49 @@ use std::time::SystemTime;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Where in its life an agent is.
+/// The lifecycle phase of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Running,
-    /// Somebody asked it to leave.
+    /// A graceful leave has been requested.
     Leaving,
-    /// It has left, or stopped; the control socket closes.
+    /// The node has left or stopped, and the control socket is closing.
     Gone,
-    /// Another process has its name and was there first.
+    /// An older running node has the same name.
     NameTaken,
-    /// The node's task has ended, unasked.
+    /// The node's task ended unexpectedly.
     Lost,
 }
 
-/// What all parts of an agent share.
+/// The state shared by an agent's tasks and request handlers.
 pub struct Agent {
     pub(super) node: Node,
-    /// The flags, which come before the file also when it is read again.
+    /// The command-line flags, which also override the configuration file on reload.
     pub(super) options: AgentOptions,
     loaded: Mutex<Arc<Loaded>>,
     pub(super) log: Log,
-    /// What the node sees, for whoever watches.
+    /// Records the node's events for the web page and the event stream.
     pub(super) observer: Observer,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) seed_lookup: Arc<SeedLookup>,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
-    /// What is added up each second.
-    pub(super) kept: StandingQueries,
-    /// What forwards requests to the owners of their keys.
+    /// The aggregate queries that `aggregate.keep` runs every second.
+    pub(super) standing_queries: StandingQueries,
+    /// Forwards requests to the owners of their keys, if `forward` is set.
     pub(super) forward: Option<Forward>,
-    /// The program that serves this agent's keys.
+    /// Monitors the upstream program that serves this agent's keys.
     pub(super) upstream: Option<Arc<Upstream>>,
-    /// Who asked it to leave, if not a signal.
-    pub(super) leave_asked_by: OnceLock<String>,
-    /// The operator has asked it to leave without handing its data over.
+    /// The API caller that requested the leave. Unset if a signal did.
+    pub(super) leave_requested_by: OnceLock<String>,
+    /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
     pub(super) skips_handover: AtomicBool,
-    /// It has been in contact with another member since it started.
+    /// Whether the agent has been in contact with another member since it started.
     pub(super) has_met_peers: AtomicBool,
     pub(super) tags: AgentTags,
-    /// Held during a reload, and for as long as its files are read.
+    /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
-    /// Where HTTP is served on TCP.
+    /// The address of the TCP listener for the HTTP API.
     pub(super) http: Option<SocketAddr>,
 }
 
@@ -77,8 +77,8 @@ impl Agent {
         Agent {
             upstream: settings.upstream.clone().zip(forward.clone()).map(|(at, forward)| Upstream::monitor(at, forward)),
             forward,
-            // At most half of the connections are streams of events, so that there is room for questions.
-            observer: Observer::of(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
+            // Event streams may use at most half of the connections, which leaves room for ordinary requests.
+            observer: Observer::for_agent(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
             node,
             options,
             loaded: Mutex::new(Arc::new(loaded)),
@@ -87,8 +87,8 @@ impl Agent {
             seed_lookup: Arc::default(),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            kept: StandingQueries::default(),
-            leave_asked_by: OnceLock::new(),
+            standing_queries: StandingQueries::default(),
+            leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
             has_met_peers: AtomicBool::new(false),
             tags,
@@ -97,19 +97,19 @@ impl Agent {
         }
     }
 
-    /// Writes down what the node says until it stops, and acts on what ends an agent.
-    pub(super) async fn keep_journal(self: Arc<Agent>, source: Events<Event>) {
-        let taken = |event: &Event| {
+    /// Records the node's events until it stops. Shuts the agent down on a name conflict or when the node stops.
+    pub(super) async fn record_events(self: Arc<Agent>, source: Events<Event>) {
+        let on_event = |event: &Event| {
             if matches!(event, Event::NameTaken) {
-                self.turn_to(Phase::NameTaken);
+                self.transition_to(Phase::NameTaken);
             }
         };
-        self.observer.follow(&self.node, source, taken).await;
-        self.turn_to(Phase::Lost);
+        self.observer.follow(&self.node, source, on_event).await;
+        self.transition_to(Phase::Lost);
         self.observer.journal.close();
     }
 
-    /// The settings that hold now.
+    /// Returns the settings that are currently in effect, with their origins.
     pub(super) fn loaded(&self) -> Arc<Loaded> {
         Arc::clone(&self.loaded.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -131,14 +131,14 @@ impl Agent {
         }
     }
 
-    /// From running to another phase; whether it was running.
-    pub(super) fn turn_to(&self, phase: Phase) -> bool {
-        self.phase.send_if_modified(|now| {
-            let runs = *now == Phase::Running;
-            if runs {
-                *now = phase;
+    /// Moves from `Running` to `phase`. Returns `false` and does nothing if the agent is no longer running.
+    pub(super) fn transition_to(&self, phase: Phase) -> bool {
+        self.phase.send_if_modified(|current| {
+            let was_running = *current == Phase::Running;
+            if was_running {
+                *current = phase;
             }
-            runs
+            was_running
         })
     }
 }

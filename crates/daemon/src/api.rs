@@ -1,4 +1,4 @@
-//! What the control socket answers.
+//! The agent's HTTP API, served on the control socket and optionally over TCP.
 
 mod aggregate;
 mod events;
@@ -24,10 +24,10 @@ use std::sync::Arc;
 
 pub use parameters::refuse_undeclared_parameters;
 
-/// All of this for programs: OpenAPI 3.1.
+/// The OpenAPI 3.1 description of the API.
 pub const OPENAPI: &str = include_str!("api/openapi.json");
 
-/// What is asked how, and who answers. `openapi.json` describes each; a test compares.
+/// Returns the agent's route table. A test checks that `openapi.json` describes every route.
 pub fn routes() -> Routes<Arc<Agent>> {
     vec![
         ("GET", "/v1/info", get(read::info)),
@@ -67,7 +67,7 @@ pub fn routes() -> Routes<Arc<Agent>> {
         ("GET", "/v1/database", get(kv::status)),
         ("GET", "/v1/database/stream", get(kv::watch)),
         ("POST", "/v1/database/merge", post(kv::merge)),
-        ("PUT", "/v1/ring", put(ring::stand)),
+        ("PUT", "/v1/ring", put(ring::set_status)),
         ("POST", "/v1/ring/drain", post(ring::drain)),
         ("GET", "/v1/ring/keys/{*key}", get(ring::owners)),
         ("GET", "/v1/phi", get(phi::phi)),
@@ -82,7 +82,7 @@ pub fn routes() -> Routes<Arc<Agent>> {
 }
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
-    let all = from_fn_with_state(Arc::clone(&agent), peers::needs_all);
+    let all = from_fn_with_state(Arc::clone(&agent), peers::require_full_membership);
     let observed = agent.observer.router();
     guarded(refuse_undeclared_parameters(bruit_http::router(routes(), agent).merge(observed))).layer(all)
 }

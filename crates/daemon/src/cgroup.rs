@@ -1,4 +1,4 @@
-//! The memory in use as the gauge `memory_used` reports it: in this process's container, or else on the machine. Linux only.
+//! Measures the built-in gauge `memory_used`: the memory in use in this process's container, or else on the machine. Linux only.
 
 use crate::memory_limit::{MemoryLimit, limit_files};
 use crate::process;
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
-/// Where the memory in use is read.
+/// The scope whose memory usage is measured.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemoryScope {
     Machine,
@@ -15,7 +15,7 @@ pub(crate) enum MemoryScope {
 }
 
 impl MemoryScope {
-    /// The cgroup that limits this process's memory, or else that of its container, or else the machine.
+    /// Returns the cgroup that limits this process's memory, or else that of its container, or else the machine.
     pub(crate) fn detect() -> MemoryScope {
         MemoryScope::below(Path::new("/"))
     }
@@ -26,7 +26,7 @@ impl MemoryScope {
         let (groups, mounts) = (read("proc/self/cgroup"), read("proc/self/mountinfo"));
         let container = |mount: &str| {
             let top = directory(limit_files(mount, &groups)?.pop()?)?;
-            // The machine's own root has no `memory.current` in version 2, and is the only group with `release_agent` in version 1.
+            // The host's root cgroup has no `memory.current` in version 2, and is the only one with `release_agent` in version 1.
             let is_v1_child = top.join("memory.usage_in_bytes").exists() && !top.join("release_agent").exists();
             (top.join("memory.current").exists() || is_v1_child).then_some(top)
         };
@@ -34,7 +34,7 @@ impl MemoryScope {
         limiting.or_else(|| mounts.lines().find_map(container)).map_or(MemoryScope::Machine, MemoryScope::Cgroup)
     }
 
-    /// The bytes in use. Like `docker stats` and the kubelet, this leaves out a cgroup's inactive page cache.
+    /// Returns the bytes in use. Like `docker stats` and the kubelet, this excludes a cgroup's inactive page cache.
     pub(crate) fn used(&self) -> Result<f64> {
         let MemoryScope::Cgroup(directory) = self else { return process::used() };
         let read = |name: &str| read_to_string(directory.join(name));
@@ -56,7 +56,7 @@ mod tests {
     const V2: (&str, &str) = ("proc/self/mountinfo", "30 23 0:26 / /cg rw - cgroup2 cgroup2 rw\n");
     const V1: (&str, &str) = ("proc/self/mountinfo", "32 30 0:28 / /cg rw - cgroup cgroup rw,memory\n");
 
-    /// The usage on a system that has these files; `None` if that of the machine applies.
+    /// Returns the cgroup usage on a system that has these files, or `None` if the machine's usage applies.
     fn used(name: &str, files: &[(&str, &str)]) -> Option<f64> {
         let root = std::env::temp_dir().join(format!("bruit-cgroup-{}-{name}", std::process::id()));
         for (path, text) in files {

@@ -1,4 +1,4 @@
-//! The control socket: a file that its owner and group may use.
+//! The control socket: a Unix socket that is accessible to its owner and group.
 
 use anyhow::{Context, Result, bail};
 use std::io::ErrorKind;
@@ -7,28 +7,29 @@ use std::path::Path;
 use tokio::net::{UnixListener, UnixStream};
 use tracing::warn;
 
-/// Binds `socket`; takes the place of one whose process is gone.
+/// Binds `socket`, replacing a stale socket file left by a process that has exited.
 pub(super) async fn bind(socket: &Path) -> Result<UnixListener> {
-    let folder = socket.parent().unwrap_or_else(|| Path::new("."));
+    let dir = socket.parent().unwrap_or_else(|| Path::new("."));
     let size = socket.as_os_str().len();
-    let most = crate::socket_path::MAX_PATH;
-    if size > most {
+    let limit = crate::socket_path::MAX_PATH;
+    if size > limit {
         bail!(
-            "the control socket {} has {size} bytes, more than {most}: set XDG_RUNTIME_DIR to a shorter path",
+            "the control socket path {} is {size} bytes long, but the limit is {limit}: set XDG_RUNTIME_DIR to a shorter path",
             socket.display()
         );
     }
-    let made = std::fs::DirBuilder::new().recursive(true).mode(0o750).create(folder);
-    made.with_context(|| format!("cannot make {}: set XDG_RUNTIME_DIR to a folder of yours", folder.display()))?;
+    let created = std::fs::DirBuilder::new().recursive(true).mode(0o750).create(dir);
+    created.with_context(|| format!("cannot create {}: set XDG_RUNTIME_DIR to a writable directory", dir.display()))?;
     match UnixStream::connect(socket).await {
-        Ok(_) => bail!("an agent with this name runs already, at {}: give this one another --node", socket.display()),
+        Ok(_) => bail!("an agent with this name is already running at {}: choose another name with --node", socket.display()),
         Err(e) if e.kind() == ErrorKind::ConnectionRefused => {
-            warn!(target: "bruit::agent::control", socket = %socket.display(), "its process is gone: taking the place of a control socket");
+            warn!(target: "bruit::agent::control", socket = %socket.display(), "replacing a stale control socket");
             std::fs::remove_file(socket).with_context(|| format!("cannot remove {}", socket.display()))?;
         }
         Err(e) if [ErrorKind::PermissionDenied, ErrorKind::WouldBlock].contains(&e.kind()) => {
             bail!(
-                "somebody else's agent has this name, or one that hangs, at {}: {e}; give this one another --node",
+                "the control socket {} belongs to another user's agent or an unresponsive one: {e}; choose another name \
+                 with --node",
                 socket.display()
             )
         }

@@ -1,4 +1,4 @@
-//! Which figure of a summary is asked for: `avg`, `p95`, `top:3`.
+//! The aggregate function that a query selects, such as `avg`, `p95` or `top:3`.
 
 use bruit::stacks::aggregate::{MAX_TOP, Refused};
 use bruit::{Owned, Question, Summary};
@@ -6,43 +6,46 @@ use serde_json::{Value, json};
 use std::fmt;
 use std::str::FromStr;
 
-/// One of those that a number of many nodes has.
+/// An aggregate function over the values of a gauge on many nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Figure {
-    /// `avg`.
+    /// The arithmetic mean, written `avg`.
     Average,
-    /// `sum`.
+    /// The sum, written `sum`.
     Sum,
-    /// `min`.
+    /// The minimum, written `min`.
     Min,
-    /// `max`.
+    /// The maximum, written `max`.
     Max,
-    /// `count`.
+    /// The number of nodes that have the gauge, written `count`.
     Count,
-    /// A quantile, in percent.
+    /// A percentile from 0 to 100, written like `p95`.
     Percentile(f64),
-    /// The greatest, and whose.
+    /// The given number of largest values with their nodes, written like `top:3`.
     Top(usize),
 }
 
-const WORDS: [(&str, Figure); 5] =
+const NAMES: [(&str, Figure); 5] =
     [("avg", Figure::Average), ("sum", Figure::Sum), ("min", Figure::Min), ("max", Figure::Max), ("count", Figure::Count)];
 
 impl FromStr for Figure {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Figure, String> {
-        let said = text.trim().to_lowercase();
-        let word = || WORDS.iter().find(|x| x.0 == said).map(|x| x.1);
-        let percent = || said.strip_prefix('p')?.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Figure::Percentile);
-        let top = || said.strip_prefix("top:")?.parse().ok().filter(|n| (1..=MAX_TOP).contains(n)).map(Figure::Top);
-        let other = || match said.as_str() {
+        let name = text.trim().to_lowercase();
+        let word = || NAMES.iter().find(|x| x.0 == name).map(|x| x.1);
+        let percent = || name.strip_prefix('p')?.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Figure::Percentile);
+        let top = || name.strip_prefix("top:")?.parse().ok().filter(|n| (1..=MAX_TOP).contains(n)).map(Figure::Top);
+        let alias = || match name.as_str() {
             "average" | "mean" => Some(Figure::Average),
             "median" => Some(Figure::Percentile(50.0)),
             _ => None,
         };
-        word().or_else(percent).or_else(top).or_else(other).ok_or_else(|| {
-            format!("`{text}` is none of avg, sum, min, max, count, p0 to p100 as in p95, and top:1 to top:{MAX_TOP} as in top:3")
+        word().or_else(percent).or_else(top).or_else(alias).ok_or_else(|| {
+            format!(
+                "unknown function `{text}`: expected avg, sum, min, max, count, p0 to p100 (e.g. p95), \
+                 or top:1 to top:{MAX_TOP} (e.g. top:3)"
+            )
         })
     }
 }
@@ -52,29 +55,29 @@ impl fmt::Display for Figure {
         match self {
             Figure::Percentile(percent) => write!(f, "p{percent}"),
             Figure::Top(n) => write!(f, "top:{n}"),
-            word => f.write_str(WORDS.iter().find(|x| x.1 == *word).map_or("", |x| x.0)),
+            word => f.write_str(NAMES.iter().find(|x| x.1 == *word).map_or("", |x| x.0)),
         }
     }
 }
 
 impl Figure {
-    /// The question, with what this needs beside what all answers have.
-    pub(crate) fn ask(self, question: Question) -> Result<Question, Refused> {
+    /// Extends `query` with the data that this function needs beyond the basic totals.
+    pub(crate) fn extend_query(self, query: Question) -> Result<Question, Refused> {
         match self {
-            Figure::Percentile(_) => Ok(question.with_quantiles()),
-            Figure::Top(n) => question.with_top(n),
-            _ => Ok(question),
+            Figure::Percentile(_) => Ok(query.with_quantiles()),
+            Figure::Top(n) => query.with_top(n),
+            _ => Ok(query),
         }
     }
 
-    /// Whether the cluster can keep it: the answers of others are too long to be told to all.
-    pub(crate) fn is_kept(self) -> bool {
+    /// Returns whether a standing query can compute this function. Percentile and top-k results are too large to broadcast.
+    pub(crate) fn fits_standing_query(self) -> bool {
         !matches!(self, Figure::Percentile(_) | Figure::Top(_))
     }
 
-    /// What it is, of these nodes; null if none of them has the number.
-    pub(crate) fn of(self, summary: &Summary) -> Value {
-        let value = |one: &Option<Owned>| json!(one.as_ref().map(|one| one.value));
+    /// Returns the function's value for `summary`. The average, extremes and percentiles are null if no node has the gauge.
+    pub(crate) fn value(self, summary: &Summary) -> Value {
+        let value = |sample: &Option<Owned>| json!(sample.as_ref().map(|sample| sample.value));
         match self {
             Figure::Average => json!(summary.average),
             Figure::Sum => json!(summary.sum),
@@ -82,19 +85,19 @@ impl Figure {
             Figure::Max => value(&summary.max),
             Figure::Count => json!(summary.count),
             Figure::Percentile(percent) => {
-                // Found within 1 %, which may be beyond the extremes.
+                // The sketch is accurate to 1 %, so its estimate may lie outside the exact minimum and maximum.
                 let bounds = summary.min.as_ref().zip(summary.max.as_ref());
                 let found = summary.sketch.quantile(percent / 100.0).zip(bounds);
                 json!(found.map(|(found, (min, max))| found.clamp(min.value, max.value)))
             }
-            Figure::Top(_) => summary.top.iter().map(owned).collect(),
+            Figure::Top(_) => summary.top.iter().map(sample_json).collect(),
         }
     }
 }
 
-/// A number and whose it is.
-pub(crate) fn owned(one: &Owned) -> Value {
-    json!({ "value": one.value, "node": &*one.node })
+/// Converts a gauge value and its node to JSON.
+pub(crate) fn sample_json(sample: &Owned) -> Value {
+    json!({ "value": sample.value, "node": &*sample.node })
 }
 
 #[cfg(test)]
@@ -102,8 +105,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_read_as_people_write_them() {
-        for (text, is) in [
+    fn function_names_and_aliases_are_parsed() {
+        for (text, expected) in [
             ("avg", "avg"),
             (" MAX ", "max"),
             ("mean", "avg"),
@@ -112,7 +115,7 @@ mod tests {
             ("P95", "p95"),
             ("top:3", "top:3"),
         ] {
-            assert_eq!(text.parse::<Figure>().expect(text).to_string(), is);
+            assert_eq!(text.parse::<Figure>().expect(text).to_string(), expected);
         }
         for text in ["", "p", "p101", "p-1", "pnan", "top", "top:0", "top:101", "most"] {
             let why = text.parse::<Figure>().expect_err(text);

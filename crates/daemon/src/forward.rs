@@ -22,7 +22,7 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 /// At most one failed request is logged in this interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The agent's forwarder, if its settings ask for one.
+/// Creates the agent's forwarder if the settings enable it.
 pub(super) fn forwarder(node: &Node, settings: &Settings) -> Option<Forward> {
     settings.forward.as_ref()?;
     let forward = Forward::new(node).ok()?.key_header(settings.key_header.clone()?).serve_while_draining();
@@ -30,7 +30,7 @@ pub(super) fn forwarder(node: &Node, settings: &Settings) -> Option<Forward> {
     Some(forward.upstream_keepalive(settings.upstream_keepalive))
 }
 
-/// Accepts every request. Those for the agent's own keys go to `upstream`.
+/// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.
 pub(super) fn router(forward: Forward, upstream: String) -> Router {
     let last_logged = Arc::new(Mutex::new(None::<Instant>));
     Router::new().fallback(move |Extension(caller), mut request: Request| async move {

@@ -1,4 +1,4 @@
-//! Whether an agent is healthy and ready: one rule for `health`, `/readyz`, the metrics and the service manager.
+//! The agent's health and readiness checks, shared by `bruit health`, `/readyz`, the metrics and the service manager status.
 
 use crate::agent::{Agent, Phase};
 use crate::kv_health::KvHealth;
@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 /// The result of all checks.
 pub(super) struct Health {
-    /// Each check by name. One that fails has a description of its cause and remedy.
+    /// The checks by name. A failed check has a description of its cause and remedy.
     pub(super) checks: BTreeMap<&'static str, Option<String>>,
-    /// Whether the agent should get traffic. Only a fault of its own makes this false, not that of a peer.
+    /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's fault does not.
     pub(super) ready: bool,
     /// Lifeguard's local health: 0 is healthy.
     pub(super) score: u8,
-    /// Why the data directory cannot be written now.
+    /// The current write error of the data directory, if any.
     pub(super) disk: Option<String>,
     /// The problems of the key-value store, including those that fail no check.
     pub(super) database: Option<String>,
@@ -47,18 +47,18 @@ impl Health {
         Ok(Health { checks, ready, score: network.score, disk, database })
     }
 
-    /// Each check, and whether it holds.
+    /// Returns each check's name and whether it passes.
     pub(super) fn results(&self) -> impl Iterator<Item = (&'static str, bool)> {
         self.checks.iter().map(|(name, problem)| (*name, problem.is_none()))
     }
 
-    /// Each failed check, and its problem.
+    /// Returns the name and problem of each failed check.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.checks.iter().filter_map(|(name, problem)| Some((*name, problem.as_deref()?)))
     }
 
-    /// Whether all checks hold.
-    pub(super) fn is_well(&self) -> bool {
+    /// Returns whether all checks pass.
+    pub(super) fn is_ok(&self) -> bool {
         self.problems().next().is_none()
     }
 }

@@ -8,14 +8,14 @@ use bruit::{Node, PeerId, Stopped};
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// The share of its limit, in percent, from which the store counts as nearly full.
-const NEARLY_FULL: u64 = 90;
+/// The percentage of its size limit at which the store counts as nearly full.
+const NEARLY_FULL_PERCENT: u64 = 90;
 /// How often the sync state is checked for the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
-/// A node that waits for less than this is just starting, which is not worth a warning.
-const QUIET_START: u32 = 5;
+/// The number of checks for which an unavailable store is assumed to be starting normally, and is not logged.
+const QUIET_START_CHECKS: u32 = 5;
 
-/// The problems of the key-value store. A node without one has none.
+/// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
 pub(crate) struct KvHealth {
     /// The node is handing its data over, or has done so.
@@ -55,7 +55,7 @@ impl KvHealth {
     }
 }
 
-/// Why the replica is not synced, and what to do about it.
+/// Describes why the replica is not synced, and the remedy.
 pub(crate) fn sync_problem(status: &SyncStatus) -> Option<String> {
     const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const CHECK_LOG: &str = "the log names it, and it needs both TCP and UDP";
@@ -87,7 +87,8 @@ fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String>
     } else {
         "raise kv.max on all nodes, or delete values"
     };
-    (percent >= NEARLY_FULL).then(|| format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}"))
+    (percent >= NEARLY_FULL_PERCENT)
+        .then(|| format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}"))
 }
 
 /// Logs why the store is unavailable whenever the reason changes, and when it is available again.
@@ -96,7 +97,8 @@ pub(crate) async fn log_sync_state(node: Node) {
     while let Ok(status) = node.kv().sync_status().await {
         let reason = Some((status.state, status.awaiting)).filter(|_| !status.state.is_readable());
         rounds = if reason.is_some() { rounds + 1 } else { 0 };
-        if reason != logged && (reason.is_none() || rounds > QUIET_START || matches!(status.state, SyncState::Degraded(_))) {
+        if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
+        {
             logged = reason;
             match sync_problem(&status).filter(|_| reason.is_some()) {
                 Some(problem) if status.awaiting == Some(Awaiting::Transfer) => info!(target: LOG, "{problem}"),
@@ -113,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_full_of_tombstones_is_not_told_to_delete() {
+    fn remedy_for_tombstones_does_not_suggest_deleting() {
         assert_eq!(space_problem(899, 0, 1000), None);
         assert!(
             space_problem(900, 100, 1000).is_some_and(|problem| problem.contains("90 %") && problem.contains("delete values"))

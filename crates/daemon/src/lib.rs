@@ -1,4 +1,4 @@
-//! `bruit agent`: one node, one process, until it is told to leave.
+//! The implementation of `bruit agent`: runs one node in a process until an API request or a signal makes it leave.
 
 mod agent;
 mod api;
@@ -31,7 +31,7 @@ pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::{CallError, CoreConfig, Membership, Node, StartError, Starting};
-use bruit_http::{ConnectionLimit, FINISH, Listener, Server, connections};
+use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Loaded, PORT, Settings};
@@ -49,9 +49,9 @@ use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent";
-/// Settings that cannot be used (EX_CONFIG of sysexits.h).
+/// The exit code for invalid settings (`EX_CONFIG` in sysexits.h).
 pub const BAD_CONFIG: u8 = 78;
-/// The errors of a data directory that starting again does not cure.
+/// The data directory errors that a restart cannot fix.
 const UNUSABLE_PATH: [ErrorKind; 6] = [
     ErrorKind::PermissionDenied,
     ErrorKind::ReadOnlyFilesystem,
@@ -60,15 +60,15 @@ const UNUSABLE_PATH: [ErrorKind; 6] = [
     ErrorKind::AlreadyExists,
     ErrorKind::InvalidFilename,
 ];
-/// What waits for the disk when the node stops is waited for so long.
-const DISK: Duration = Duration::from_secs(2);
-/// So many agents run on one machine without being told their ports, from [`PORT`] on.
-const PORTS: u16 = 32;
+/// How long to wait for pending disk writes when the node stops.
+const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of ports, starting at [`PORT`], that an agent tries if no port is configured.
+const PORT_ATTEMPTS: u16 = 32;
 
-/// Runs an agent to its end; with `colours` its log has some.
+/// Runs an agent until it exits. `colours` enables ANSI colours in the log.
 ///
 /// # Errors
-/// The system gives no thread or runtime. All else is logged, and told by the exit code.
+/// Fails if a thread or the runtime cannot be created. All other failures are logged and reported through the exit code.
 pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     let loaded = match settings::load(&options, None) {
         Ok(loaded) => loaded,
@@ -77,17 +77,17 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
             return Ok(ExitCode::from(BAD_CONFIG));
         }
     };
-    let log = log::Log::start(&loaded.settings, colours).context("cannot start to log")?;
-    let last = log.last_words();
-    reload::tell(&loaded.doubts);
+    let log = log::Log::start(&loaded.settings, colours).context("cannot start the logger")?;
+    let log_guard = log.flush_guard();
+    reload::log_faults(&loaded.warnings);
     let tags = match tags::Restored::read(&loaded.settings) {
         Ok(tags) => tags,
-        Err(message) => return Ok(last.say(&anyhow!(message), BAD_CONFIG.into())),
+        Err(message) => return Ok(log_guard.fatal(&anyhow!(message), BAD_CONFIG.into())),
     };
-    // One thread: gossip is a few packets a second, and each further one has its stack and its share of the heap.
+    // A single thread is enough for a few gossip packets per second, and each extra thread costs a stack and a heap arena.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = run_on(&runtime, options, loaded, log, tags);
-    // A name that is still being looked up is nobody's business any more.
+    // Do not wait for DNS lookups that are still in progress.
     runtime.shutdown_background();
     supervisor::finish();
     Ok(done.unwrap_or_else(|error| {
@@ -97,7 +97,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
             Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
             _ => false,
         };
-        last.say(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
+        log_guard.fatal(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
     }))
 }
 
@@ -107,12 +107,12 @@ struct Listening {
     http: Option<SocketAddr>,
     forward: Option<TcpListener>,
     servers: Vec<Server>,
-    /// Gives the servers the agent's routes.
+    /// Passes the API routes to the servers once the agent has started.
     routes: watch::Sender<Option<axum::Router>>,
 }
 
 fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Log, tags: tags::Restored) -> Result<ExitCode> {
-    // First, so that a signal that arrives during the start is handled after it.
+    // Install the handlers first, so that a signal that arrives during startup is handled afterwards.
     let signals = runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
     let (node, mut listening) = runtime.block_on(open(&Settings { tags: tags.tags.clone(), ..loaded.settings.clone() }))?;
     let node = startup::load(runtime, node);
@@ -120,12 +120,12 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
         let outcome = async { serve(node?.start().await?, &mut listening, signals, options, loaded, log, tags).await }.await;
         drop(listening.routes);
         join_all(listening.servers.into_iter().map(Server::stop)).await;
-        forget(&listening.socket);
+        remove_socket(&listening.socket);
         outcome
     })
 }
 
-/// Binds all sockets, and begins to answer probes.
+/// Binds all sockets and starts responding to health probes.
 async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let limit = ConnectionLimit::new(connections());
     let (http, forward) = (listen(&settings.http).await?, listen(&settings.forward).await?);
@@ -135,7 +135,7 @@ async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let control = Listener::Unix(control::bind(&socket).await?, socket.clone());
     let (router, routes) = startup::router();
     let listeners = [Some(control), http.map(Listener::Tcp)].into_iter().flatten();
-    let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), FINISH)).collect();
+    let servers = listeners.map(|at| Server::start(at, Arc::clone(&limit), router.clone(), SHUTDOWN_GRACE_PERIOD)).collect();
     Ok((node, Listening { socket, http: at, forward, servers, routes }))
 }
 
@@ -148,9 +148,9 @@ async fn serve(
     log: log::Log,
     tags: tags::Restored,
 ) -> Result<ExitCode> {
-    // Before the first `await`, at which the node begins to deliver events.
+    // Subscribe before the first `await`, at which the node starts delivering events.
     let events = node.events();
-    offer(&node).await?;
+    register_gauges(&node).await?;
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
@@ -163,22 +163,22 @@ async fn serve(
         listening.servers.push(Server::proxy(at, limit, router, settings.leave_within, settings.forward_timeout));
     }
     if let Some(damage) = agent.node.damage() {
-        warn!(target: LOG, %damage, "what the data directory held is damaged");
+        warn!(target: LOG, %damage, "the data directory contains damaged data");
     }
-    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent runs");
-    agent.kept.set(&agent.node, &agent.loaded().settings.aggregate.keep);
+    info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent started");
+    agent.standing_queries.set(&agent.node, &agent.loaded().settings.aggregate.keep);
     if let Some(configured) = agent.settings().ring {
         tokio::spawn(ring::log_role(agent.node.clone(), configured));
     }
-    tokio::spawn(Arc::clone(&agent).keep_journal(events));
+    tokio::spawn(Arc::clone(&agent).record_events(events));
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
     tokio::spawn(network_health::log_faults(Arc::clone(&agent)));
-    tokio::spawn(tell_of_disk(Arc::clone(&agent)));
+    tokio::spawn(log_disk_failures(Arc::clone(&agent)));
     tokio::spawn(log_damage(Arc::clone(&agent)));
-    tokio::spawn(signals.obey(Arc::clone(&agent)));
-    supervisor::tell(&[NotifyState::Ready]);
-    tokio::spawn(supervisor::keep(Arc::clone(&agent)));
-    let left = until_gone(&agent).await;
+    tokio::spawn(signals.handle(Arc::clone(&agent)));
+    supervisor::notify(&[NotifyState::Ready]);
+    tokio::spawn(supervisor::report_status(Arc::clone(&agent)));
+    let left = run_until_exit(&agent).await;
     agent.phase.send_replace(Phase::Gone);
     left.map(|()| ExitCode::SUCCESS)
 }
@@ -188,25 +188,28 @@ async fn listen(at: &Option<String>) -> Result<Option<TcpListener>> {
     Ok(Some(TcpListener::bind(at).await.with_context(|| format!("cannot serve HTTP at {at}"))?))
 }
 
-/// The agent's whole life; an error if it ends otherwise than asked.
-async fn until_gone(agent: &Agent) -> Result<()> {
+/// Waits until the agent must exit, then shuts the node down. Fails if the exit was not requested or the handover failed.
+async fn run_until_exit(agent: &Agent) -> Result<()> {
     let mut phase = agent.phase.subscribe();
-    let phase = *phase.wait_for(|phase| *phase != Phase::Running).await.context("nobody says what to do")?;
+    let phase =
+        *phase.wait_for(|phase| *phase != Phase::Running).await.context("the agent's lifecycle channel closed unexpectedly")?;
     match phase {
         Phase::NameTaken => {
             stop(agent).await;
             let name = agent.node.name();
-            Err(anyhow!("another running node is called {name:?}: stop that one, or start this one with another --node"))
+            Err(anyhow!(
+                "the name {name:?} is in use by another running node: stop that node, or choose another name with --node"
+            ))
         }
-        Phase::Lost => Err(anyhow!("the node has stopped by itself")),
+        Phase::Lost => Err(anyhow!("the node stopped unexpectedly")),
         Phase::Running | Phase::Leaving | Phase::Gone => {
             info!(target: LOG, "leaving");
-            supervisor::tell(&[NotifyState::Stopping]);
+            supervisor::notify(&[NotifyState::Stopping]);
             let within = agent.loaded().settings.leave_within;
-            let (start, asker) = (Instant::now(), agent.leave_asked_by.get().map_or("a signal", String::as_str));
+            let (start, requester) = (Instant::now(), agent.leave_requested_by.get().map_or("a signal", String::as_str));
             let handover = if agent.skips_handover.load(Ordering::Relaxed) { Ok(()) } else { agent.hand_over().await };
-            if timeout(within.saturating_sub(start.elapsed()), agent.node.asked_by(asker).leave_now()).await.is_err() {
-                warn!(target: LOG, ?within, "the goodbye was not acknowledged in time");
+            if timeout(within.saturating_sub(start.elapsed()), agent.node.asked_by(requester).leave_now()).await.is_err() {
+                warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
                 stop(agent).await;
             }
             info!(target: LOG, "left");
@@ -224,19 +227,19 @@ async fn until_gone(agent: &Agent) -> Result<()> {
     }
 }
 
-/// Stops the node; a disk that does not answer is not waited for.
+/// Stops the node, waiting at most [`DISK_FLUSH_TIMEOUT`] for pending disk writes.
 async fn stop(agent: &Agent) {
-    if timeout(DISK, agent.node.stop()).await.is_err() {
-        warn!(target: LOG, "the disk does not answer: what was not written is lost");
+    if timeout(DISK_FLUSH_TIMEOUT, agent.node.stop()).await.is_err() {
+        warn!(target: LOG, "timed out waiting for the disk: unwritten data is lost");
     }
 }
 
-/// Says when the data directory takes nothing, and when it does again.
-async fn tell_of_disk(agent: Arc<Agent>) {
+/// Logs when writes to the data directory start failing, and when they recover.
+async fn log_disk_failures(agent: Arc<Agent>) {
     let node = agent.node.handle();
     while let Ok(storage) = node.storage_turns(true).await {
         let why = storage.failing.unwrap_or_default();
-        warn!(target: LOG, why, "the data directory cannot be written: after a restart this node will not know what happens now");
+        warn!(target: LOG, why, "the data directory cannot be written: changes made from now on will be lost on restart");
         let Ok(storage) = node.storage_turns(false).await else { return };
         info!(target: LOG, lost = storage.lost, "the data directory can be written again");
     }
@@ -249,7 +252,7 @@ async fn log_damage(agent: Arc<Agent>) {
     }
 }
 
-fn forget(socket: &std::path::Path) {
+fn remove_socket(socket: &std::path::Path) {
     if let Err(error) = std::fs::remove_file(socket) {
         warn!(target: LOG, %error, socket = %socket.display(), "cannot remove the control socket");
     }
@@ -259,27 +262,27 @@ fn forget(socket: &std::path::Path) {
 async fn bind(settings: &Settings, serves: Option<SocketAddr>) -> Result<Starting> {
     let host = hostname();
     let at = match &settings.bind {
-        Some((at, Some(port))) => return Ok(begin(settings, format!("{at}:{port}"), &host, serves).await?),
+        Some((at, Some(port))) => return Ok(open_node(settings, format!("{at}:{port}"), &host, serves).await?),
         Some((at, None)) => at,
         None => "127.0.0.1",
     };
-    for port in PORT..PORT + PORTS {
-        // The first agent of a machine has the machine's name, the others say which they are.
+    for port in PORT..PORT + PORT_ATTEMPTS {
+        // The first agent on a machine uses the host name. Later ones append their port to keep the name unique.
         let name = if port == PORT { host.clone() } else { format!("{host}-{port}") };
-        match begin(settings, format!("{at}:{port}"), &name, serves).await {
+        match open_node(settings, format!("{at}:{port}"), &name, serves).await {
             Err(StartError::InUse { .. }) => {}
             started => return Ok(started?),
         }
     }
-    Err(anyhow!("the ports from {PORT} to {} of {at} are all in use: say which to take with --bind", PORT + PORTS - 1))
+    Err(anyhow!("ports {PORT} to {} on {at} are all in use: specify a port with --bind", PORT + PORT_ATTEMPTS - 1))
 }
 
-async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Starting, StartError> {
+async fn open_node(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Starting, StartError> {
     let mut node = Node::bind(bind)
         .name(settings.node.as_deref().unwrap_or(name))
         .label(&settings.label)
         .config(CoreConfig {
-            spread: settings.events.way.spread(settings.profile, settings.events.rumor_every),
+            spread: settings.events.dissemination.spread(settings.profile, settings.events.rumor_every),
             ..CoreConfig::of(settings.profile)
         })
         .membership(settings.membership)
@@ -295,7 +298,7 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
     if let Some(limit) = &settings.memory_limit {
         node = node.memory_limit(limit.bytes);
     }
-    // Where nothing is said the node itself judges by where it is bound: a name may lead elsewhere by now.
+    // Without an explicit mode, the node decides from the address it actually binds: a host name may resolve differently by then.
     if let Some(encrypt) = settings.encrypt {
         node = node.encrypt(encrypt);
     }
@@ -317,8 +320,8 @@ async fn begin(settings: &Settings, bind: String, name: &str, serves: Option<Soc
     node.open().await
 }
 
-/// Offers the built-in gauges that the system can provide, which is none outside Linux.
-async fn offer(node: &Node) -> Result<()> {
+/// Registers the built-in gauges that the system can provide. They are only available on Linux.
+async fn register_gauges(node: &Node) -> Result<()> {
     if process::load().is_ok() {
         node.aggregate().offer("load1", || process::load().unwrap_or(f64::NAN)).await?;
     }
@@ -329,7 +332,7 @@ async fn offer(node: &Node) -> Result<()> {
     Ok(())
 }
 
-/// What this machine calls itself.
+/// Returns the machine's host name.
 fn hostname() -> String {
     let read = std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::fs::read_to_string("/etc/hostname"));
     let name = read.ok().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());

@@ -1,4 +1,4 @@
-//! The log: where it goes, and what it takes, which may change at run time. Nobody who logs waits for who reads it.
+//! Logging to stderr, with a filter that can change at run time. Logging never blocks, even if stderr does.
 
 use super::outbox::Outbox;
 use crate::settings::{LogFilter, Settings};
@@ -11,10 +11,10 @@ use tracing::warn;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::{Registry, prelude::*, reload};
 
-/// A reader that another process made non-blocking is tried again after this.
-const AGAIN: Duration = Duration::from_millis(50);
+/// The delay before retrying a write that would block, which happens if another process has made stderr non-blocking.
+const WRITE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The log of this process.
+/// The process-wide logger.
 pub(super) struct Log {
     filter: Mutex<LogFilter>,
     handle: reload::Handle<Targets, Registry>,
@@ -22,14 +22,13 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Begins to log to standard error; panics are logged, too.
+    /// Starts logging to stderr, and installs a panic hook that writes to the same queue.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// Fails if the writer thread cannot be spawned.
     pub(super) fn start(settings: &Settings, colours: bool) -> io::Result<Log> {
-        let missed =
-            |lines| warn!(target: "bruit::agent::log", lines, "lines of the log are missing here: whoever reads it stood still");
-        let outbox = Outbox::start("bruit-log", |line| write(&mut io::stderr(), line), missed)?;
+        let on_gap = |lines| warn!(target: "bruit::agent::log", lines, "log lines dropped: stderr was blocked");
+        let outbox = Outbox::start("bruit-log", |line| write(&mut io::stderr(), line), on_gap)?;
         let (filter, handle) = reload::Layer::new(settings.log.targets.clone());
         let lines = outbox.clone();
         let to_stderr = tracing_subscriber::fmt::layer().with_writer(move || Line(lines.clone()));
@@ -40,7 +39,7 @@ impl Log {
             log.with(to_stderr.with_ansi(colours)).init();
         }
         let panics = outbox.clone();
-        // As the standard library says it, whatever is logged.
+        // Report panics in the standard library's format, regardless of the log filter.
         std::panic::set_hook(Box::new(move |panic| {
             let (thread, trace) = (std::thread::current(), Backtrace::capture());
             let trace = if trace.status() == BacktraceStatus::Captured { format!("{trace}") } else { String::new() };
@@ -49,48 +48,48 @@ impl Log {
         Ok(Log { filter: Mutex::new(settings.log.clone()), handle, outbox })
     }
 
-    /// What is logged now.
+    /// Returns the current log filter.
     pub(super) fn filter(&self) -> String {
         self.filter.lock().unwrap_or_else(PoisonError::into_inner).text.clone()
     }
 
-    /// Logs this from now on.
+    /// Replaces the log filter.
     pub(super) fn set(&self, filter: LogFilter) {
-        let mut held = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
-        // It fails only when the subscriber is gone, and then nobody logs.
+        let mut current = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
+        // This fails only if the subscriber has been dropped, in which case nothing is logged anyway.
         let _ = self.handle.reload(filter.targets.clone());
-        *held = filter;
+        *current = filter;
     }
 
-    /// Lines that nobody read.
+    /// Returns the number of log lines that were dropped.
     pub(super) fn dropped(&self) -> u64 {
         self.outbox.dropped()
     }
 
-    /// What is said at the end of the process.
-    pub(super) fn last_words(&self) -> LastWords {
-        LastWords(self.outbox.clone())
+    /// Returns a guard that flushes the log when it is dropped.
+    pub(super) fn flush_guard(&self) -> FlushGuard {
+        FlushGuard(self.outbox.clone())
     }
 }
 
-/// Sees to it, when dropped, that what was logged is written, unless nobody reads it.
-pub(super) struct LastWords(Outbox);
+/// Flushes the log on drop. The flush gives up if stderr stays blocked.
+pub(super) struct FlushGuard(Outbox);
 
-impl LastWords {
-    /// Why the process ends, as each command says it.
-    pub(super) fn say(&self, why: &anyhow::Error, code: ExitCode) -> ExitCode {
+impl FlushGuard {
+    /// Prints a fatal error in the format that all `bruit` commands use, and returns `code`.
+    pub(super) fn fatal(&self, why: &anyhow::Error, code: ExitCode) -> ExitCode {
         self.0.put(format!("bruit: {why:#}\n").as_bytes());
         code
     }
 }
 
-impl Drop for LastWords {
+impl Drop for FlushGuard {
     fn drop(&mut self) {
         self.0.finish();
     }
 }
 
-/// One line on its way: the layer writes each as a whole.
+/// A writer that queues one log line. The `fmt` layer writes each line in a single call.
 struct Line(Outbox);
 
 impl Write for Line {
@@ -110,7 +109,7 @@ fn write(out: &mut impl Write, mut line: &[u8]) -> io::Result<()> {
             Ok(0) => return Err(ErrorKind::WriteZero.into()),
             Ok(n) => line = &line[n..],
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::park_timeout(AGAIN),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::park_timeout(WRITE_RETRY_DELAY),
             Err(error) => return Err(error),
         }
     }

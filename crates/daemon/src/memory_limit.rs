@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryLimit {
     pub(crate) bytes: u64,
-    /// The cgroup file that sets it; `None` for the machine's memory.
+    /// The cgroup file that sets the limit, or `None` if the limit is the machine's memory.
     pub(crate) file: Option<PathBuf>,
 }
 
 impl MemoryLimit {
-    /// `None` if the system does not report any.
+    /// Returns the limit, or `None` if the system does not report one.
     pub(crate) fn detect() -> Option<MemoryLimit> {
         MemoryLimit::below(Path::new("/"))
     }
@@ -33,7 +33,7 @@ impl MemoryLimit {
     }
 }
 
-/// For a line of `mountinfo` that mounts the memory controller: the limit files of this process's group and of its ancestors.
+/// Returns the limit files of this process's cgroup and its ancestors, if the `mountinfo` line mounts the memory controller.
 pub(crate) fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     let (mount, file_system) = mount.split_once(" - ")?;
     let (mut mount, mut file_system) = (mount.split(' ').skip(3).map(unescape), file_system.split(' '));
@@ -75,7 +75,7 @@ mod tests {
     const MEMINFO: (&str, &str) = ("proc/meminfo", "MemTotal:        8388608 kB\nMemFree:         1 kB\n");
     const V2: &str = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
 
-    /// The limit in MiB and its file, on a system that has these files.
+    /// Returns the limit in MiB and its file, on a system that has these files.
     fn detect(name: &str, files: &[(&str, &str)]) -> Option<(u64, String)> {
         let root = std::env::temp_dir().join(format!("bruit-memory-{}-{name}", std::process::id()));
         for (path, text) in files {

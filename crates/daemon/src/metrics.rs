@@ -1,4 +1,4 @@
-//! `/metrics`: Prometheus text format, base units.
+//! `/metrics`: the agent's metrics in the Prometheus text format, in base units.
 
 mod aggregate;
 mod kv;
@@ -11,12 +11,12 @@ use bruit_http::Problem;
 use bruit_observer::{census, unix_ms};
 use std::fmt::{Display, Write};
 
-/// What is being written.
+/// A builder for the text of a metrics response.
 #[derive(Default)]
 struct Exposition(String);
 
 impl Exposition {
-    /// One family: each sample is its labels, written out, and its value.
+    /// Writes a metric family. Each sample consists of its formatted labels and its value.
     fn family<V: Display>(&mut self, name: &str, kind: &str, help: &str, samples: impl IntoIterator<Item = (String, V)>) {
         let _ = write!(self.0, "# HELP bruit_{name} {help}\n# TYPE bruit_{name} {kind}\n");
         for (labels, value) in samples {
@@ -25,8 +25,8 @@ impl Exposition {
         }
     }
 
-    /// What every process has, by the names that Prometheus gives it.
-    fn of_process<V: Display>(&mut self, name: &str, kind: &str, help: &str, value: V) {
+    /// Writes one of the standard Prometheus `process_*` metrics.
+    fn process_metric<V: Display>(&mut self, name: &str, kind: &str, help: &str, value: V) {
         let _ = write!(self.0, "# HELP process_{name} {help}\n# TYPE process_{name} {kind}\nprocess_{name} {value}\n");
     }
 
@@ -43,7 +43,7 @@ impl Exposition {
     }
 }
 
-/// A label's value: others wrote it.
+/// Escapes a label value, which may come from a remote node.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -51,11 +51,16 @@ fn escaped(text: &str) -> String {
 pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     let mut page = Exposition::default();
     let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
-    page.family("build_info", "gauge", "Which version runs.", [(version, 1)]);
+    page.family("build_info", "gauge", "Always 1, labelled with the agent's version.", [(version, 1)]);
     let members = census(&agent.node.members().await?);
     let by_state = members.iter().map(|(state, n)| (format!("state=\"{state}\""), *n));
-    page.family("members", "gauge", "Members known, this one included.", by_state);
-    page.counters("member_transitions_total", "Members that became this.", "to", agent.observer.journal.transitions());
+    page.family("members", "gauge", "Known members by status, including the local node.", by_state);
+    page.counters(
+        "member_transitions_total",
+        "Member status changes, by new status.",
+        "to",
+        agent.observer.journal.transitions(),
+    );
     health(&mut page, agent).await?;
     membership(&mut page, agent).await?;
     events(&mut page, agent).await?;
@@ -64,25 +69,30 @@ pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     kv::write(&mut page, agent).await?;
     ring::write(&mut page, agent).await?;
     traffic(&mut page, agent).await?;
-    page.gauge("control_streams", "Open streams of events.", agent.observer.open_streams());
-    outside(&mut page, agent);
+    page.gauge("control_streams", "Open server-sent event streams.", agent.observer.open_streams());
+    outputs(&mut page, agent);
     process(&mut page, agent);
     Ok(page.0)
 }
 
-/// What takes what the agent writes.
-fn outside(page: &mut Exposition, agent: &Agent) {
+/// Writes the metrics of the agent's outputs: the data directory and the log.
+fn outputs(page: &mut Exposition, agent: &Agent) {
     let storage = agent.node.handle().storage();
-    page.gauge("storage_failing", "Whether the data directory cannot be written.", u8::from(storage.failing.is_some()));
-    page.counter("storage_lost_total", "Batches that the data directory did not take.", storage.lost);
-    page.counter("log_dropped_total", "Lines of the log that nobody read.", agent.log.dropped());
+    page.gauge("storage_failing", "1 if writes to the data directory are failing.", u8::from(storage.failing.is_some()));
+    page.counter("storage_lost_total", "Batches that could not be written to the data directory.", storage.lost);
+    page.counter("log_dropped_total", "Log lines dropped because stderr was blocked or failed.", agent.log.dropped());
 }
 
 async fn health(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let health = crate::health::Health::of(agent).await?;
-    page.gauge("ready", "Whether /readyz passes.", u8::from(health.ready));
-    let checks = health.results().map(|(check, holds)| (format!("check=\"{check}\""), u8::from(holds)));
-    page.family("health_check", "gauge", "Whether this health check holds. `bruit health` names the cause and remedy.", checks);
+    page.gauge("ready", "1 if /readyz passes.", u8::from(health.ready));
+    let checks = health.results().map(|(check, passes)| (format!("check=\"{check}\""), u8::from(passes)));
+    page.family(
+        "health_check",
+        "gauge",
+        "1 if the check passes. `bruit health` shows the cause and remedy of a failure.",
+        checks,
+    );
     let slowdown = agent.node.handle().look(|full| full.swim().slowdown()).await?;
     page.gauge("probe_slowdown", "The factor by which slow round trips lengthen failure detection; 1 is normal.", slowdown);
     Ok(())
@@ -91,26 +101,36 @@ async fn health(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
 async fn membership(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent.node.handle().look(|core| (core.swim().counters(), core.swim().health(), core.swim().is_isolated()));
     let (c, score, isolated) = look.await?;
-    page.gauge("local_health_score", "Local health: 0 is healthy, 7 the worst.", score);
-    page.gauge("isolated", "Whether nobody answers.", u8::from(isolated));
-    page.counter("probes_total", "Probes begun.", c.probes);
+    page.gauge("local_health_score", "Lifeguard local health score, from 0 (healthy) to 7.", score);
+    page.gauge("isolated", "1 if no other member responds to this node.", u8::from(isolated));
+    page.counter("probes_total", "Failure detector probes started.", c.probes);
     let stages = [("direct", c.probes_indirect), ("all", c.probes_failed)];
-    page.counters("probe_failures_total", "Probes that got no answer at this stage.", "stage", stages);
-    page.counter("suspicions_begun_total", "Suspicions begun here, by own probe or by word.", c.suspicions);
+    page.counters("probe_failures_total", "Probes that were not acknowledged, by stage.", "stage", stages);
+    page.counter("suspicions_begun_total", "Suspicions started by a failed local probe or a peer's report.", c.suspicions);
     let results = [("refuted", c.refuted), ("confirmed", c.declared_dead)];
-    page.counters("suspicions_total", "Suspicions ended here.", "result", results);
-    page.counter("refutations_total", "Accusations against this node that it refuted.", c.refutations);
+    page.counters("suspicions_total", "Suspicions that ended on this node, by result.", "result", results);
+    page.counter("refutations_total", "Times this node refuted a suspicion or death report about itself.", c.refutations);
     if let Some(view) = agent.node.view().await? {
-        page.gauge("cluster_size", "About how many nodes the cluster has, as one without a table of them estimates.", view.size);
+        page.gauge("cluster_size", "Estimated number of nodes in the cluster, under partial membership.", view.size);
         let known = [("neighbour", view.neighbours.len()), ("reserve", view.reserve.len())];
         let known = known.map(|(is, n)| (format!("is=\"{is}\""), n));
-        page.family("peers", "gauge", "Nodes in the partial view.", known);
+        page.family("peers", "gauge", "Nodes in the active view (neighbour) and the passive view (reserve).", known);
     }
     let syncs = [("delta", c.deltas), ("full", c.full_syncs), ("sent_on", c.sent_on)];
-    page.counters("syncs_total", "Synchronisations: deltas begun, full ones served, joiners sent on.", "kind", syncs);
+    page.counters(
+        "syncs_total",
+        "Membership syncs: delta syncs started, full syncs served, and joining nodes redirected.",
+        "kind",
+        syncs,
+    );
     let refused =
         [("news", c.news_dropped), ("talks", c.talks_refused), ("relays", c.relays_refused), ("members", c.members_refused)];
-    page.counters("membership_dropped_total", "What membership dropped because there was too much.", "what", refused);
+    page.counters(
+        "membership_dropped_total",
+        "Membership updates (news), sync sessions (talks), relays and members dropped at a limit.",
+        "what",
+        refused,
+    );
     Ok(())
 }
 
@@ -129,7 +149,12 @@ async fn events(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         ("too_far", c.too_far),
         ("missed", missed),
     ];
-    page.counters("events_total", "User events, by what became of them here.", "kind", kinds);
+    page.counters(
+        "events_total",
+        "User events on this node, by outcome; `said` counts those that originated here.",
+        "kind",
+        kinds,
+    );
     let sent = [
         ("relayed", c.relayed),
         ("piggybacked", c.piggybacked),
@@ -137,8 +162,8 @@ async fn events(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         ("repaired", c.repaired),
         ("carried", carried.unwrap_or_default()),
     ];
-    page.counters("event_copies_sent_total", "Copies of user events sent.", "how", sent);
-    page.counter("events_backlog_dropped_total", "Events dropped from what waits to be sent.", c.backlog_dropped);
+    page.counters("event_copies_sent_total", "Copies of user events sent, by mechanism.", "how", sent);
+    page.counter("events_backlog_dropped_total", "User events dropped from the send queue.", c.backlog_dropped);
     Ok(())
 }
 
@@ -151,9 +176,9 @@ async fn traffic(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         (both("tcp", "out"), t.stream_bytes_out),
         (both("tcp", "in"), t.stream_bytes_in),
     ];
-    page.family("bytes_total", "counter", "Payload bytes over the node's sockets.", bytes);
+    page.family("bytes_total", "counter", "Payload bytes sent and received on the gossip sockets.", bytes);
     let packets = [(both("udp", "out"), t.packets_out), (both("udp", "in"), t.packets_in)];
-    page.family("packets_total", "counter", "Datagrams over the node's sockets.", packets);
+    page.family("packets_total", "counter", "Datagrams sent and received on the gossip sockets.", packets);
     let errors = [
         ("packet_refused", t.packets_refused),
         ("packet_too_large", t.packets_too_large),
@@ -161,7 +186,7 @@ async fn traffic(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         ("accept", t.accept_errors),
         ("receive", t.receive_errors),
     ];
-    page.counters("socket_errors_total", "What the node's sockets would not do.", "what", errors);
+    page.counters("socket_errors_total", "Errors on the gossip sockets, by kind.", "what", errors);
     let counters = agent.node.counters().await?;
     let d = counters.dropped();
     let dropped = [
@@ -176,35 +201,39 @@ async fn traffic(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         ("held_full", d.held_full),
         ("contacts", d.contacts),
     ];
-    page.counters("sends_dropped_total", "What this node did not send or do.", "reason", dropped);
+    page.counters("sends_dropped_total", "Sends and other operations that this node dropped, by reason.", "reason", dropped);
     let rejected = counters.rejected().iter().map(|(why, n)| (format!("reason=\"{why}\""), *n));
-    page.family("packets_dropped_total", "counter", "What peers sent and this node refused.", rejected);
+    page.family("packets_dropped_total", "counter", "Packets and messages from peers that were rejected, by reason.", rejected);
     multicast(page, agent).await
 }
 
-/// Nothing without a group.
+/// Writes the IP multicast metrics, if a group is configured.
 async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     if let Some(group) = agent.node.group().await? {
-        page.counter("multicast_sent_total", "Datagrams said to the group.", group.sent);
-        page.counter("multicast_received_total", "Datagrams of others that came by the group and verified.", group.received);
+        page.counter("multicast_sent_total", "Datagrams sent to the multicast group.", group.sent);
+        page.counter(
+            "multicast_received_total",
+            "Valid datagrams received from other nodes through the multicast group.",
+            group.received,
+        );
         let refused = group.refused().iter().map(|(why, n)| (format!("why=\"{why}\""), *n));
-        page.family("multicast_refused_total", "counter", "What came by the group and was not taken.", refused);
+        page.family("multicast_refused_total", "counter", "Multicast datagrams that were rejected, by reason.", refused);
     }
     Ok(())
 }
 
 fn process(page: &mut Exposition, agent: &Agent) {
     let start = unix_ms(agent.started_at) as f64 / 1000.0;
-    page.of_process("start_time_seconds", "gauge", "When the agent started, in Unix time.", start);
-    // Elsewhere than on Linux there is nothing to tell.
+    page.process_metric("start_time_seconds", "gauge", "Start time of the agent, in seconds since the Unix epoch.", start);
+    // The remaining metrics are only available on Linux.
     if let Ok(used) = process::cpu() {
-        page.of_process("cpu_seconds_total", "counter", "Processor time, user and system.", used.as_secs_f64());
+        page.process_metric("cpu_seconds_total", "counter", "Total user and system CPU time, in seconds.", used.as_secs_f64());
     }
     if let Ok(bytes) = process::resident() {
-        page.of_process("resident_memory_bytes", "gauge", "Resident memory.", bytes);
+        page.process_metric("resident_memory_bytes", "gauge", "Resident memory size, in bytes.", bytes);
     }
     if let Ok(files) = process::open_files() {
-        page.of_process("open_fds", "gauge", "Open files.", files);
+        page.process_metric("open_fds", "gauge", "Open file descriptors.", files);
     }
 }
 
@@ -213,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_is_one_whatever_others_wrote() {
+    fn label_values_are_escaped() {
         assert_eq!(escaped("a\"b\\c\nd"), "a\\\"b\\\\c\\nd");
     }
 }

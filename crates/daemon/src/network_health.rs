@@ -12,15 +12,15 @@ use tracing::{info, warn};
 /// How often the network is checked for the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The network checks. Each is `None` if it holds, and otherwise describes the problem.
+/// The network checks. Each is `None` if it passes, and otherwise describes the problem.
 pub(crate) struct NetworkHealth {
-    /// The agent has been in contact with a member since it started, or has nobody to join.
+    /// The agent has been in contact with a member since it started, or has no seed to join.
     pub(crate) joined: Option<String>,
-    /// It is still in contact.
+    /// The agent is still in contact with the cluster.
     pub(crate) connected: Option<String>,
     /// UDP, TCP and the advertised address work, and the name is unique.
     pub(crate) reachable: Option<String>,
-    /// Its probes and those of others are answered in time.
+    /// The local health score is 0: the agent sends and acknowledges probes on time.
     pub(crate) punctual: Option<String>,
     /// Whether the evidence points to this agent rather than to a peer.
     pub(crate) is_at_fault: bool,
@@ -28,11 +28,11 @@ pub(crate) struct NetworkHealth {
     pub(crate) score: u8,
 }
 
-/// What membership knows about the other members.
+/// A summary of the membership protocol's view of the other members.
 struct Contact {
     live: usize,
     dead: usize,
-    /// A member other than those recalled from the data directory is known, whatever its status.
+    /// Whether any member, of any status, is known other than those restored from the data directory.
     has_met: bool,
     is_isolated: bool,
     /// The last failed probe got some response, such as a refused connection, so the network was working.
@@ -46,7 +46,7 @@ impl Contact {
     fn read(full: &Full) -> Contact {
         let swim = full.swim();
         let others = || swim.members().filter(|member| member.id() != swim.me().id());
-        // While a cluster changes its kind of membership, neighbours may be in nobody's member table.
+        // While a cluster migrates between membership modes, neighbours may be missing from the member table.
         let neighbours = full.core().view().map_or(0, |view| view.neighbours().count());
         Contact {
             live: others().filter(|member| member.is_live()).count().max(neighbours),
@@ -78,10 +78,10 @@ impl NetworkHealth {
         let seeds = &agent.loaded().settings.join;
         let is_alone = contact.live == 0;
         let has_no_seed = is_alone && agent.seed_lookup.others(&agent.node, seeds).await == Some(false);
-        // If all others are dead, only seed names that lead to nobody prove that they are gone.
+        // If all other members are dead, the agent counts as disconnected unless its seed names resolve to no other node.
         let is_lost = if is_alone { contact.dead > 0 && (!has_no_seed || seeds.is_empty()) } else { contact.is_isolated };
-        // With a single silent peer, the peer is as likely at fault as this agent.
-        // Neighbours in a partial view are not probed over TCP, so that evidence is missing and one more must be silent.
+        // If only one peer is unresponsive, that peer is as likely to be at fault as this agent. Neighbours in a partial view
+        // are not probed over TCP, so that evidence is missing and the threshold is one higher.
         let tolerated = if contact.is_partial { 2 } else { 1 };
         let is_cut_off = is_lost && !has_no_seed && contact.live + contact.dead > tolerated && !contact.peer_was_down;
         let has_joined = has_met || has_no_seed;
@@ -91,7 +91,7 @@ impl NetworkHealth {
         Ok(NetworkHealth {
             joined: (!has_joined).then(|| format!("no seed ({}) has answered yet; {remedy}", seeds.join(", "))),
             connected: is_lost.then(|| {
-                let gone = if is_alone { ", or use `bruit force-leave` for members that are gone for good" } else { "" };
+                let gone = if is_alone { ", or use `bruit force-leave` for members that are permanently gone" } else { "" };
                 format!("no other member answers; {remedy}{gone}")
             }),
             reachable: fault.as_ref().map(NetworkFault::to_string),
@@ -102,7 +102,7 @@ impl NetworkHealth {
     }
 }
 
-/// The likeliest remedy for an agent that reaches nobody.
+/// Returns the most likely remedy for an agent that cannot reach any member.
 async fn remedy(agent: &Agent, seeds: &[String]) -> Result<String, Stopped> {
     for address in seeds.iter().filter_map(|seed| seed.parse::<SocketAddr>().ok()).filter(|at| !agent.node.has_address(*at)) {
         let contact = agent.node.handle().contact(address).await?;
@@ -135,7 +135,7 @@ pub(crate) async fn log_faults(agent: Arc<Agent>) {
                 None => info!(target: LOG, "the network fault is no longer observed"),
             }
         }
-        // Members that have left are forgotten after a while, whether or not anybody has asked for the health meanwhile.
+        // Members that have left are eventually removed, so record the contact even if no health check runs before then.
         if !agent.has_met_peers.load(Ordering::Relaxed)
             && agent.node.handle().look(Contact::read).await.is_ok_and(|contact| contact.has_met)
         {

@@ -1,4 +1,4 @@
-//! `reload`: the settings are read again; all are applied, or, if one is wrong, none.
+//! Reloads the settings of a running agent. If any setting is invalid, none are applied.
 
 use super::supervisor;
 use crate::agent::{Agent, Phase};
@@ -12,19 +12,20 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent::reload";
-/// Files that are not read by then lie on a disk or a mount that hangs: as long as a resolver waits for one name server.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for reading the settings, after which the disk or mount is assumed to hang. It equals a resolver's timeout for
+/// one name server.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a reload did.
+/// The result of a successful reload.
 #[derive(Debug, PartialEq, Eq, serde::Serialize)]
 pub(super) struct Outcome {
-    /// Settings that changed and hold from now on.
+    /// The changed settings that took effect immediately.
     changed: Vec<&'static str>,
-    /// Settings that changed and hold after a restart.
+    /// The changed settings that take effect after a restart.
     restart: Vec<&'static str>,
 }
 
-/// Why nothing was changed.
+/// The reason that a reload was rejected.
 #[derive(Debug)]
 pub(super) enum Refused {
     Settings(Faults),
@@ -32,71 +33,75 @@ pub(super) enum Refused {
 }
 
 pub(super) async fn reload(agent: &Agent) -> Result<Outcome, Refused> {
-    supervisor::tell_reloading();
+    supervisor::notify_reloading();
     let done = match read(agent).await {
-        Ok((_one, read)) => apply(agent, read).await,
+        Ok((_guard, read)) => apply(agent, read).await,
         Err(faults) => Err(Refused::Settings(faults)),
     };
     if *agent.phase.borrow() == Phase::Running {
-        supervisor::tell(&[NotifyState::Ready]);
+        supervisor::notify(&[NotifyState::Ready]);
     }
     match &done {
         Ok(Outcome { changed, restart }) => {
             info!(target: LOG, changed = changed.join(", "), restart = restart.join(", "), "reloaded")
         }
         Err(Refused::Settings(faults)) => {
-            tell(faults.iter());
-            warn!(target: LOG, "nothing is changed");
+            log_faults(faults.iter());
+            warn!(target: LOG, "reload failed: settings are unchanged");
         }
-        Err(Refused::Node(error)) => warn!(target: LOG, %error, "nothing is changed"),
+        Err(Refused::Node(error)) => warn!(target: LOG, %error, "reload failed: settings are unchanged"),
     }
     done
 }
 
-/// Says what is wrong with settings, or seems so.
-pub(super) fn tell<'a>(faults: impl IntoIterator<Item = &'a Fault>) {
+/// Logs errors or warnings about the settings.
+pub(super) fn log_faults<'a>(faults: impl IntoIterator<Item = &'a Fault>) {
     faults.into_iter().for_each(|f| warn!(target: LOG, at = %f.at, help = f.help, "{}", f.message));
 }
 
-/// Reads all that settings are made of, on a thread of its own: a file on a mount that hangs holds up nothing else. The
-/// thread has the lock until it is done, so that there is one, however often somebody asks.
+/// Loads the settings on a separate thread, so that a hung mount blocks nothing else. The thread holds the reload lock until
+/// it finishes, so repeated reloads cannot pile up threads.
 async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     let (options, running) = (agent.options.clone(), Running::of(&agent.loaded(), agent.node.local_addr()));
     let lock = Arc::clone(&agent.reloading);
     let reading = async {
-        let one = lock.lock_owned().await;
+        let guard = lock.lock_owned().await;
         let (done, read) = oneshot::channel();
         let thread = std::thread::Builder::new().name("settings".into());
-        thread.spawn(move || drop(done.send((one, settings::load(&options, Some(&running)))))).ok()?;
+        thread.spawn(move || drop(done.send((guard, settings::load(&options, Some(&running)))))).ok()?;
         read.await.ok()
     };
-    if let Ok(Some((one, loaded))) = timeout(PATIENCE, reading).await {
-        return loaded.map(|loaded| (one, loaded));
+    if let Ok(Some((guard, loaded))) = timeout(READ_TIMEOUT, reading).await {
+        return loaded.map(|loaded| (guard, loaded));
     }
-    let mut files: Vec<String> = settings::file_of(&agent.options).map(|path| path.display().to_string()).into_iter().collect();
+    let mut files: Vec<String> =
+        settings::config_path(&agent.options).map(|path| path.display().to_string()).into_iter().collect();
     files.extend(agent.loaded().key_file().map(str::to_owned));
     let mut faults = Faults::default();
     faults.add(Fault {
-        message: format!("the settings could not be read within {} s; those that hold stay", PATIENCE.as_secs()),
+        message: format!(
+            "reading the settings timed out after {} s; the current settings remain in effect",
+            READ_TIMEOUT.as_secs()
+        ),
         at: Location::File(files.join(", ")),
-        help: Some("see whether the disk or the mount that they lie on hangs, then reload again".into()),
+        help: Some("check whether their disk or mount is hanging, then reload again".into()),
     });
     Err(faults)
 }
 
 async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
-    tell(&read.doubts);
+    log_faults(&read.warnings);
     let running = agent.loaded();
     let differs = |live: bool| {
-        SETTINGS.iter().filter(|k| k.reload.is_some() == live && !running.agrees(&read, k)).map(|k| k.name).collect()
+        SETTINGS.iter().filter(|k| k.reload.is_some() == live && !running.same_value(&read, k)).map(|k| k.name).collect()
     };
     let outcome = Outcome { changed: differs(true), restart: differs(false) };
-    // What can fail comes first.
+    // Apply the changes that can fail first.
     if outcome.changed.contains(&"tags") {
         agent.tags.reconfigure(&read.settings.tags).await.map_err(Refused::Node)?;
     }
     if outcome.changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
-        let (encrypt, keys) = (read.settings.sealed(), read.settings.keys.clone());
+        let (encrypt, keys) = (read.settings.encrypt_mode(), read.settings.keys.clone());
         agent.node.reseal(encrypt, keys).await.map_err(Refused::Node)?;
     }
     if outcome.changed.contains(&"state.schema") {
@@ -105,16 +110,16 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
     if outcome.changed.contains(&"aggregate.schema") {
         agent.node.aggregate().set_schemas(read.settings.aggregate.schemas.clone()).await.map_err(Refused::Node)?;
     }
-    agent.kept.set(&agent.node, &read.settings.aggregate.keep);
+    agent.standing_queries.set(&agent.node, &read.settings.aggregate.keep);
     if outcome.changed.contains(&"log") {
         agent.log.set(read.settings.log.clone());
     }
-    agent.replace(now_running(&running, read));
+    agent.replace(merge_reloadable(&running, read));
     Ok(outcome)
 }
 
-/// The running settings, with the new values of those that a running agent can change.
-fn now_running(running: &Loaded, read: Loaded) -> Loaded {
+/// Returns the running settings, updated with the new values of the reloadable settings.
+fn merge_reloadable(running: &Loaded, read: Loaded) -> Loaded {
     let mut next = running.clone();
     SETTINGS.iter().filter_map(|setting| setting.reload).for_each(|reload| reload(&mut next.settings, &read.settings));
     next.tags = read.tags;

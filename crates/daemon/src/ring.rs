@@ -1,4 +1,4 @@
-//! Explains in the log why an agent does not have the standing that its settings name.
+//! Logs why an agent's ring status differs from the configured one.
 
 use crate::LOG;
 use bruit::ring::Standing;

@@ -1,4 +1,4 @@
-//! Whether the seeds lead to another node. They are resolved on demand, and the answer is cached briefly.
+//! Determines whether the seeds resolve to another node. They are resolved on demand, and the result is cached briefly.
 
 use bruit::Node;
 use std::sync::Arc;
@@ -17,32 +17,32 @@ pub(super) struct SeedLookup(watch::Sender<Cached>);
 
 #[derive(Default)]
 struct Cached {
-    looking: bool,
+    in_progress: bool,
     at: Option<Instant>,
     others: Option<bool>,
 }
 
 impl SeedLookup {
-    /// Whether the seeds may lead to another node; `None` before the first lookup ends. A name that does not exist leads nowhere,
-    /// as with a headless Kubernetes service that has no ready pod. A failed lookup proves nothing.
+    /// Returns whether the seeds may resolve to another node, or `None` until the first lookup ends. A nonexistent name, such as
+    /// a headless Kubernetes service with no ready pod, resolves to no node. A failed lookup is inconclusive.
     pub(super) async fn others(self: &Arc<SeedLookup>, node: &Node, seeds: &[String]) -> Option<bool> {
         if seeds.is_empty() {
             return Some(false);
         }
-        let due = self.0.send_if_modified(|seen| {
-            let due = !seen.looking && seen.at.is_none_or(|at| at.elapsed() > CACHE_TTL);
-            seen.looking |= due;
+        let due = self.0.send_if_modified(|cached| {
+            let due = !cached.in_progress && cached.at.is_none_or(|at| at.elapsed() > CACHE_TTL);
+            cached.in_progress |= due;
             due
         });
         if due {
             let (seed_lookup, node, seeds) = (Arc::clone(self), node.clone(), seeds.to_vec());
             tokio::spawn(async move {
                 let others = !node.is_only_seed(&seeds).await;
-                seed_lookup.0.send_replace(Cached { looking: false, at: Some(Instant::now()), others: Some(others) });
+                seed_lookup.0.send_replace(Cached { in_progress: false, at: Some(Instant::now()), others: Some(others) });
             });
         }
-        let mut seen = self.0.subscribe();
-        let _ = timeout(LOOKUP_WAIT, seen.wait_for(|seen| !seen.looking)).await;
-        seen.borrow().others
+        let mut cached = self.0.subscribe();
+        let _ = timeout(LOOKUP_WAIT, cached.wait_for(|cached| !cached.in_progress)).await;
+        cached.borrow().others
     }
 }

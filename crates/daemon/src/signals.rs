@@ -1,4 +1,5 @@
-//! SIGTERM and SIGINT are a goodbye; a second one is noted; the third forces. SIGHUP is `reload`.
+//! Signal handling. The first SIGTERM or SIGINT starts a graceful leave, the second logs a warning, and the third exits
+//! immediately. SIGHUP reloads the settings.
 
 use super::reload::reload;
 use crate::agent::{Agent, Phase};
@@ -7,8 +8,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent::signals";
-/// How a forced end exits.
-const FORCED: i32 = 1;
+/// The exit code of a forced exit.
+const FORCED_EXIT_CODE: i32 = 1;
 
 pub(super) struct Signals {
     term: Signal,
@@ -25,32 +26,32 @@ impl Signals {
         })
     }
 
-    pub(super) async fn obey(mut self, agent: Arc<Agent>) {
-        let mut asked = 0;
+    pub(super) async fn handle(mut self, agent: Arc<Agent>) {
+        let mut count = 0;
         loop {
             let name = tokio::select! {
                 Some(()) = self.term.recv() => "SIGTERM",
                 Some(()) = self.int.recv() => "SIGINT",
                 Some(()) = self.hup.recv() => {
-                    info!(target: LOG, "SIGHUP: reading the settings again");
-                    // Beside this loop: a goodbye does not wait until files are read.
+                    info!(target: LOG, "SIGHUP: reloading the settings");
+                    // Reload in a separate task, so that slow file reads do not delay a graceful leave.
                     let agent = Arc::clone(&agent);
                     tokio::spawn(async move { drop(reload(&agent).await) });
                     continue;
                 }
                 else => return,
             };
-            asked += 1;
-            match asked {
+            count += 1;
+            match count {
                 1 => {
-                    info!(target: LOG, signal = name, within = ?agent.loaded().settings.leave_within, "asked to leave");
-                    agent.turn_to(Phase::Leaving);
+                    info!(target: LOG, signal = name, within = ?agent.loaded().settings.leave_within, "leave requested");
+                    agent.transition_to(Phase::Leaving);
                 }
-                2 => warn!(target: LOG, signal = name, "leaving already; once more ends without waiting for the goodbye"),
+                2 => warn!(target: LOG, signal = name, "already leaving; one more signal forces an immediate exit"),
                 _ => {
-                    warn!(target: LOG, signal = name, "forced to end");
-                    drop(agent.log.last_words());
-                    std::process::exit(FORCED);
+                    warn!(target: LOG, signal = name, "forcing an immediate exit");
+                    drop(agent.log.flush_guard());
+                    std::process::exit(FORCED_EXIT_CODE);
                 }
             }
         }

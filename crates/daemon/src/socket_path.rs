@@ -1,18 +1,18 @@
-//! Where the control sockets of this machine's agents are.
+//! The paths of the control sockets of the agents on this machine.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// The longest path that a socket can have on Linux: `sun_path` has 108 bytes, with its zero.
+/// The maximum length of a Unix socket path on Linux. `sun_path` has 108 bytes, including the terminating NUL.
 pub(crate) const MAX_PATH: usize = 107;
 const SUFFIX: &str = ".sock";
 
-/// Where agents of this user put theirs: `bruit/` below `$XDG_RUNTIME_DIR`, or below `/run`.
+/// Returns the directory in which this user's agents create their sockets: `$XDG_RUNTIME_DIR/bruit`, or else `/run/bruit`.
 pub fn folder() -> PathBuf {
     runtime().unwrap_or_else(system)
 }
 
-/// Where a client looks: among its user's agents first, then among the machine's.
+/// Returns the directories that a client searches: the user's first, then the system-wide one.
 pub fn folders() -> Vec<PathBuf> {
     runtime().into_iter().chain([system()]).collect()
 }
@@ -25,8 +25,8 @@ fn system() -> PathBuf {
     PathBuf::from("/run/bruit")
 }
 
-/// The socket of the agent of this name. What a file's name should not hold is written as `%XX`. A name that is too long
-/// for a socket is cut short and given a hash of the full name.
+/// Returns the socket path for the agent `name`. Bytes that are unsafe in a file name are escaped as `%XX`. A name that is too
+/// long for a socket path is truncated and suffixed with a hash of the full name.
 pub fn socket(folder: &Path, name: &str) -> PathBuf {
     let mut file = String::new();
     for (i, byte) in name.bytes().enumerate() {
@@ -45,10 +45,10 @@ pub fn socket(folder: &Path, name: &str) -> PathBuf {
     folder.join(file + SUFFIX)
 }
 
-/// The names and sockets in a folder, in order of name; none if there is no such folder.
+/// Lists the agent names and socket paths in a directory, sorted by name. A missing directory yields an empty list.
 ///
 /// # Errors
-/// This user may not look into it: who knows what runs there.
+/// Fails if the user may not read the directory, since agents could be running there unseen.
 pub fn sockets(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let entries = match std::fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::PermissionDenied => return Err(error),
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_name_is_a_file_and_back() {
+    fn node_names_round_trip_through_file_names() {
         for node in ["web-3", "../x", "10.0.0.1:7946", "é/%", ".hidden"] {
             let path = socket(Path::new("/d"), node);
             assert_eq!(path.parent(), Some(Path::new("/d")), "{node}");

@@ -1,4 +1,4 @@
-//! Numbers that the settings keep: asked for each second, as long as they say so.
+//! Runs a standing query for each gauge in `aggregate.keep`, and caches the result that arrives every second.
 
 use bruit::{CallError, Node, Question, Summary};
 use std::collections::BTreeMap;
@@ -8,61 +8,61 @@ use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-/// What was found last, and when.
-type Found = Option<(Summary, Instant)>;
+/// The latest result of a query, and the time at which it arrived.
+type Latest = Option<(Summary, Instant)>;
 
-/// A cluster keeps 32 questions: one more is tried again.
-const AGAIN: Duration = Duration::from_secs(10);
+/// The interval between attempts to register a query. Registration fails while the cluster is at its limit of 32.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What is kept, by name. Whoever drops an entry ends its task.
+/// The running queries, keyed by gauge name. Removing an entry ends its task.
 #[derive(Default)]
-pub(super) struct StandingQueries(Mutex<BTreeMap<String, Receiver<Found>>>);
+pub(super) struct StandingQueries(Mutex<BTreeMap<String, Receiver<Latest>>>);
 
 impl StandingQueries {
-    /// Keeps these numbers from now on, and no others.
+    /// Starts queries for the gauges in `names`, and stops all others.
     pub(super) fn set(&self, node: &Node, names: &[String]) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|name, _| names.contains(name));
+        let mut queries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queries.retain(|name, _| names.contains(name));
         for name in names {
-            kept.entry(name.clone()).or_insert_with(|| {
-                let (found, seen) = channel(None);
-                tokio::spawn(follow(node.clone(), name.clone(), found));
-                seen
+            queries.entry(name.clone()).or_insert_with(|| {
+                let (latest, receiver) = channel(None);
+                tokio::spawn(run_query(node.clone(), name.clone(), latest));
+                receiver
             });
         }
     }
 
-    /// What is known of each, and how old that is; nothing before the first answer.
-    pub(super) fn found(&self) -> Vec<(String, Summary, Duration)> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = |(name, seen): (&String, &Receiver<Found>)| {
-            let (summary, at) = seen.borrow().clone()?;
+    /// Returns the gauge name, latest result and age of each query that has produced a result.
+    pub(super) fn results(&self) -> Vec<(String, Summary, Duration)> {
+        let queries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = |(name, receiver): (&String, &Receiver<Latest>)| {
+            let (summary, at) = receiver.borrow().clone()?;
             Some((name.clone(), summary, at.elapsed()))
         };
-        kept.iter().filter_map(found).collect()
+        queries.iter().filter_map(latest).collect()
     }
 }
 
-/// Until nobody wants to know any more, or the node stops.
-async fn follow(node: Node, name: String, found: Sender<Found>) {
-    let Ok(question) = Question::of(&name) else { return };
+/// Runs one standing query until its receiver is dropped or the node stops.
+async fn run_query(node: Node, name: String, latest: Sender<Latest>) {
+    let Ok(query) = Question::of(&name) else { return };
     let mut watch = loop {
-        match node.aggregate().watch(question.clone()).await {
+        match node.aggregate().watch(query.clone()).await {
             Ok(watch) => break watch,
             Err(CallError::Stopped(_)) => return,
-            Err(error) => warn!(target: "bruit::agent::kept", name, %error, "cannot be kept yet"),
+            Err(error) => warn!(target: "bruit::agent::kept", name, %error, "cannot start the standing query; will retry"),
         }
         tokio::select! {
-            () = found.closed() => return,
-            () = sleep(AGAIN) => {}
+            () = latest.closed() => return,
+            () = sleep(RETRY_INTERVAL) => {}
         }
     };
     loop {
         let summary = tokio::select! {
-            () = found.closed() => return,
+            () = latest.closed() => return,
             summary = watch.next() => summary,
         };
         let Some(summary) = summary else { return };
-        found.send_replace(Some((summary, Instant::now())));
+        latest.send_replace(Some((summary, Instant::now())));
     }
 }

@@ -24,8 +24,8 @@ const LOADING: &str = "the agent is starting and has not loaded its data directo
 /// The agent's routes, once it has started.
 type Started = watch::Receiver<Option<Router>>;
 
-/// A router that answers probes by itself until the agent's routes are sent, and then passes every request to those. Other
-/// requests wait for them, so a client that connects early gets the same answer as one that connects later.
+/// Returns a router that handles health probes itself until the agent's routes are sent, and then delegates every request to
+/// them. Other requests wait for the routes, so a client that connects early gets the same response as one that connects later.
 pub(super) fn router() -> (Router, watch::Sender<Option<Router>>) {
     let (routes, started) = watch::channel(None);
     let starting = async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, STARTING, LOADING);

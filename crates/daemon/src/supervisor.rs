@@ -13,24 +13,24 @@ use std::time::Duration;
 use tokio::time::interval;
 use tracing::warn;
 
-/// How often the status line is renewed when no watchdog asks for more.
-const STATUS: Duration = Duration::from_secs(10);
+/// The interval between status updates, unless the watchdog requires a shorter one.
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The queue of notifications, if there is a service manager.
 static MANAGER: LazyLock<Option<Outbox>> = LazyLock::new(|| {
     std::env::var_os("NOTIFY_SOCKET")?;
-    let missed =
+    let on_gap =
         |messages| warn!(target: "bruit::agent::supervisor", messages, "the service manager did not read its notifications");
-    Outbox::start("bruit-notify", notify, missed).inspect_err(log_failure).ok()
+    Outbox::start("bruit-notify", send, on_gap).inspect_err(log_failure).ok()
 });
 
-fn notify(states: &[u8]) -> io::Result<()> {
+fn send(states: &[u8]) -> io::Result<()> {
     let address = socket_address(&std::env::var_os("NOTIFY_SOCKET").unwrap_or_default());
     let sent = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(&[states, b"\n"].concat(), &address));
     sent.map(drop).inspect_err(log_failure)
 }
 
-/// A name that begins with `@` is in the abstract namespace, which the `sd-notify` crate does not support.
+/// A name that begins with `@` is in the abstract namespace, which the `sd-send` crate does not support.
 fn socket_address(name: &OsStr) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
@@ -43,7 +43,7 @@ fn log_failure(error: &io::Error) {
     warn!(target: "bruit::agent::supervisor", %error, "cannot notify the service manager");
 }
 
-pub(super) fn tell(states: &[NotifyState<'_>]) {
+pub(super) fn notify(states: &[NotifyState<'_>]) {
     if let Some(manager) = &*MANAGER {
         manager.put(states.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").as_bytes());
     }
@@ -57,37 +57,37 @@ pub(super) fn finish() {
 }
 
 /// Announces a reload. The service manager ignores the announcement unless it has a timestamp.
-pub(super) fn tell_reloading() {
+pub(super) fn notify_reloading() {
     if let Ok(since) = NotifyState::monotonic_usec_now() {
-        tell(&[NotifyState::Reloading, since]);
+        notify(&[NotifyState::Reloading, since]);
     }
 }
 
-/// Tells who is there and whether the agent is ready, and feeds the watchdog. All goes through the node's own task: if that
-/// stands still, nobody is told, and the service manager acts.
-pub(super) async fn keep(agent: Arc<Agent>) {
+/// Periodically reports the member counts and readiness, and feeds the watchdog. Each report queries the node's task, so if
+/// that task stalls, the notifications stop and the service manager intervenes.
+pub(super) async fn report_status(agent: Arc<Agent>) {
     if MANAGER.is_none() {
         return;
     }
     let watchdog = sd_notify::watchdog_enabled();
-    let mut turns = interval(watchdog.map_or(STATUS, |within| (within / 3).min(STATUS)));
+    let mut ticker = interval(watchdog.map_or(STATUS_INTERVAL, |within| (within / 3).min(STATUS_INTERVAL)));
     loop {
-        turns.tick().await;
+        ticker.tick().await;
         let Ok(members) = agent.node.members().await else { return };
         if *agent.phase.borrow() != Phase::Running {
-            // A leave has a deadline of its own.
+            // A graceful leave has its own timeout.
             return;
         }
         let census = census(&members).into_iter().filter(|x| x.1 > 0).map(|(status, n)| format!("{n} {status}"));
         let mut status = census.collect::<Vec<_>>().join(", ");
-        let Ok(condition) = Health::of(&agent).await else { return };
-        if !condition.ready {
-            let failed = condition.problems().map(|(check, _)| check);
-            status = format!("{status}; not ready, not {}", failed.collect::<Vec<_>>().join(", not "));
+        let Ok(health) = Health::of(&agent).await else { return };
+        if !health.ready {
+            let failed = health.problems().map(|(check, _)| check);
+            status = format!("{status}; not ready, failed checks: {}", failed.collect::<Vec<_>>().join(", "));
         }
-        tell(&[NotifyState::Status(&status)]);
+        notify(&[NotifyState::Status(&status)]);
         if watchdog.is_some() {
-            tell(&[NotifyState::Watchdog]);
+            notify(&[NotifyState::Watchdog]);
         }
     }
 }

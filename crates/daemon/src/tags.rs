@@ -1,7 +1,7 @@
 //! The agent's tags: those of its settings, and the changes that commands made to them.
 //!
 //! A change survives reloads and, with a data directory, restarts. It ends when the settings change the same tag, or when a
-//! command restores what the settings say.
+//! command restores the configured value.
 
 use crate::settings::Settings;
 use bruit::{CallError, Node, Tags};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent::tags";
-/// The changes, in the data directory.
+/// The file in the data directory that stores the changes.
 const FILE: &str = "tags.json";
 const NEW_FILE: &str = "tags.json.new";
 /// A disk that takes longer to save the changes counts as failing.
@@ -29,21 +29,21 @@ type Map = BTreeMap<String, String>;
 /// A tag that a command changed. `None` stands for an absent tag.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Change {
-    /// What the settings said at the time.
+    /// The configured value at the time of the change.
     configured: Option<String>,
     value: Option<String>,
 }
 
 type Changes = BTreeMap<String, Change>;
 
-/// The changes that turn the configured tags into the current ones.
+/// Returns the changes that turn the configured tags into the current ones.
 fn changes(configured: &Map, current: &Map) -> Changes {
     let change =
         |key: &String| (key.clone(), Change { configured: configured.get(key).cloned(), value: current.get(key).cloned() });
     configured.keys().chain(current.keys()).map(change).filter(|(_, change)| change.configured != change.value).collect()
 }
 
-/// The configured tags with those changes whose setting is still the same.
+/// Applies `changes` to the configured tags, skipping those whose configured value has changed since.
 fn apply(configured: &Map, changes: &Changes) -> Map {
     let valid = changes.iter().filter(|(key, change)| change.configured.as_ref() == configured.get(*key));
     patched(configured.clone(), valid.map(|(key, change)| (key.clone(), change.value.clone())))
@@ -69,7 +69,7 @@ impl Restored {
     /// Reads the saved changes, which blocks. A file that cannot be read is logged and ignored.
     ///
     /// # Errors
-    /// The tags are too long together.
+    /// Fails if the resulting tags exceed the size limit.
     pub(crate) fn read(settings: &Settings) -> Result<Restored, String> {
         let Some(path) = settings.data_dir.as_ref().map(|dir| dir.join(FILE)) else {
             return Ok(Restored { tags: settings.tags.clone(), saved: Changes::new() });
@@ -86,8 +86,8 @@ impl Restored {
         let size = tags.iter().collect::<Tags>().size();
         if size > Tags::MAX {
             return Err(format!(
-                "the configured tags and those that commands set have {size} bytes together, more than {}: shorten the setting, or \
-                 delete {}",
+                "the configured tags and those that commands set total {size} bytes, but the limit is {}: shorten the \
+                 setting, or delete {}",
                 Tags::MAX,
                 path.display()
             ));
@@ -108,7 +108,7 @@ pub(crate) enum TagError {
     NotSaved(io::Error),
 }
 
-/// The file of changes.
+/// The file that persists the changes.
 struct Store {
     /// Held open, so that nothing is written to a directory that has replaced it.
     dir: io::Result<File>,
@@ -145,7 +145,7 @@ pub(crate) struct AgentTags {
 }
 
 impl AgentTags {
-    /// Takes over a node that was started with the `restored` tags, and forgets the saved changes that the settings have ended.
+    /// Takes over a node that was started with the `restored` tags, and discards the saved changes that the settings supersede.
     pub(crate) async fn new(node: Node, settings: &Settings, restored: Restored) -> AgentTags {
         let open = |dir: &Path| Arc::new(Mutex::new(Store { dir: File::open(dir), saved: Some(restored.saved) }));
         let tags =

@@ -1,4 +1,4 @@
-//! Connections that are open at once: so many, and no more. When one more comes, whoever has been idle longest goes.
+//! Limits the number of open connections. At the limit, a new connection evicts the one that has been idle longest.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,98 +9,98 @@ use tokio::time::{Instant, timeout};
 /// Under overload, a connection is closed for a new one only after this much idle time. Its request may be in transit.
 const MIN_IDLE: Duration = Duration::from_secs(1);
 
-/// How many connections may be open at once.
+/// A limit on the number of concurrently open connections.
 pub struct ConnectionLimit {
     free: Arc<Semaphore>,
     idle: Mutex<Idle>,
 }
 
-/// Who waits for a request, in the order in which they began to.
+/// The connections that are waiting for a request, keyed by the order in which they became idle.
 #[derive(Default)]
 struct Idle {
     next: u64,
     connections: BTreeMap<u64, (Instant, Arc<Notify>)>,
 }
 
-/// One connection's place; idle until it is told otherwise.
+/// The slot held by one connection. The connection counts as idle unless a [`RequestGuard`] exists for it.
 pub(super) struct Permit {
     limit: Arc<ConnectionLimit>,
-    dismissed: Arc<Notify>,
-    /// Its number among the idle.
-    turn: Mutex<Option<u64>>,
-    _place: OwnedSemaphorePermit,
+    evicted: Arc<Notify>,
+    /// The connection's key in [`Idle::connections`] while it is idle.
+    idle_key: Mutex<Option<u64>>,
+    _slot: OwnedSemaphorePermit,
 }
 
 impl ConnectionLimit {
-    /// So many at once.
-    pub fn new(places: usize) -> Arc<ConnectionLimit> {
-        Arc::new(ConnectionLimit { free: Arc::new(Semaphore::new(places)), idle: Mutex::default() })
+    /// Creates a limit of `max` concurrent connections.
+    pub fn new(max: usize) -> Arc<ConnectionLimit> {
+        Arc::new(ConnectionLimit { free: Arc::new(Semaphore::new(max)), idle: Mutex::default() })
     }
 
-    /// A permit for one more; waits if all are at work.
-    pub(super) async fn take(self: &Arc<Self>) -> Arc<Permit> {
-        let place = match Arc::clone(&self.free).try_acquire_owned() {
-            Ok(place) => place,
+    /// Acquires a permit, evicting an idle connection if necessary. Waits if all connections are busy.
+    pub(super) async fn acquire(self: &Arc<Self>) -> Arc<Permit> {
+        let slot = match Arc::clone(&self.free).try_acquire_owned() {
+            Ok(slot) => slot,
             Err(_) => {
-                self.dismiss();
-                Arc::clone(&self.free).acquire_owned().await.expect("it is never closed")
+                self.evict_oldest_idle();
+                Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
             }
         };
-        let permit = Permit { limit: Arc::clone(self), dismissed: Arc::default(), turn: Mutex::default(), _place: place };
-        permit.rest();
+        let permit = Permit { limit: Arc::clone(self), evicted: Arc::default(), idle_key: Mutex::default(), _slot: slot };
+        permit.mark_idle();
         Arc::new(permit)
     }
 
-    /// As [`take`](Self::take), but returns `None` instead of waiting for a busy connection.
-    pub(super) async fn try_take(self: &Arc<Self>) -> Option<Arc<Permit>> {
+    /// Like [`acquire`](Self::acquire), but returns `None` instead of waiting for a busy connection.
+    pub(super) async fn try_acquire(self: &Arc<Self>) -> Option<Arc<Permit>> {
         let has_idle = lock(&self.idle).connections.values().next().is_some_and(|(since, _)| since.elapsed() >= MIN_IDLE);
-        if has_idle || self.free.available_permits() > 0 { timeout(MIN_IDLE, self.take()).await.ok() } else { None }
+        if has_idle || self.free.available_permits() > 0 { timeout(MIN_IDLE, self.acquire()).await.ok() } else { None }
     }
 
-    fn dismiss(&self) {
-        if let Some((_, (_, dismissed))) = lock(&self.idle).connections.pop_first() {
-            dismissed.notify_one();
+    fn evict_oldest_idle(&self) {
+        if let Some((_, (_, evicted))) = lock(&self.idle).connections.pop_first() {
+            evicted.notify_one();
         }
     }
 }
 
 impl Permit {
-    /// A request has come, and is not answered before the guard is dropped.
-    pub(super) fn work(self: &Arc<Self>) -> Work {
-        if let Some(turn) = lock(&self.turn).take() {
-            lock(&self.limit.idle).connections.remove(&turn);
+    /// Marks the connection as busy until the returned guard is dropped.
+    pub(super) fn begin_request(self: &Arc<Self>) -> RequestGuard {
+        if let Some(idle_key) = lock(&self.idle_key).take() {
+            lock(&self.limit.idle).connections.remove(&idle_key);
         }
-        Work(Arc::clone(self))
+        RequestGuard(Arc::clone(self))
     }
 
-    fn rest(&self) {
+    fn mark_idle(&self) {
         let mut idle = lock(&self.limit.idle);
-        let turn = idle.next;
+        let idle_key = idle.next;
         idle.next += 1;
-        idle.connections.insert(turn, (Instant::now(), Arc::clone(&self.dismissed)));
-        *lock(&self.turn) = Some(turn);
+        idle.connections.insert(idle_key, (Instant::now(), Arc::clone(&self.evicted)));
+        *lock(&self.idle_key) = Some(idle_key);
     }
 
-    /// Somebody else needs the place.
-    pub(super) async fn dismissed(&self) {
-        self.dismissed.notified().await;
+    /// Completes when the connection must close to make room for a new one.
+    pub(super) async fn evicted(&self) {
+        self.evicted.notified().await;
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if let Some(turn) = lock(&self.turn).take() {
-            lock(&self.limit.idle).connections.remove(&turn);
+        if let Some(idle_key) = lock(&self.idle_key).take() {
+            lock(&self.limit.idle).connections.remove(&idle_key);
         }
     }
 }
 
-/// A request that is being answered.
-pub(super) struct Work(Arc<Permit>);
+/// Keeps a connection marked as busy while a request is being served.
+pub(super) struct RequestGuard(Arc<Permit>);
 
-impl Drop for Work {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
-        self.0.rest();
+        self.0.mark_idle();
     }
 }
 
@@ -114,31 +114,31 @@ mod tests {
     use futures_util::FutureExt;
 
     #[tokio::test]
-    async fn who_is_idle_longest_goes_and_who_works_stays() {
+    async fn longest_idle_connection_is_evicted_and_busy_one_stays() {
         let limit = ConnectionLimit::new(3);
-        let (a, b, c) = (limit.take().await, limit.take().await, limit.take().await);
-        let work = a.work();
-        let mut next = Box::pin(limit.take());
+        let (a, b, c) = (limit.acquire().await, limit.acquire().await, limit.acquire().await);
+        let guard = a.begin_request();
+        let mut next = Box::pin(limit.acquire());
         assert!(next.as_mut().now_or_never().is_none());
-        assert!(b.dismissed().now_or_never().is_some(), "b was idle longest");
-        assert!(a.dismissed().now_or_never().is_none() && c.dismissed().now_or_never().is_none());
+        assert!(b.evicted().now_or_never().is_some(), "b was idle longest");
+        assert!(a.evicted().now_or_never().is_none() && c.evicted().now_or_never().is_none());
         drop(b);
         let _d = next.await;
-        // Done with its work, a is the last in the row.
-        drop(work);
-        assert!(limit.take().now_or_never().is_none());
-        assert!(c.dismissed().now_or_never().is_some());
-        assert!(a.dismissed().now_or_never().is_none());
+        // After its request finishes, `a` is the most recently idle connection.
+        drop(guard);
+        assert!(limit.acquire().now_or_never().is_none());
+        assert!(c.evicted().now_or_never().is_some());
+        assert!(a.evicted().now_or_never().is_none());
     }
 
     #[tokio::test]
-    async fn a_permit_comes_free_when_all_work_and_one_ends() {
+    async fn waiter_gets_a_permit_when_a_busy_connection_closes() {
         let limit = ConnectionLimit::new(1);
-        let a = limit.take().await;
-        let work = a.work();
-        let mut next = Box::pin(limit.take());
+        let a = limit.acquire().await;
+        let guard = a.begin_request();
+        let mut next = Box::pin(limit.acquire());
         assert!(next.as_mut().now_or_never().is_none());
-        drop((a, work));
+        drop((a, guard));
         next.await;
         assert!(lock(&limit.idle).connections.is_empty());
     }

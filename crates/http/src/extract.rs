@@ -1,4 +1,4 @@
-//! What a route takes from a request.
+//! Request extractors that report failures as [`Problem`]s.
 
 use super::problem::{Problem, abridge};
 use axum::body::Bytes;
@@ -9,38 +9,39 @@ use axum::http::request::Parts;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-/// As [`axum::extract::Path`]; what cannot be read, as `%ff`, is a problem like any other.
+/// Like [`axum::extract::Path`], but rejects an invalid parameter, such as `%ff`, with a [`Problem`].
 pub struct Path<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Path<T>, Problem> {
-        let read = axum::extract::Path::from_request_parts(parts, state).await;
-        read.map(|axum::extract::Path(read)| Path(read)).map_err(|e| Problem::bad(e.body_text()))
+        let parsed = axum::extract::Path::from_request_parts(parts, state).await;
+        parsed.map(|axum::extract::Path(parsed)| Path(parsed)).map_err(|e| Problem::bad(e.body_text()))
     }
 }
 
-/// As [`axum::extract::Query`], likewise.
+/// Like [`axum::extract::Query`], but rejects an invalid query with a [`Problem`].
 pub struct Query<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Query<T>, Problem> {
-        axum::extract::Query::try_from_uri(&parts.uri).map(|read| Query(read.0)).map_err(|e| Problem::bad(e.body_text()))
+        axum::extract::Query::try_from_uri(&parts.uri).map(|parsed| Query(parsed.0)).map_err(|e| Problem::bad(e.body_text()))
     }
 }
 
-/// A request's body, or why it was not taken.
+/// A request body, or the reason it could not be read.
 pub type Body = Result<Bytes, BytesRejection>;
 
-/// A body as JSON.
+/// Parses a request body as JSON.
 pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
-    serde_json::from_slice(body_bytes(body)?).map_err(|e| Problem::bad(format!("the body: {}", abridge(&e.to_string()))))
+    serde_json::from_slice(body_bytes(body)?)
+        .map_err(|e| Problem::bad(format!("invalid request body: {}", abridge(&e.to_string()))))
 }
 
-/// A body as it is.
+/// Returns the raw bytes of a request body.
 pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
         StatusCode::PAYLOAD_TOO_LARGE => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", e.body_text()),

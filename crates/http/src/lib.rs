@@ -1,5 +1,5 @@
-//! What the agent, the demo and the lab serve HTTP with: a [`Server`] with bounded connections, routes that are [`guarded`],
-//! errors as [`Problem`]s, and pages whose [`Files`] are part of the binary.
+//! HTTP server code shared by the agent, the demo and the lab: a [`Server`] with a connection limit, common middleware
+//! ([`guarded`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
 
 mod caller;
 mod connection_limit;
@@ -18,4 +18,4 @@ pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
 pub use problem::{Answer, BAD_SETTINGS, NOT_SAFE, NOT_WHOLE, Problem, STARTING, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
-pub use server::{FINISH, Listener, Server};
+pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};

@@ -15,11 +15,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Connections that are being refused at once.
+/// The maximum number of connections that are being refused concurrently.
 const MAX_REFUSALS: usize = 128;
 /// How long a refused client has to send its request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most that is buffered of a refused request's head, and of its body.
+/// The maximum number of bytes buffered for a refused request's head, and for its body.
 const MAX_READ: usize = 64 << 10;
 
 pub(super) struct Refusals(Arc<Semaphore>);

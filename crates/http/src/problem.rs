@@ -1,4 +1,4 @@
-//! Errors as RFC 9457 says: `application/problem+json` with types that stay.
+//! Error responses as RFC 9457 problem details (`application/problem+json`), with stable problem types.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -7,34 +7,34 @@ use bruit::{CallError, JoinError, Stopped};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 
-/// The code for settings that cannot be used: clients end with 78.
+/// The problem code for invalid settings. CLI clients exit with 78.
 pub const BAD_SETTINGS: &str = "bad-config";
 
-/// The code for a node that does not have all of the database yet.
+/// The problem code for a node that does not yet have a complete copy of the key-value store.
 pub const NOT_WHOLE: &str = "not-whole";
-/// The code for what is written, but not yet safe where it was to be.
+/// The problem code for data that was written locally but not acknowledged by enough replicas in time.
 pub const NOT_SAFE: &str = "not-safe";
 
-/// The code for an agent that is still loading its data directory.
+/// The problem code for an agent that is still loading its data directory.
 pub const STARTING: &str = "starting";
 
 const REFUSED_NUMBER: &str = "refused-number";
 
-/// Characters that [`abridge`] keeps at each end of a text.
-const ABRIDGED: usize = 200;
+/// The number of characters that [`abridge`] keeps at each end of a text.
+const ABRIDGE_KEEP_CHARS: usize = 200;
 
 /// Shortens a message that may quote input of any length, by leaving out its middle.
 pub fn abridge(text: &str) -> Cow<'_, str> {
-    match (text.char_indices().nth(ABRIDGED), text.char_indices().nth_back(ABRIDGED)) {
+    match (text.char_indices().nth(ABRIDGE_KEEP_CHARS), text.char_indices().nth_back(ABRIDGE_KEEP_CHARS)) {
         (Some((head, _)), Some((tail, _))) if head < tail => format!("{}...{}", &text[..head], &text[tail..]).into(),
         _ => text.into(),
     }
 }
 
-/// What most routes answer.
+/// The result type of handlers that respond with JSON.
 pub type Answer = Result<axum::Json<Value>, Problem>;
 
-/// One error of the interface. Its type is `urn:bruit:problem:` and the code, which never changes its meaning.
+/// An API error. Its type URI is `urn:bruit:problem:` followed by the code. The meaning of a code never changes.
 #[derive(Debug)]
 pub struct Problem {
     status: StatusCode,
@@ -45,29 +45,29 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// `code` is for programs, `detail` for people.
+    /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Problem {
         Problem { status, code, detail: detail.into(), extensions: Vec::new() }
     }
 
-    /// What is wrong, for people.
+    /// Returns the human-readable description of the error.
     pub fn detail(&self) -> &str {
         &self.detail
     }
 
-    /// The request cannot be understood.
+    /// Creates a 400 problem for a malformed request.
     pub fn bad(detail: impl Into<String>) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, "bad-request", detail)
     }
 
-    /// What was typed is no number that a node can say.
+    /// Creates a problem for an invalid gauge value.
     pub fn refused_number(detail: impl Into<String>) -> Problem {
         Problem::new(StatusCode::CONFLICT, REFUSED_NUMBER, detail)
     }
 
-    /// The same, and what it is about.
-    pub fn of(self, what: &str) -> Problem {
-        Problem { detail: format!("{what}: {}", self.detail), ..self }
+    /// Prefixes the detail with `subject`.
+    pub fn context(self, subject: &str) -> Problem {
+        Problem { detail: format!("{subject}: {}", self.detail), ..self }
     }
 
     /// Adds an extension member for programs to read.
@@ -77,14 +77,14 @@ impl Problem {
         self
     }
 
-    /// Settings cannot be used; `errors` lists each fault.
+    /// Creates a problem for invalid settings. `errors` lists the individual errors.
     pub fn bad_settings(detail: String, errors: Value) -> Problem {
         Problem::new(StatusCode::UNPROCESSABLE_ENTITY, BAD_SETTINGS, detail).with("errors", errors)
     }
 
-    /// No member has this name.
+    /// Creates a 404 problem for an unknown member name.
     pub fn unknown_member(name: &str) -> Problem {
-        Problem::new(StatusCode::NOT_FOUND, "unknown-member", format!("no member is called {name:?}"))
+        Problem::new(StatusCode::NOT_FOUND, "unknown-member", format!("member {name:?} not found"))
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_to_wait_is_told_how_long() {
+    fn rate_limited_response_has_retry_after() {
         let response = Problem::from(CallError::TooManyEvents).into_response();
         assert_eq!(
             (response.status(), &response.headers()[header::RETRY_AFTER]),

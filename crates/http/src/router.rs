@@ -1,4 +1,4 @@
-//! Routes, and what holds for all of them.
+//! Router construction, and the middleware that applies to every route.
 
 use super::caller::Caller;
 use super::problem::Problem;
@@ -12,51 +12,52 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::info;
 
-/// The largest body: tags of 512 bytes, events of 900 and a few hundred addresses, all with room.
+/// The default request body limit in bytes. It easily fits 512 bytes of tags, a 900-byte event or a few hundred addresses.
 pub const MAX_BODY: usize = 64 << 10;
 
-/// An answer begins within this: three periods for each hundred silent members, ten seconds for a leave.
-const ANSWER: Duration = Duration::from_secs(60);
+/// The time limit for starting a response. A reachability check takes three probe periods per hundred unresponsive members,
+/// and a graceful leave takes ten seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Method, path and handler of each.
+/// A route table: the method, path and handler of each route.
 pub type Routes<S> = Vec<(&'static str, &'static str, MethodRouter<S>)>;
 
-/// Routes whose handlers are given `state`.
+/// Builds a router from `routes`, whose handlers receive `state`.
 pub fn router<S: Clone + Send + Sync + 'static>(routes: Routes<S>, state: S) -> Router {
     routes.into_iter().fold(Router::new(), |router, (_, path, route)| router.route(path, route)).with_state(state)
 }
 
-/// Routes behind what holds for all: who may ask, how much, and how long an answer takes.
+/// Adds the common middleware to `router`: access control, a body size limit and a response timeout.
 pub fn guarded(router: Router) -> Router {
     router
-        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "no-such-route", "there is nothing at this path") })
+        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "no-such-route", "no route matches this path") })
         .method_not_allowed_fallback(|| async {
-            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "wrong-method", "this path does not take this method")
+            Problem::new(StatusCode::METHOD_NOT_ALLOWED, "wrong-method", "method not allowed for this path")
         })
         .layer(DefaultBodyLimit::max(MAX_BODY))
-        .layer(from_fn(in_time))
-        .layer(from_fn(permitted))
+        .layer(from_fn(enforce_timeout))
+        .layer(from_fn(check_access))
 }
 
-/// Only who may ask is answered; what changes something is logged with who asked for it.
-async fn permitted(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
+/// Rejects unauthorised requests, and logs each mutating request with its caller.
+async fn check_access(Extension(caller): Extension<Caller>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    if let Err(problem) = caller.may(&parts) {
+    if let Err(problem) = caller.authorize(&parts) {
         return problem.into_response();
     }
     if parts.method != Method::GET && parts.method != Method::HEAD {
-        info!(target: "bruit::agent::api", method = %parts.method, path = parts.uri.path(), by = %caller, "asked");
+        info!(target: "bruit::agent::api", method = %parts.method, path = parts.uri.path(), by = %caller, "API request");
     }
     next.run(Request::from_parts(parts, body)).await
 }
 
-async fn in_time(request: Request, next: Next) -> Response {
-    timeout(ANSWER, next.run(request)).await.unwrap_or_else(|_| late().into_response())
+async fn enforce_timeout(request: Request, next: Next) -> Response {
+    timeout(RESPONSE_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| timeout_problem().into_response())
 }
 
-/// 504, not 408: the request came in time (RFC 9110 section 15.5.9), and need not be sent again.
-fn late() -> Problem {
-    Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", format!("no answer within {ANSWER:?}"))
+/// Returns 504 rather than 408, because the request arrived in time (RFC 9110 section 15.5.9) and need not be resent.
+fn timeout_problem() -> Problem {
+    Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", format!("request timed out after {RESPONSE_TIMEOUT:?}"))
 }
 
 #[cfg(test)]
@@ -64,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_takes_too_long_is_no_fault_of_the_request() {
-        assert_eq!(late().into_response().status(), 504);
+    fn response_timeout_is_reported_as_504() {
+        assert_eq!(timeout_problem().into_response().status(), 504);
     }
 }

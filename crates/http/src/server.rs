@@ -1,7 +1,7 @@
-//! HTTP/1.1 on the control socket and, if asked, on TCP. Whoever is slow, silent or huge costs only a permit.
+//! An HTTP/1.1 server for Unix and TCP sockets. A slow, idle or oversized client costs no more than one connection permit.
 
 use super::caller::Caller;
-use super::connection_limit::{ConnectionLimit, Permit, Work};
+use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
 use super::descriptors::connections;
 use super::overload::Refusals;
 use super::router::guarded;
@@ -29,23 +29,23 @@ use tokio::time::{sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 use tracing::warn;
 
-/// A connection says what it wants within this, each time, or is closed.
-const HEADERS: Duration = Duration::from_secs(10);
-/// Whoever takes nothing for so long is not waited for.
-const WRITE: Duration = Duration::from_secs(30);
-/// What hyper reads ahead and writes behind for one connection.
-const BUFFER: usize = 16 << 10;
-/// What the kernel keeps for a slow reader, of which it takes the double: 1,000 of them cost it 64 MiB.
-const KERNEL_BUFFER: usize = 32 << 10;
-/// After the system would not accept a connection, usually for want of descriptors.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
-/// Once a server is stopped, a connection that was let in may still ask for so long, and answers are finished.
-pub const FINISH: Duration = Duration::from_secs(1);
-/// Connections that the system lets wait for a listener: no more are taken at the end, however many go on coming.
+/// A connection is closed if the headers of its next request do not arrive within this time.
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection is closed if the client reads nothing for this long.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The size of hyper's read and write buffers for one connection, in bytes.
+const BUFFER_SIZE: usize = 16 << 10;
+/// The socket send buffer size in bytes. The kernel doubles it, so 1,000 slow readers cost 64 MiB.
+const SEND_BUFFER_SIZE: usize = 32 << 10;
+/// The delay after a failed `accept`, which usually means that the process is out of file descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The shutdown grace period, in which accepted connections may still send a request and responses in flight may complete.
+pub const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// The size of the listen backlog. At shutdown, the server accepts at most this many more connections, even if others arrive.
 const BACKLOG: usize = 1024;
 
-/// The same as [`BUFFER`] for a proxy, whose kernel buffers are left to grow with the path.
-const PROXY_BUFFER: usize = 64 << 10;
+/// The equivalent of [`BUFFER_SIZE`] for a proxy, whose socket buffers are left to the kernel's autotuning.
+const PROXY_BUFFER_SIZE: usize = 64 << 10;
 
 /// What a server is used for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,15 +54,15 @@ enum Purpose {
     Proxy { write_timeout: Duration },
 }
 
-/// Where connections come from.
+/// A listening socket.
 pub enum Listener {
-    /// With its file, which says who may use it.
+    /// A Unix socket and its path. The file's group and mode determine which users may connect.
     Unix(UnixListener, PathBuf),
-    /// A port.
+    /// A TCP socket.
     Tcp(TcpListener),
 }
 
-/// A connection's bytes, whatever carries them.
+/// The byte stream of a connection, over either transport.
 pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
@@ -72,13 +72,13 @@ impl Listener {
             Listener::Unix(listener, file) => {
                 let (stream, _) = listener.accept().await?;
                 let caller = Caller::process(stream.peer_cred()?, &std::fs::metadata(file)?);
-                let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
                 (Box::new(stream), caller)
             }
             Listener::Tcp(listener) => {
                 let (stream, at) = listener.accept().await?;
                 if purpose == Purpose::Api {
-                    let _ = SockRef::from(&stream).set_send_buffer_size(KERNEL_BUFFER);
+                    let _ = SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_SIZE);
                 }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
@@ -88,43 +88,46 @@ impl Listener {
     }
 }
 
-/// Serves until it is stopped or dropped.
+/// A running HTTP server, which serves until it is stopped or dropped.
 pub struct Server {
     running: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl Server {
-    /// Serves at `listener`. At its end, answers that are on their way may take `finish`.
-    pub fn start(listener: Listener, limit: Arc<ConnectionLimit>, router: Router, finish: Duration) -> Server {
-        let (running, gone) = oneshot::channel();
-        Server { running, task: tokio::spawn(serve(listener, limit, router, gone, finish, Purpose::Api)) }
+    /// Starts serving on `listener`. At shutdown, responses in flight have `grace_period` to complete.
+    pub fn start(listener: Listener, limit: Arc<ConnectionLimit>, router: Router, grace_period: Duration) -> Server {
+        let (running, stop_signal) = oneshot::channel();
+        Server { running, task: tokio::spawn(serve(listener, limit, router, stop_signal, grace_period, Purpose::Api)) }
     }
 
-    /// As [`start`](Server::start), for a reverse proxy: bodies may be large, and a request beyond the `limit` gets 503.
+    /// Like [`start`](Server::start), but for a reverse proxy: bodies may be large, and requests beyond `limit` get 503.
     pub fn proxy(
         listener: TcpListener,
         limit: Arc<ConnectionLimit>,
         router: Router,
-        finish: Duration,
+        grace_period: Duration,
         write_timeout: Duration,
     ) -> Server {
-        let (running, gone) = oneshot::channel();
+        let (running, stop_signal) = oneshot::channel();
         let purpose = Purpose::Proxy { write_timeout };
-        Server { running, task: tokio::spawn(serve(Listener::Tcp(listener), limit, router, gone, finish, purpose)) }
+        Server { running, task: tokio::spawn(serve(Listener::Tcp(listener), limit, router, stop_signal, grace_period, purpose)) }
     }
 
-    /// Serves [guarded] routes at `host:port`; the address that it got.
+    /// Binds `address` (`host:port`) and serves `router` with the [guarded] middleware. Also returns the bound address.
     ///
     /// # Errors
-    /// The address cannot be bound.
+    /// Fails if the address cannot be bound.
     pub async fn at(address: &str, router: Router) -> io::Result<(Server, SocketAddr)> {
         let listener = TcpListener::bind(address).await?;
         let bound = listener.local_addr()?;
-        Ok((Server::start(Listener::Tcp(listener), ConnectionLimit::new(connections()), guarded(router), FINISH), bound))
+        Ok((
+            Server::start(Listener::Tcp(listener), ConnectionLimit::new(connections()), guarded(router), SHUTDOWN_GRACE_PERIOD),
+            bound,
+        ))
     }
 
-    /// Takes no more connections, and waits for the answers that are on their way.
+    /// Stops accepting connections and waits for the responses in flight.
     pub async fn stop(self) {
         drop(self.running);
         let _ = self.task.await;
@@ -135,17 +138,17 @@ async fn serve(
     listener: Listener,
     limit: Arc<ConnectionLimit>,
     router: Router,
-    mut gone: oneshot::Receiver<()>,
-    finish: Duration,
+    mut stop_signal: oneshot::Receiver<()>,
+    grace_period: Duration,
     purpose: Purpose,
 ) {
     let refusals = Refusals::new();
     // Each connection holds a receiver.
-    let ending = watch::Sender::new(());
-    let (mut last, mut backlog) = (false, 0..BACKLOG);
+    let shutdown = watch::Sender::new(());
+    let (mut draining, mut backlog) = (false, 0..BACKLOG);
     loop {
-        let accepted = if last {
-            // The system has let them in already, and would break them off.
+        let accepted = if draining {
+            // Drain the listen backlog: these connections are already established, and closing the listener would reset them.
             if backlog.next().is_none() {
                 break;
             }
@@ -153,8 +156,8 @@ async fn serve(
             accepted
         } else {
             tokio::select! {
-                _ = &mut gone => {
-                    last = true;
+                _ = &mut stop_signal => {
+                    draining = true;
                     continue;
                 }
                 accepted = listener.accept(purpose) => accepted,
@@ -162,79 +165,81 @@ async fn serve(
         };
         let (stream, caller) = match accepted {
             Ok(accepted) => accepted,
-            Err(_) if last => break,
+            Err(_) if draining => break,
             Err(error) => {
                 warn!(target: "bruit::agent::server", %error, "cannot accept a connection");
-                sleep(ACCEPT_AGAIN).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
         let permit = tokio::select! {
             biased;
-            permit = async { if purpose == Purpose::Api { Some(limit.take().await) } else { limit.try_take().await } } => permit,
-            () = sleep(FINISH), if last => break,
-            _ = &mut gone, if !last => break,
+            permit = async { if purpose == Purpose::Api { Some(limit.acquire().await) } else { limit.try_acquire().await } } => permit,
+            () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
+            _ = &mut stop_signal, if !draining => break,
         };
         match permit {
-            Some(permit) => _ = tokio::spawn(attend(stream, caller, permit, router.clone(), ending.subscribe(), purpose)),
+            Some(permit) => {
+                _ = tokio::spawn(handle_connection(stream, caller, permit, router.clone(), shutdown.subscribe(), purpose))
+            }
             None => refusals.refuse(stream).await,
         }
     }
     drop(listener);
-    ending.send_replace(());
-    let _ = timeout(finish, ending.closed()).await;
+    shutdown.send_replace(());
+    let _ = timeout(grace_period, shutdown.closed()).await;
 }
 
-/// One connection, until it ends, breaks, or its permit is needed.
-async fn attend(
+/// Serves one connection until it closes, fails or is evicted.
+async fn handle_connection(
     stream: Box<dyn Io>,
     caller: Caller,
     permit: Arc<Permit>,
     router: Router,
-    mut ending: watch::Receiver<()>,
+    mut shutdown: watch::Receiver<()>,
     purpose: Purpose,
 ) {
     let (write_timeout, buffer) = match purpose {
-        Purpose::Api => (WRITE, BUFFER),
-        Purpose::Proxy { write_timeout } => (write_timeout, PROXY_BUFFER),
+        Purpose::Api => (WRITE_TIMEOUT, BUFFER_SIZE),
+        Purpose::Proxy { write_timeout } => (write_timeout, PROXY_BUFFER_SIZE),
     };
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(write_timeout));
     let router = TowerToHyperService::new(router);
-    let asked = Notify::new();
+    let request_seen = Notify::new();
     let service = service_fn(|mut request: Request<Incoming>| {
-        let work = Arc::new(permit.work());
+        let guard = Arc::new(permit.begin_request());
         // A tunnel keeps its request's extensions, and so the connection's permit.
-        request.extensions_mut().insert(Arc::clone(&work));
-        asked.notify_one();
+        request.extensions_mut().insert(Arc::clone(&guard));
+        request_seen.notify_one();
         request.extensions_mut().insert(caller);
-        let answer = router.call(request);
-        async move { answer.await.map(|answer: Response<Body>| answer.map(|body| AtWork { body, _work: work })) }
+        let response = router.call(request);
+        async move { response.await.map(|response: Response<Body>| response.map(|body| GuardedBody { body, _guard: guard })) }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADERS).max_buf_size(buffer);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(buffer);
     let mut connection = pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
     let end = async {
-        let _ = ending.changed().await;
+        let _ = shutdown.changed().await;
         // hyper would close a connection whose first request it has not read yet.
-        let _ = timeout(FINISH, asked.notified()).await;
+        let _ = timeout(SHUTDOWN_GRACE_PERIOD, request_seen.notified()).await;
     };
-    // A client that breaks off is its own business.
+    // Connection errors, such as a client that disconnects, are ignored.
     tokio::select! {
         _ = &mut connection => return,
-        () = permit.dismissed() => return,
+        () = permit.evicted() => return,
         () = end => connection.as_mut().graceful_shutdown(),
     }
     let _ = connection.await;
 }
 
-/// An answer's body, which keeps its connection at work until it is sent.
-struct AtWork {
+/// A response body that keeps its connection marked as busy until the body has been sent.
+struct GuardedBody {
     body: Body,
-    _work: Arc<Work>,
+    _guard: Arc<RequestGuard>,
 }
 
-impl hyper::body::Body for AtWork {
+impl hyper::body::Body for GuardedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -264,6 +269,6 @@ mod tests {
 
     #[tokio::test]
     async fn a_proxy_does_not_cap_its_send_buffer() {
-        assert!(capacity(Purpose::Proxy { write_timeout: WRITE }).await > capacity(Purpose::Api).await);
+        assert!(capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await > capacity(Purpose::Api).await);
     }
 }

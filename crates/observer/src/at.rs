@@ -1,4 +1,4 @@
-//! Which watched node a request is for.
+//! An extractor that selects the watched node that handles a request.
 
 use super::Observer;
 use axum::extract::FromRequestParts;
@@ -7,11 +7,11 @@ use bruit::Node;
 use bruit_http::{Problem, Query};
 use serde::Deserialize;
 
-/// The node that `?at=NAME` names, or an agent's own. It runs and is not paused.
+/// The node named by `?at=NAME`, which defaults to the agent's local node. The node is neither stopped nor paused.
 pub(crate) struct At(pub(crate) Node);
 
 #[derive(Deserialize)]
-struct Named {
+struct AtQuery {
     at: Option<String>,
 }
 
@@ -19,7 +19,7 @@ impl FromRequestParts<Observer> for At {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, observer: &Observer) -> Result<At, Problem> {
-        let Query(named) = Query::<Named>::from_request_parts(parts, observer).await?;
-        observer.node(named.at.as_deref()).map(At)
+        let Query(query) = Query::<AtQuery>::from_request_parts(parts, observer).await?;
+        observer.node(query.at.as_deref()).map(At)
     }
 }

@@ -1,11 +1,12 @@
-//! Recent events, and which watched nodes have them.
+//! Tracks recent user events and the watched nodes that have received them.
 
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 
-/// Recent events kept. With the largest payload and [`MAX_INFECTIONS`] each, they are 64 x (1.3 kB + 256 x 100 B) = 1.7 MB.
-const KEPT: usize = 64;
-/// Nodes of which it is kept that they have an event: as many as the demo has at most.
+/// The maximum number of tracked events. With the largest payload and [`MAX_INFECTIONS`] nodes each, they take
+/// 64 x (1.3 kB + 256 x 100 B) = 1.7 MB.
+const MAX_EVENTS: usize = 64;
+/// The maximum number of nodes tracked per event, which is the size of the largest demo cluster.
 const MAX_INFECTIONS: usize = 256;
 
 /// Recent events, oldest first.
@@ -15,8 +16,8 @@ pub(super) struct Infections(VecDeque<TrackedEvent>);
 #[derive(Debug)]
 struct TrackedEvent {
     id: String,
-    /// What there is to say of it.
-    told: Value,
+    /// The event's id, name, payload, origin and time, as JSON.
+    fields: Value,
     infections: Vec<Infection>,
 }
 
@@ -26,99 +27,101 @@ struct Infection {
     via: Value,
     hop: Value,
     at_ms: Value,
-    /// When it stopped telling it.
+    /// The time at which the node stopped forwarding the event.
     removed_ms: Option<Value>,
 }
 
-/// How many watched nodes have an event, and how they stand to it.
+/// The progress of an event's dissemination among the watched nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// They still tell it.
+    /// The number of nodes that have the event and still forward it.
     pub infective: usize,
-    /// They tell it no more.
+    /// The number of nodes that have the event and no longer forward it.
     pub removed: usize,
-    /// How many have it after so many hops, from none on, at its origin.
+    /// The number of nodes that received the event, indexed by hop count. The origin is at index 0.
     pub hops: Vec<usize>,
-    /// When the first and the last of them got it, in milliseconds of the wall clock.
+    /// The times of the first and the last delivery, in Unix milliseconds.
     pub between_ms: Option<(u64, u64)>,
 }
 
 impl Coverage {
-    /// Within how many milliseconds they got it: times are cut to whole ones.
+    /// Returns an upper bound on the milliseconds between the first and last delivery, allowing for truncated timestamps.
     pub fn within_ms(&self) -> Option<u64> {
         self.between_ms.map(|(first, last)| last - first + 1)
     }
 }
 
 impl Infections {
-    /// A node was told; `event` is what the journal says of it.
+    /// Records that `node` received an event. `event` is the journal entry for the delivery.
     pub(super) fn delivered(&mut self, node: &str, event: &Value) {
         let id = event["id"].as_str().unwrap_or_default();
-        let rumor = match self.0.iter().position(|rumor| rumor.id == id) {
+        let tracked = match self.0.iter().position(|tracked| tracked.id == id) {
             Some(i) => &mut self.0[i],
             None => {
-                if self.0.len() == KEPT {
+                if self.0.len() == MAX_EVENTS {
                     self.0.pop_front();
                 }
                 let payload = event.get("payload").or_else(|| event.get("payload_base64"));
-                let told = json!({
+                let fields = json!({
                     "id": id, "name": event["name"], "payload": payload, "from": event["from"], "at_ms": event["at_ms"],
                 });
-                self.0.push_back(TrackedEvent { id: id.into(), told, infections: Vec::new() });
-                self.0.back_mut().expect("it was pushed")
+                self.0.push_back(TrackedEvent { id: id.into(), fields, infections: Vec::new() });
+                self.0.back_mut().expect("an event was just pushed")
             }
         };
-        if rumor.infections.len() < MAX_INFECTIONS && !rumor.infections.iter().any(|one| one.node == node) {
+        if tracked.infections.len() < MAX_INFECTIONS && !tracked.infections.iter().any(|infection| infection.node == node) {
             let (via, hop, at_ms) = (event["via"].clone(), event["hop"].clone(), event["at_ms"].clone());
-            rumor.infections.push(Infection { node: node.into(), via, hop, at_ms, removed_ms: None });
+            tracked.infections.push(Infection { node: node.into(), via, hop, at_ms, removed_ms: None });
         }
     }
 
-    /// A node tells an event no more.
-    pub(super) fn quiet(&mut self, node: &str, event: &Value) {
-        let rumor = self.0.iter_mut().find(|rumor| event["id"] == *rumor.id);
-        if let Some(one) = rumor.and_then(|rumor| rumor.infections.iter_mut().find(|one| one.node == node)) {
-            one.removed_ms = Some(event["at_ms"].clone());
+    /// Records that `node` has stopped forwarding an event.
+    pub(super) fn stopped_forwarding(&mut self, node: &str, event: &Value) {
+        let tracked = self.0.iter_mut().find(|tracked| event["id"] == *tracked.id);
+        if let Some(infection) =
+            tracked.and_then(|tracked| tracked.infections.iter_mut().find(|infection| infection.node == node))
+        {
+            infection.removed_ms = Some(event["at_ms"].clone());
         }
     }
 
-    /// How far this event has come among the watched nodes.
-    pub(super) fn spread(&self, id: &str) -> Coverage {
-        let mut spread = Coverage::default();
-        for one in self.0.iter().filter(|rumor| rumor.id == id).flat_map(|rumor| &rumor.infections) {
-            *if one.removed_ms.is_some() { &mut spread.removed } else { &mut spread.infective } += 1;
-            let hop = one.hop.as_u64().unwrap_or_default() as usize;
-            spread.hops.resize(spread.hops.len().max(hop + 1), 0);
-            spread.hops[hop] += 1;
-            if let Some(at) = one.at_ms.as_u64() {
-                let (first, last) = spread.between_ms.unwrap_or((at, at));
-                spread.between_ms = Some((first.min(at), last.max(at)));
+    /// Returns the coverage of the event `id` among the watched nodes.
+    pub(super) fn coverage(&self, id: &str) -> Coverage {
+        let mut coverage = Coverage::default();
+        for infection in self.0.iter().filter(|tracked| tracked.id == id).flat_map(|tracked| &tracked.infections) {
+            *if infection.removed_ms.is_some() { &mut coverage.removed } else { &mut coverage.infective } += 1;
+            let hop = infection.hop.as_u64().unwrap_or_default() as usize;
+            coverage.hops.resize(coverage.hops.len().max(hop + 1), 0);
+            coverage.hops[hop] += 1;
+            if let Some(at) = infection.at_ms.as_u64() {
+                let (first, last) = coverage.between_ms.unwrap_or((at, at));
+                coverage.between_ms = Some((first.min(at), last.max(at)));
             }
         }
-        spread
+        coverage
     }
 
-    /// All events, as the picture shows them.
+    /// Returns all tracked events, for the `events` field of `/v1/picture`.
     pub(super) fn events(&self) -> Value {
-        self.0.iter().map(|rumor| rumor.told.clone()).collect()
+        self.0.iter().map(|tracked| tracked.fields.clone()).collect()
     }
 
-    /// Who has which.
+    /// Returns the nodes that have each event, keyed by event id.
     pub(super) fn infections(&self) -> Value {
-        let of = |rumor: &TrackedEvent| (rumor.id.clone(), rumor.infections.iter().map(Infection::told).collect());
-        Value::Object(self.0.iter().map(of).collect())
+        let entry = |tracked: &TrackedEvent| (tracked.id.clone(), tracked.infections.iter().map(Infection::to_json).collect());
+        Value::Object(self.0.iter().map(entry).collect())
     }
 }
 
 impl Infection {
-    fn told(&self) -> Value {
-        let mut told = json!({
+    fn to_json(&self) -> Value {
+        let mut fields = json!({
             "node": self.node, "via": self.via, "hop": self.hop, "at_ms": self.at_ms, "state": "infective",
         });
         if let Some(at) = &self.removed_ms {
-            super::merge(&mut told, json!({ "state": "removed", "removed_ms": at }));
+            super::merge(&mut fields, json!({ "state": "removed", "removed_ms": at }));
         }
-        told
+        fields
     }
 }
 
@@ -131,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_has_an_event_once_and_the_oldest_event_goes_first() {
+    fn duplicate_delivery_is_ignored_and_oldest_event_is_evicted() {
         let mut infections = Infections::default();
         for (node, at_ms) in [("n1", 7), ("n2", 9), ("n1", 30)] {
             let mut event = event(0);
@@ -139,11 +142,11 @@ mod tests {
             infections.delivered(node, &event);
         }
         assert_eq!(infections.infections()["0"].as_array().map(Vec::len), Some(2));
-        infections.quiet("n2", &json!({ "id": "0", "state": "removed" }));
-        assert_eq!(infections.spread("0"), Coverage { infective: 1, removed: 1, hops: vec![2], between_ms: Some((7, 9)) });
-        assert_eq!(infections.spread("0").within_ms(), Some(3));
-        (1..=KEPT).for_each(|id| infections.delivered("n1", &event(id)));
-        assert_eq!(infections.events().as_array().map(Vec::len), Some(KEPT));
+        infections.stopped_forwarding("n2", &json!({ "id": "0", "state": "removed" }));
+        assert_eq!(infections.coverage("0"), Coverage { infective: 1, removed: 1, hops: vec![2], between_ms: Some((7, 9)) });
+        assert_eq!(infections.coverage("0").within_ms(), Some(3));
+        (1..=MAX_EVENTS).for_each(|id| infections.delivered("n1", &event(id)));
+        assert_eq!(infections.events().as_array().map(Vec::len), Some(MAX_EVENTS));
         assert!(infections.infections().get("0").is_none());
     }
 }

@@ -1,5 +1,5 @@
-//! What happened, numbered: the last events, kept once for all readers. A reader is only a number; one that is too slow
-//! costs nothing and finds the gap.
+//! A bounded, numbered log of recent node events, shared by all readers. Each reader holds only a sequence number, so a slow
+//! reader costs no memory: it is notified of the entries that it missed.
 
 use super::json;
 use serde_json::Value;
@@ -9,63 +9,64 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Events kept: of some 300 bytes as JSON, at most 1.4 kB with the largest payload, so 6 MiB at the very most.
-pub(crate) const KEPT: usize = 4096;
+/// The maximum number of entries. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 6 MiB in total.
+pub(crate) const MAX_ENTRIES: usize = 4096;
 
-/// Kinds of entries that say that a member became this.
+/// The entry kinds that report a member's status change, each with the new status.
 const TRANSITIONS: [(&str, &str); 4] = [("up", "alive"), ("suspect", "suspect"), ("dead", "dead"), ("left", "left")];
 
-/// The same failure of a join is said again after this: a node that is alone tries every four seconds.
-const SAID: Duration = Duration::from_secs(60);
-/// Failures of joins that are remembered as said: 256 of a hundred bytes. The oldest is said again before its time.
-const MAX_SAID: usize = 256;
+/// The minimum interval between reports of the same join failure. An isolated node retries every four seconds.
+const JOIN_FAILURE_INTERVAL: Duration = Duration::from_secs(60);
+/// The maximum number of remembered join failures, of about 100 bytes each. If one is evicted, it may be reported again early.
+const MAX_JOIN_FAILURES: usize = 256;
 
-/// One thing that happened.
+/// A journal entry.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) number: u64,
-    /// `up`, `dead`, `event` and so on.
+    /// The entry's kind, such as `up`, `dead` or `event`.
     pub(crate) kind: &'static str,
-    /// As JSON, written once for all readers.
+    /// The entry's JSON, serialised once for all readers.
     pub(crate) data: String,
 }
 
-/// What a reader finds.
-pub(crate) enum Found {
+/// The result of reading the next entry.
+pub(crate) enum ReadResult {
     Entry(Arc<Entry>),
-    /// So many are gone that it has not read.
+    /// This many entries were evicted before the reader got to them.
     Lagged(u64),
     /// The agent has stopped.
     End,
 }
 
-/// Which joins failed why, and when that was said last.
+/// Recently reported join failures, each with the time of its last report.
 #[derive(Default)]
 struct JoinFailures(VecDeque<(String, Instant)>);
 
 impl JoinFailures {
-    /// Whether this is to be said: whose join through what failed why. Behind a name the address makes no difference.
-    fn is_news(&mut self, data: &Value, now: Instant) -> bool {
-        let through = if data["seed"].is_null() { &data["address"] } else { &data["seed"] };
-        let failure = format!("{} {through} {}", data["at"], data["why"]);
-        self.0.retain(|(_, at)| now.duration_since(*at) < SAID);
-        let news = self.0.iter().all(|(said, _)| *said != failure);
-        if news {
+    /// Returns whether to report a failure, and records it if so. Failures are identified by node, seed and reason. All
+    /// addresses of one DNS name count as the same seed.
+    fn should_report(&mut self, data: &Value, now: Instant) -> bool {
+        let seed = if data["seed"].is_null() { &data["address"] } else { &data["seed"] };
+        let failure = format!("{} {seed} {}", data["at"], data["why"]);
+        self.0.retain(|(_, at)| now.duration_since(*at) < JOIN_FAILURE_INTERVAL);
+        let is_new = self.0.iter().all(|(reported, _)| *reported != failure);
+        if is_new {
             self.0.push_back((failure, now));
-            let many = self.0.len().saturating_sub(MAX_SAID);
-            self.0.drain(..many);
+            let excess = self.0.len().saturating_sub(MAX_JOIN_FAILURES);
+            self.0.drain(..excess);
         }
-        news
+        is_new
     }
 }
 
-/// The last things that happened. Numbers start at 1.
+/// A log of the most recent node events. Sequence numbers start at 1.
 pub struct Journal {
-    /// Which process counts: numbers of another mean nothing.
+    /// Identifies this process. Sequence numbers are only meaningful within one session.
     pub(crate) session: u64,
-    kept: Mutex<VecDeque<Arc<Entry>>>,
-    said: Mutex<JoinFailures>,
-    /// Members that became alive, suspect, dead and left.
+    entries: Mutex<VecDeque<Arc<Entry>>>,
+    failures: Mutex<JoinFailures>,
+    /// The number of member transitions to alive, suspect, dead and left.
     transitions: [AtomicU64; 4],
     newest: watch::Sender<u64>,
     closed: watch::Sender<bool>,
@@ -75,38 +76,38 @@ impl Journal {
     pub(crate) fn new(session: u64) -> Journal {
         Journal {
             session,
-            kept: Mutex::default(),
-            said: Mutex::default(),
+            entries: Mutex::default(),
+            failures: Mutex::default(),
             transitions: Default::default(),
             newest: watch::Sender::new(0),
             closed: watch::Sender::new(false),
         }
     }
 
-    /// The number of the last entry, zero before the first.
+    /// Returns the sequence number of the last entry, or zero if there is none.
     pub(crate) fn newest(&self) -> u64 {
         *self.newest.borrow()
     }
 
-    /// The name of this entry, among those of all processes.
+    /// Returns the id of entry `number`, which is unique across processes.
     pub(crate) fn id(&self, number: u64) -> String {
         format!("{:016x}.{number}", self.session)
     }
 
-    /// How many members became what.
+    /// Returns the number of member transitions to each status.
     pub fn transitions(&self) -> [(&'static str, u64); 4] {
         std::array::from_fn(|i| (TRANSITIONS[i].1, self.transitions[i].load(Ordering::Relaxed)))
     }
 
-    /// What follows entry `after`, when it is there.
-    pub(crate) async fn next(&self, after: u64) -> Found {
+    /// Waits for the entry that follows sequence number `after`.
+    pub(crate) async fn next(&self, after: u64) -> ReadResult {
         let (mut newest, mut closed) = (self.newest.subscribe(), self.closed.subscribe());
         loop {
-            if let Some(found) = self.look(after) {
-                return found;
+            if let Some(result) = self.try_next(after) {
+                return result;
             }
             if *closed.borrow() {
-                return Found::End;
+                return ReadResult::End;
             }
             tokio::select! {
                 _ = newest.changed() => {}
@@ -115,42 +116,42 @@ impl Journal {
         }
     }
 
-    fn look(&self, after: u64) -> Option<Found> {
-        let kept = self.kept();
-        let oldest = kept.front()?.number;
+    fn try_next(&self, after: u64) -> Option<ReadResult> {
+        let entries = self.entries();
+        let oldest = entries.front()?.number;
         if after + 1 < oldest {
-            return Some(Found::Lagged(oldest - after - 1));
+            return Some(ReadResult::Lagged(oldest - after - 1));
         }
-        kept.get((after + 1 - oldest) as usize).cloned().map(Found::Entry)
+        entries.get((after + 1 - oldest) as usize).cloned().map(ReadResult::Entry)
     }
 
-    /// Writes down what happened, and tells the log; of joins that fail again and again only now and then.
+    /// Appends an entry and logs it. Repeated join failures are rate-limited.
     pub(crate) fn add(&self, kind: &'static str, data: &Value) {
-        let said = || self.said.lock().unwrap_or_else(PoisonError::into_inner);
-        if kind == "join-failed" && !said().is_news(data, Instant::now()) {
+        let failures = || self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        if kind == "join-failed" && !failures().should_report(data, Instant::now()) {
             return;
         }
         json::log(kind, data);
         if let Some(i) = TRANSITIONS.iter().position(|x| x.0 == kind) {
             self.transitions[i].fetch_add(1, Ordering::Relaxed);
         }
-        let mut kept = self.kept();
-        // Under the lock: many nodes write here.
+        let mut entries = self.entries();
+        // Assign the number under the lock, because several nodes may append concurrently.
         let number = self.newest() + 1;
-        if kept.len() == KEPT {
-            kept.pop_front();
+        if entries.len() == MAX_ENTRIES {
+            entries.pop_front();
         }
-        kept.push_back(Arc::new(Entry { number, kind, data: data.to_string() }));
+        entries.push_back(Arc::new(Entry { number, kind, data: data.to_string() }));
         self.newest.send_replace(number);
     }
 
-    /// Nothing follows: readers end when they have read all.
+    /// Closes the journal. Each reader ends after the last entry.
     pub fn close(&self) {
         self.closed.send_replace(true);
     }
 
-    fn kept(&self) -> MutexGuard<'_, VecDeque<Arc<Entry>>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn entries(&self) -> MutexGuard<'_, VecDeque<Arc<Entry>>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -159,35 +160,35 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_slow_reader_is_told_what_it_missed() {
+    async fn slow_reader_gets_the_number_of_missed_entries() {
         let journal = Journal::new(1);
-        (0..KEPT + 10).for_each(|_| journal.add("up", &Value::Null));
-        assert!(matches!(journal.next(0).await, Found::Lagged(10)));
-        assert!(matches!(journal.next(10).await, Found::Entry(e) if e.number == 11));
-        assert_eq!(journal.kept().len(), KEPT);
+        (0..MAX_ENTRIES + 10).for_each(|_| journal.add("up", &Value::Null));
+        assert!(matches!(journal.next(0).await, ReadResult::Lagged(10)));
+        assert!(matches!(journal.next(10).await, ReadResult::Entry(e) if e.number == 11));
+        assert_eq!(journal.entries().len(), MAX_ENTRIES);
     }
 
     #[test]
-    fn a_join_that_fails_again_is_said_once_a_minute_or_when_the_reason_changes() {
-        let (mut said, start) = (JoinFailures::default(), Instant::now());
+    fn repeated_join_failure_is_reported_once_a_minute_or_on_a_new_reason() {
+        let (mut failures, start) = (JoinFailures::default(), Instant::now());
         let mut at = |second, address: &str, seed: Option<&str>, why: &str| {
             let data = serde_json::json!({ "at": "a", "address": address, "seed": seed, "why": why });
-            said.is_news(&data, start + Duration::from_secs(second))
+            failures.should_report(&data, start + Duration::from_secs(second))
         };
         assert!(at(0, "10.0.0.1:1", None, "refused") && at(1, "10.0.0.2:1", None, "refused"));
         assert!((2..60).all(|second| !at(second, "10.0.0.1:1", None, "refused")));
         assert!(at(60, "10.0.0.1:1", None, "refused") && at(61, "10.0.0.1:1", None, "late"));
         assert!(at(62, "10.0.0.3:1", Some("pods:1"), "late") && !at(63, "10.0.0.4:1", Some("pods:1"), "late"));
-        (0..2 * MAX_SAID).for_each(|i| assert!(at(64, &format!("{i}"), None, "late")));
-        assert_eq!(said.0.len(), MAX_SAID);
+        (0..2 * MAX_JOIN_FAILURES).for_each(|i| assert!(at(64, &format!("{i}"), None, "late")));
+        assert_eq!(failures.0.len(), MAX_JOIN_FAILURES);
     }
 
     #[tokio::test]
-    async fn it_ends_after_the_last_entry() {
+    async fn closed_journal_ends_after_the_last_entry() {
         let journal = Journal::new(1);
         journal.add("up", &Value::Null);
         journal.close();
-        assert!(matches!(journal.next(0).await, Found::Entry(_)));
-        assert!(matches!(journal.next(1).await, Found::End));
+        assert!(matches!(journal.next(0).await, ReadResult::Entry(_)));
+        assert!(matches!(journal.next(1).await, ReadResult::End));
     }
 }

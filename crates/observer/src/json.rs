@@ -1,4 +1,4 @@
-//! Events and members as JSON.
+//! JSON representations of events and members.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -11,17 +11,18 @@ use std::time::SystemTime;
 use tracing::{debug, info, warn};
 
 const LOG: &str = "bruit::picture::news";
-/// Milliseconds since 1970.
+
+/// Converts a time to Unix milliseconds.
 pub fn unix_ms(at: SystemTime) -> u64 {
     at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64)
 }
 
-/// The same with microseconds behind the point: on one machine an event reaches everyone within a millisecond.
-fn unix_ms_exactly(at: SystemTime) -> f64 {
+/// Converts a time to Unix milliseconds with microsecond precision. On one machine, an event reaches all nodes within 1 ms.
+fn unix_ms_precise(at: SystemTime) -> f64 {
     at.duration_since(SystemTime::UNIX_EPOCH).map_or(0.0, |d| d.as_micros() as f64 / 1000.0)
 }
 
-/// A status as a word.
+/// Returns the API name of a member status.
 pub fn status(status: Status) -> &'static str {
     match status {
         Status::Alive => "alive",
@@ -31,7 +32,7 @@ pub fn status(status: Status) -> &'static str {
     }
 }
 
-/// A member, as `now` of the node's own time sees it.
+/// Converts a member to JSON. `now` is the current time on the node's clock.
 pub fn member(member: &Member, now: Time) -> Value {
     let record = &member.record;
     json!({
@@ -44,7 +45,7 @@ pub fn member(member: &Member, now: Time) -> Value {
     })
 }
 
-/// A key of endpoint state; a node's own has no namespace.
+/// Converts an endpoint state key to JSON. Only shared keys have a namespace.
 pub fn key(key: &Key) -> Value {
     let mut value = json!({ "key": &*key.name });
     if key.is_shared() {
@@ -53,46 +54,46 @@ pub fn key(key: &Key) -> Value {
     value
 }
 
-/// The kind of an event, and what there is to say of it; nothing of what concerns only the library.
+/// Returns the kind and JSON data of an event, or `None` for events that are only relevant to library users.
 pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str, Value)> {
     let now = node.now();
-    let of = |kind, m: &Member| (kind, json!({ "member": member(m, now) }));
+    let member_event = |kind, m: &Member| (kind, json!({ "member": member(m, now) }));
     let (kind, mut data) = match event {
-        Event::Up(m) => of("up", m),
+        Event::Up(m) => member_event("up", m),
         Event::Suspect { member: m, by } => ("suspect", json!({ "member": member(m, now), "by": name(node, *by).await })),
-        Event::Refuted(m) => of("refuted", m),
-        Event::Down(m) => of("dead", m),
-        Event::Left(m) => of("left", m),
-        Event::Changed(m) => of("changed", m),
-        Event::Delivered(said) => {
-            let payload = match std::str::from_utf8(&said.payload) {
+        Event::Refuted(m) => member_event("refuted", m),
+        Event::Down(m) => member_event("dead", m),
+        Event::Left(m) => member_event("left", m),
+        Event::Changed(m) => member_event("changed", m),
+        Event::Delivered(delivery) => {
+            let payload = match std::str::from_utf8(&delivery.payload) {
                 Ok(text) => json!({ "payload": text }),
-                Err(_) => json!({ "payload_base64": BASE64_STANDARD.encode(&said.payload) }),
+                Err(_) => json!({ "payload_base64": BASE64_STANDARD.encode(&delivery.payload) }),
             };
-            let via = match said.via {
+            let via = match delivery.via {
                 Some(peer) => Some(name(node, peer).await),
                 None => None,
             };
-            let from = name(node, said.origin).await;
+            let from = name(node, delivery.origin).await;
             let mut data = json!({
-                "id": said.id.to_string(),
-                "name": &*said.name,
-                "ltime": said.ltime,
+                "id": delivery.id.to_string(),
+                "name": &*delivery.name,
+                "ltime": delivery.ltime,
                 "from": from,
                 "via": via,
-                "hop": said.hop,
+                "hop": delivery.hop,
             });
             merge(&mut data, payload);
             ("event", data)
         }
         Event::Quiet(id) => ("infection", json!({ "id": id.to_string(), "state": "removed" })),
-        Event::State { node: by, key: under, value } => {
-            let mut data = key(under);
+        Event::State { node: by, key: state_key, value } => {
+            let mut data = key(state_key);
             merge(&mut data, json!({ "node": name(node, *by).await, "value": &**value }));
             ("state", data)
         }
-        Event::StateRemoved { node: by, key: under } => {
-            let mut data = key(under);
+        Event::StateRemoved { node: by, key: state_key } => {
+            let mut data = key(state_key);
             merge(&mut data, json!({ "node": name(node, *by).await }));
             ("state-removed", data)
         }
@@ -111,7 +112,7 @@ pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str
             ("join-failed", data)
         }
         Event::SeedUnresolved { seed, why } => {
-            ("join-failed", json!({ "seed": &**seed, "why": format!("the name cannot be looked up: {why}") }))
+            ("join-failed", json!({ "seed": &**seed, "why": format!("cannot resolve the name: {why}") }))
         }
         Event::Joined { .. } => ("joined", json!({})),
         Event::NameTaken => ("name-taken", json!({ "name": node.name() })),
@@ -124,24 +125,24 @@ pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str
         Event::Lagged(n) => ("lagged", json!({ "missed": n })),
         _ => return None,
     };
-    merge(&mut data, json!({ "kind": kind, "at": node.name(), "at_ms": unix_ms_exactly(SystemTime::now()) }));
+    merge(&mut data, json!({ "kind": kind, "at": node.name(), "at_ms": unix_ms_precise(SystemTime::now()) }));
     Some((kind, data))
 }
 
-/// Adds the fields of one object to another.
+/// Adds the fields of the JSON object `from` to the JSON object `into`.
 pub fn merge(into: &mut Value, from: Value) {
     if let (Value::Object(into), Value::Object(from)) = (into, from) {
         into.extend(from);
     }
 }
 
-/// A peer's name, or its id if nobody is known by it.
+/// Returns a peer's name, or its id if the name is unknown.
 async fn name(node: &Node, peer: PeerId) -> String {
     let found = node.handle().look(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
     found.ok().flatten().unwrap_or_else(|| format!("{peer:?}"))
 }
 
-/// Tells the log.
+/// Logs a journal entry at the level that suits its kind.
 pub(crate) fn log(kind: &'static str, data: &Value) {
     let member = data["member"]["name"].as_str().or_else(|| data["name"].as_str());
     match kind {
@@ -153,10 +154,10 @@ pub(crate) fn log(kind: &'static str, data: &Value) {
         }
         "infection" => debug!(target: LOG, id = data["id"].as_str(), "removed"),
         "event" => debug!(target: LOG, name = member, from = data["from"].as_str(), "event"),
-        "ring-alone" => warn!(target: LOG, "this agent is alone in its ring, and serves all keys"),
-        "ring-differs" => warn!(target: LOG, member, why = data["why"].as_str(), "a member has another ring"),
+        "ring-alone" => warn!(target: LOG, "this agent is the only ring member and serves all keys"),
+        "ring-differs" => warn!(target: LOG, member, why = data["why"].as_str(), "a member's ring differs from the local ring"),
         "mismatch" => {
-            warn!(target: LOG, address = data["address"].as_str(), why = data["why"].as_str(), "cannot talk with a node")
+            warn!(target: LOG, address = data["address"].as_str(), why = data["why"].as_str(), "cannot communicate with a node")
         }
         "join-failed" => {
             warn!(target: LOG, address = data["address"].as_str(), seed = data["seed"].as_str(), why = data["why"].as_str(), "join failed");
@@ -165,25 +166,25 @@ pub(crate) fn log(kind: &'static str, data: &Value) {
     }
 }
 
-/// One value: who says it, under what, in which version.
-pub fn state_value(node: &str, key: &Key, said: &bruit::Value) -> Value {
+/// Converts an endpoint state value to JSON, with its key, its version and the node that wrote it.
+pub fn state_value(node: &str, key: &Key, entry: &bruit::Value) -> Value {
     let mut value = self::key(key);
-    merge(&mut value, json!({ "node": node, "value": &*said.value, "version": said.version }));
+    merge(&mut value, json!({ "node": node, "value": &*entry.value, "version": entry.version }));
     value
 }
 
-/// To a hundredth: no reader wants more, and equal views look equal.
+/// Rounds phi to two decimals. More precision is not useful, and would make equivalent views look different.
 pub fn rounded(phi: f64) -> f64 {
     (phi * 100.0).round() / 100.0
 }
 
-/// How many members have each status.
+/// Counts the members with each status.
 pub fn census(members: &[Member]) -> BTreeMap<&'static str, usize> {
     let all = [Status::Alive, Status::Suspect, Status::Dead, Status::Left];
     all.map(|s| (status(s), members.iter().filter(|m| m.status == s).count())).into()
 }
 
-/// The zone of the ring that a member is in.
+/// Returns a member's ring zone.
 pub fn zone(record: &bruit::Record) -> Option<String> {
     record.tags().get(&bruit::ring::Config::default().zone).map(str::to_owned)
 }

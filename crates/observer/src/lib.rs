@@ -1,5 +1,5 @@
-//! What nodes see, as one picture: who is watched, what happened to them, and the page that shows it. An agent watches the
-//! one node that it runs, the demo all of its own; both serve the same routes by this one implementation.
+//! Observes a set of nodes, records their events, and serves the web page and API routes that show them. An agent watches its
+//! local node and the demo watches all of its nodes, using the same implementation.
 
 mod at;
 mod infections;
@@ -21,7 +21,7 @@ pub use names::Names;
 pub use page::file as page_file;
 pub use routes::routes;
 pub use stream::{StreamPermit, permit};
-pub use view::{Belief, View};
+pub use view::{MemberView, View};
 pub use watched::{Runs, Watched};
 
 use axum::http::StatusCode;
@@ -37,29 +37,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Semaphore;
 
-/// All that is watched, and what was seen of it. Clones are the same observer.
+/// A handle to the watched nodes and their recorded events. Clones share the same state.
 #[derive(Clone)]
 pub struct Observer(Arc<Observed>);
 
-/// What an [`Observer`] holds.
+/// The state shared by the clones of an [`Observer`].
 pub struct Observed {
-    /// What happened.
+    /// The recent events of all watched nodes.
     pub journal: Journal,
-    /// How long a round of endpoint state lasts.
+    /// The interval between endpoint state rounds.
     round: Duration,
-    /// The node that is meant where none is named: an agent's own.
-    me: Option<String>,
-    /// Whom the watched nodes know.
+    /// The name of the agent's local node, which is the default target of a request. `None` in the demo.
+    local_name: Option<String>,
+    /// The membership mode of the watched nodes.
     membership: Membership,
-    /// By name, in the order of [`watched::by_number`].
+    /// The watched nodes, in the natural order of their names.
     watched: Mutex<BTreeMap<watched::Name, Watched>>,
     infections: Mutex<Infections>,
     packets: Packets,
-    /// How many datagrams the demo loses, in percent.
+    /// The packet loss that the demo injects, in percent.
     loss: AtomicU32,
-    /// The demo's scenes so far: one of each name, so a dozen.
+    /// The results of the demo scenes played so far. Each scene runs once, so there are about a dozen.
     scenes: Mutex<Vec<serde_json::Value>>,
-    /// How many streams there may be, and how many more may be opened now.
+    /// The maximum number of open streams, and a semaphore with the remaining capacity.
     streams: (usize, Semaphore),
 }
 
@@ -71,46 +71,46 @@ impl Deref for Observer {
 }
 
 impl Observer {
-    /// Of an agent's own node, with room for so many streams.
-    pub fn of(node: &Node, membership: Membership, round: Duration, streams: usize) -> Observer {
-        let observer = Observer::new(Some(node.name().into()), node.handle().record().session(), membership, round, streams);
+    /// Creates an observer for an agent's local node that allows up to `max_streams` open streams.
+    pub fn for_agent(node: &Node, membership: Membership, round: Duration, max_streams: usize) -> Observer {
+        let observer = Observer::new(Some(node.name().into()), node.handle().record().session(), membership, round, max_streams);
         observer.watch(Watched::running(node));
         observer
     }
 
-    /// Of nodes that are yet to be [watched](Observer::watch), by none of them in particular.
-    pub fn of_many(session: u64, membership: Membership, round: Duration, streams: usize) -> Observer {
-        Observer::new(None, session, membership, round, streams)
+    /// Creates an observer with no local node, for the demo. Add nodes with [`watch`](Observed::watch).
+    pub fn of_many(session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
+        Observer::new(None, session, membership, round, max_streams)
     }
 
-    fn new(me: Option<String>, session: u64, membership: Membership, round: Duration, streams: usize) -> Observer {
+    fn new(local_name: Option<String>, session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
         Observer(Arc::new(Observed {
             journal: Journal::new(session),
             round,
-            me,
+            local_name,
             membership,
             watched: Mutex::default(),
             infections: Mutex::default(),
             packets: Packets::default(),
             loss: AtomicU32::new(0),
             scenes: Mutex::default(),
-            streams: (streams, Semaphore::new(streams)),
+            streams: (max_streams, Semaphore::new(max_streams)),
         }))
     }
 
-    /// Its page, its stream and the other [`routes`].
+    /// Returns a router that serves the page, the event stream and the other [`routes`].
     pub fn router(&self) -> axum::Router {
         bruit_http::router(routes(), self.clone())
     }
 
-    /// Writes down what this node says until it stops; `on` hears of each event first.
-    pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on: impl FnMut(&Event)) {
+    /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
+    pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
         while let Some(event) = source.next().await {
-            on(&event);
+            on_event(&event);
             if let Some((kind, data)) = json::describe(node, &event).await {
                 match event {
                     Event::Delivered(_) => lock(&self.infections).delivered(node.name(), &data),
-                    Event::Quiet(_) => lock(&self.infections).quiet(node.name(), &data),
+                    Event::Quiet(_) => lock(&self.infections).stopped_forwarding(node.name(), &data),
                     _ => {}
                 }
                 self.journal.add(kind, &data);
@@ -120,17 +120,17 @@ impl Observer {
 }
 
 impl Observed {
-    /// Whether many are watched, by none of them in particular.
+    /// Returns whether this observer belongs to the demo, which watches many nodes and has no local node.
     pub fn is_demo(&self) -> bool {
-        self.me.is_none()
+        self.local_name.is_none()
     }
 
-    /// Watches this node, in the place of one of the same name.
+    /// Starts watching a node, replacing any watched node with the same name.
     pub fn watch(&self, watched: Watched) {
         lock(&self.watched).insert(watched.key(), watched);
     }
 
-    /// What is done to a watched node.
+    /// Updates the run state of a watched node, and records the change in the journal.
     pub fn turn(&self, name: &str, runs: Runs) {
         let mut all = lock(&self.watched);
         let Some(watched) = all.get_mut(&watched::Name::of(name)).filter(|watched| watched.runs != runs) else { return };
@@ -142,57 +142,57 @@ impl Observed {
         self.tell("runs", json!({ "at": name, "node": name, "runs": runs.word() }));
     }
 
-    /// How much the demo loses from now on, in percent.
+    /// Records the packet loss that the demo injects from now on, in percent.
     pub fn lose(&self, percent: u32) {
         self.loss.store(percent, Ordering::Relaxed);
         self.tell("loss", json!({ "percent": percent }));
     }
 
-    /// Everyone who is watched, in order.
+    /// Returns all watched nodes, in the natural order of their names.
     pub fn everyone(&self) -> Vec<Watched> {
         lock(&self.watched).values().cloned().collect()
     }
 
-    /// The watched node of this name, or the one that is meant where none is named.
+    /// Returns the watched node `name`, or the local node if `name` is `None`. Fails if it is unknown, paused or stopped.
     pub fn node(&self, name: Option<&str>) -> Result<Node, Problem> {
-        let name = name.or(self.me.as_deref()).ok_or_else(|| Problem::bad("say which node: ?at=NAME"))?;
+        let name = name.or(self.local_name.as_deref()).ok_or_else(|| Problem::bad("no node specified: add ?at=NAME"))?;
         let all = lock(&self.watched);
         let watched = all.get(&watched::Name::of(name)).ok_or_else(|| {
-            Problem::new(StatusCode::NOT_FOUND, "unknown-node", format!("no node called {name:?} is watched here"))
+            Problem::new(StatusCode::NOT_FOUND, "unknown-node", format!("node {name:?} is not watched by this process"))
         })?;
-        let stands = || Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", watched.runs.word()));
-        watched.asked().cloned().ok_or_else(stands)
+        let not_running = || Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", watched.runs.word()));
+        watched.asked().cloned().ok_or_else(not_running)
     }
 
-    /// Writes down something that no node said.
+    /// Adds a journal entry that does not come from a node's event stream.
     pub fn tell(&self, kind: &'static str, mut data: serde_json::Value) {
         merge(&mut data, json!({ "kind": kind, "at_ms": unix_ms(SystemTime::now()) }));
         self.journal.add(kind, &data);
     }
 
-    /// How far this event has come.
+    /// Returns how far the event with this id has spread among the watched nodes.
     pub fn spread(&self, event: &str) -> Coverage {
-        lock(&self.infections).spread(event)
+        lock(&self.infections).coverage(event)
     }
 
-    /// A scene of the demo was played.
+    /// Records the result of a demo scene.
     pub fn scene(&self, scene: serde_json::Value) {
         lock(&self.scenes).push(scene.clone());
         self.tell("scene", scene);
     }
 
-    /// The demo's scenes so far.
+    /// Returns the results of the demo scenes played so far.
     pub fn scenes(&self) -> serde_json::Value {
         lock(&self.scenes).iter().cloned().collect()
     }
 
-    /// Streams that are open.
+    /// Returns the number of open streams.
     pub fn open_streams(&self) -> usize {
         self.streams.0 - self.streams.1.available_permits()
     }
 }
 
-/// Nothing that is held here is left half done by a panic.
+/// Locks `mutex`, ignoring poisoning: a panic cannot leave any of the guarded values half updated.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,18 +2,18 @@ use bruit::{Node, PeerId};
 use bruit_http::Problem;
 use std::collections::BTreeMap;
 
-/// Names of members, by id.
+/// A map from peer ids to member names.
 pub struct Names(BTreeMap<PeerId, String>);
 
 impl Names {
-    /// Of those that a node knows now.
+    /// Returns the names of the node's current members.
     pub async fn of(node: &Node) -> Result<Names, Problem> {
         let members = node.members().await?;
         Ok(Names(members.iter().map(|m| (m.id(), m.record.name().to_owned())).collect()))
     }
 
-    /// With those of nodes that are long gone, as far as the history names them.
-    pub async fn of_all_times(node: &Node) -> Result<Names, Problem> {
+    /// Returns the names of the current members, and of former members that appear in the membership history.
+    pub async fn with_history(node: &Node) -> Result<Names, Problem> {
         let Names(mut names) = Names::of(node).await?;
         for entry in node.history().await? {
             names.entry(PeerId::named(&entry.node)).or_insert_with(|| entry.node.to_string());
@@ -21,10 +21,10 @@ impl Names {
         Ok(Names(names))
     }
 
-    /// Learns who this is, if it is not known yet. A name never belongs to another id later.
-    pub async fn learn(&mut self, node: &Node, id: PeerId) -> Result<(), Problem> {
+    /// Looks up the name of `id` unless it is already cached. The mapping between names and ids never changes.
+    pub async fn resolve(&mut self, node: &Node, id: PeerId) -> Result<(), Problem> {
         if !self.0.contains_key(&id) {
-            let Names(all) = Names::of_all_times(node).await?;
+            let Names(all) = Names::with_history(node).await?;
             self.0.extend(all);
             let unknown = self.name(id);
             self.0.insert(id, unknown);
@@ -32,7 +32,7 @@ impl Names {
         Ok(())
     }
 
-    /// The id, if nobody is known by it.
+    /// Returns the name of `id`, or the formatted id if the name is unknown.
     pub fn name(&self, id: PeerId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"))
     }

@@ -1,93 +1,93 @@
-//! Packets on their way, for whoever watches: sampled at the nodes while somebody does, and told to streams that asked for
-//! them. Nothing of this is numbered or kept: a packet that was missed is one of many.
+//! Samples the packets of the watched nodes while a client is subscribed, and broadcasts them to the subscribed streams.
+//! Samples are neither numbered nor stored, because missing a few does not matter.
 
-mod round;
+mod sampler;
 mod tap;
 
-pub(super) use tap::opened;
+pub(super) use tap::recent_decoded;
 
 use super::{Observer, lock};
-use round::Round;
+use sampler::Sampler;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-/// The most packets a second of one node.
+/// The maximum number of packets sampled per second at one node.
 const MAX_RATE: u32 = 50;
-/// The most packets a second in all: each is some 150 bytes, 75 kB/s for each stream.
-const MAX_IN_ALL: u32 = 500;
-/// A node whose inside was asked for is sampled for so long.
-const LEASE: Duration = Duration::from_secs(5);
-/// What waits for one stream: two seconds of the most.
-const WAITING: usize = 1_024;
-/// A node that stands still is not waited for.
-const ANSWERS: Duration = Duration::from_millis(500);
+/// The maximum number of packets sampled per second across all nodes. At about 150 bytes each, a stream carries 75 kB/s.
+const MAX_TOTAL_RATE: u32 = 500;
+/// How long a node's packets are sampled after a request for its details.
+const LEASE_DURATION: Duration = Duration::from_secs(5);
+/// The number of samples buffered for a stream: two seconds at the maximum rate.
+const BUFFERED_SAMPLES: usize = 1_024;
+/// The timeout for querying a node, which may have been paused.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Kind and data of something that is told and forgotten.
-pub(super) type Passing = Arc<(&'static str, String)>;
+/// The kind and JSON data of a stream event that is broadcast but not stored in the journal.
+pub(super) type Sample = Arc<(&'static str, String)>;
 
-/// Who watches packets.
+/// The shared state of packet sampling.
 #[derive(Debug)]
 pub(super) struct Packets {
-    passing: broadcast::Sender<Passing>,
-    wanted: Mutex<Wanted>,
+    sender: broadcast::Sender<Sample>,
+    demand: Mutex<Demand>,
 }
 
 #[derive(Debug, Default)]
-struct Wanted {
-    /// What each stream asked for.
+struct Demand {
+    /// The sampling rate requested by each subscription, keyed by subscription id.
     rates: BTreeMap<u64, u32>,
-    next: u64,
-    /// Nodes whose inside was asked for, and until when they are sampled for that.
+    last_id: u64,
+    /// The nodes whose details were requested, each with the time at which its sampling ends.
     leases: BTreeMap<String, Instant>,
-    /// Whether somebody goes round.
-    runs: bool,
+    /// Whether the sampler task is running.
+    sampler_running: bool,
 }
 
 impl Default for Packets {
     fn default() -> Self {
-        Packets { passing: broadcast::Sender::new(WAITING), wanted: Mutex::default() }
+        Packets { sender: broadcast::Sender::new(BUFFERED_SAMPLES), demand: Mutex::default() }
     }
 }
 
-/// A stream's claim to packets; given up when dropped.
-pub(super) struct Claim {
+/// A stream's subscription to packet samples. Dropping it unsubscribes.
+pub(super) struct Subscription {
     observer: Observer,
-    number: u64,
-    pub(super) passing: broadcast::Receiver<Passing>,
+    id: u64,
+    pub(super) receiver: broadcast::Receiver<Sample>,
 }
 
-impl Drop for Claim {
+impl Drop for Subscription {
     fn drop(&mut self) {
-        lock(&self.observer.packets.wanted).rates.remove(&self.number);
+        lock(&self.observer.packets.demand).rates.remove(&self.id);
     }
 }
 
 impl Observer {
-    /// So many packets a second of each node, for a stream.
-    pub(super) fn claim(&self, rate: u32) -> Claim {
-        let passing = self.packets.passing.subscribe();
-        let mut wanted = lock(&self.packets.wanted);
-        wanted.next += 1;
-        let number = wanted.next;
-        wanted.rates.insert(number, rate.clamp(1, MAX_RATE));
-        self.go_round(&mut wanted);
-        drop(wanted);
-        Claim { observer: self.clone(), number, passing }
+    /// Subscribes to up to `rate` packets per second from each node.
+    pub(super) fn subscribe(&self, rate: u32) -> Subscription {
+        let receiver = self.packets.sender.subscribe();
+        let mut demand = lock(&self.packets.demand);
+        demand.last_id += 1;
+        let id = demand.last_id;
+        demand.rates.insert(id, rate.clamp(1, MAX_RATE));
+        self.ensure_sampler(&mut demand);
+        drop(demand);
+        Subscription { observer: self.clone(), id, receiver }
     }
 
-    /// Packets of this node, for a while.
+    /// Samples the packets of the node `name` for the next [`LEASE_DURATION`].
     pub(super) fn lease(&self, name: &str) {
-        let mut wanted = lock(&self.packets.wanted);
-        wanted.leases.insert(name.into(), Instant::now() + LEASE);
-        self.go_round(&mut wanted);
+        let mut demand = lock(&self.packets.demand);
+        demand.leases.insert(name.into(), Instant::now() + LEASE_DURATION);
+        self.ensure_sampler(&mut demand);
     }
 
-    fn go_round(&self, wanted: &mut Wanted) {
-        if !std::mem::replace(&mut wanted.runs, true) {
-            tokio::spawn(Round::new(self.clone()).run());
+    fn ensure_sampler(&self, demand: &mut Demand) {
+        if !std::mem::replace(&mut demand.sampler_running, true) {
+            tokio::spawn(Sampler::new(self.clone()).run());
         }
     }
 }

@@ -1,9 +1,9 @@
-//! The page of watched nodes.
+//! Serves the embedded web page.
 
 use axum::response::IntoResponse;
 use bruit_http::{Files, Path, Problem, files};
 
-/// All of them; a test compares.
+/// All files of the page. A test checks this list against the directory.
 const FILES: Files = files![
     "page/":
     "accusations.js" "actions.js" "ask.js" "averages.js" "charts.js" "clock.js" "cluster.js" "commands.js" "consensus.js"

@@ -1,4 +1,4 @@
-//! What is asked how of whatever watches nodes.
+//! The HTTP routes that an observer serves.
 
 mod events;
 mod ring;
@@ -8,7 +8,7 @@ use super::{Observer, page, stream, view};
 use axum::routing::{delete, get, post, put};
 use bruit_http::Routes;
 
-/// The routes that agent and demo have in common.
+/// Returns the routes that the agent and the demo have in common.
 pub fn routes() -> Routes<Observer> {
     vec![
         ("GET", "/", get(page::index)),
@@ -19,7 +19,7 @@ pub fn routes() -> Routes<Observer> {
         ("GET", "/v1/trace", get(state::trace)),
         ("GET", "/v1/ring", get(ring::all)),
         ("GET", "/v1/ring/plan", get(ring::plan)),
-        ("POST", "/v1/events", post(events::say)),
+        ("POST", "/v1/events", post(events::broadcast)),
         ("PUT", "/v1/state/keys/{key}", put(state::set)),
         ("DELETE", "/v1/state/keys/{key}", delete(state::remove)),
         ("PUT", "/v1/state/namespaces/{namespace}/{key}", put(state::set_in)),

@@ -1,4 +1,4 @@
-//! Questions that are kept, and what each watched node has of them: its own number, and the average that it knows.
+//! Collects each watched node's view of the standing queries: its local gauge value and the last average that it received.
 
 use super::Watched;
 use bruit::proto::Time;
@@ -9,57 +9,61 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A node that stands still is not waited for.
-const ANSWERS: Duration = Duration::from_millis(500);
-/// All are told an average each second. Who heard one so long ago is cut off, or nobody asks any more.
-const OLD: Duration = Duration::from_secs(5);
+/// The timeout for querying a node, which may have been paused.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// Averages are broadcast every second. An older one than this means that the node is partitioned or the query has ended.
+const MAX_AVERAGE_AGE: Duration = Duration::from_secs(5);
 
-/// What one node has of one question.
+/// One node's view of one standing query.
 struct Estimate {
-    /// The number's name, and whose are asked for.
-    asked: (String, String),
+    /// The gauge name and the member filter.
+    key: (String, String),
     own: Option<f64>,
     average: Option<f64>,
 }
 
-/// What is kept, each with the nodes that have something of it.
-pub(super) async fn told(nodes: &[Watched]) -> Value {
-    let asked = nodes.iter().filter_map(|one| Some((&one.name, one.asked()?)));
-    let said = join_all(asked.map(|(name, node)| async move { (name, of(node).await) })).await;
+/// Returns the standing queries that have a current average, each with the values at every node, as JSON.
+pub(super) async fn snapshot(nodes: &[Watched]) -> Value {
+    let available = nodes.iter().filter_map(|watched| Some((&watched.name, watched.asked()?)));
+    let responses = join_all(available.map(|(name, node)| async move { (name, fetch_estimates(node).await) })).await;
     let mut all: BTreeMap<(String, String), (bool, Map<String, Value>)> = BTreeMap::new();
-    for (name, Estimate { asked, own, average }) in
-        said.into_iter().flat_map(|(name, has)| has.into_iter().map(move |has| (name, has)))
+    for (name, Estimate { key, own, average }) in
+        responses.into_iter().flat_map(|(name, estimates)| estimates.into_iter().map(move |estimate| (name, estimate)))
     {
-        let (known, nodes) = all.entry(asked).or_default();
-        *known |= average.is_some();
+        let (has_average, nodes) = all.entry(key).or_default();
+        *has_average |= average.is_some();
         nodes.insert(name.clone(), json!({ "own": own, "average": average }));
     }
-    let told = all.into_iter().filter(|(_, (known, _))| *known);
-    told.map(|((number, group), (_, nodes))| json!({ "number": number, "group": group, "nodes": nodes })).collect()
+    let current = all.into_iter().filter(|(_, (has_average, _))| *has_average);
+    current.map(|((gauge, group), (_, nodes))| json!({ "number": gauge, "group": group, "nodes": nodes })).collect()
 }
 
-async fn of(node: &Node) -> Vec<Estimate> {
+async fn fetch_estimates(node: &Node) -> Vec<Estimate> {
     let now = node.now();
-    timeout(ANSWERS, node.handle().look(move |full| has(full, now))).await.ok().and_then(Result::ok).unwrap_or_default()
+    timeout(QUERY_TIMEOUT, node.handle().look(move |full| read_estimates(full, now)))
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or_default()
 }
 
-fn has(full: &Full, now: Time) -> Vec<Estimate> {
+fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
     let Some(aggregate) = full.aggregate() else { return Vec::new() };
     let record = &full.swim().me().record;
-    let has = aggregate.found().filter_map(|(question, totals, at)| {
-        let number = question.number()?;
-        let inside = question.group().matches(record.name(), record.tags());
+    let estimates = aggregate.found().filter_map(|(query, totals, at)| {
+        let gauge = query.number()?;
+        let in_group = query.group().matches(record.name(), record.tags());
         Some(Estimate {
-            asked: (number.to_string(), group(question)),
-            own: aggregate.last(number).filter(|_| inside),
-            average: totals.average().filter(|_| now.since(at) < OLD),
+            key: (gauge.to_string(), group(query)),
+            own: aggregate.last(gauge).filter(|_| in_group),
+            average: totals.average().filter(|_| now.since(at) < MAX_AVERAGE_AGE),
         })
     });
-    has.collect()
+    estimates.collect()
 }
 
-/// Whose numbers are asked for, as an operator writes it; nothing if all are.
-fn group(question: &Question) -> String {
-    let terms = question.group().terms().map(|(key, glob)| format!("{key}={glob}"));
-    question.group().node_glob().map(str::to_owned).into_iter().chain(terms).collect::<Vec<_>>().join(" ")
+/// Formats a query's member filter in command-line syntax. The result is empty if the query covers all members.
+fn group(query: &Question) -> String {
+    let terms = query.group().terms().map(|(key, glob)| format!("{key}={glob}"));
+    query.group().node_glob().map(str::to_owned).into_iter().chain(terms).collect::<Vec<_>>().join(" ")
 }

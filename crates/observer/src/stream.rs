@@ -1,9 +1,9 @@
-//! `/v1/stream`: what happens, as server-sent events. An id is `session.number`; `Last-Event-ID` goes on after it. A stream
-//! begins with the id of where it begins. With `?packets=RATE` packets on their way, too, which have no id.
+//! `/v1/stream`: the journal as server-sent events. Event ids have the form `session.number`, and `Last-Event-ID` resumes after
+//! that id. A stream first sends the id of its starting position. `?packets=RATE` adds sampled packets, which have no id.
 
 use super::Observer;
-use super::journal::{Entry, Found};
-use super::packets::Claim;
+use super::journal::{Entry, ReadResult};
+use super::packets::Subscription;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -16,37 +16,37 @@ use std::future::pending;
 use tokio::sync::SemaphorePermit;
 use tokio::sync::broadcast::error::RecvError;
 
-/// Where a reader stands.
+/// The state of one open stream.
 struct Reader {
     observer: Observer,
     after: u64,
-    /// To be told first.
+    /// The first message, until it has been sent.
     first: Option<First>,
-    packets: Option<Claim>,
+    packets: Option<Subscription>,
 }
 
-/// How a stream begins. Either way with an id, from which a reader goes on whose connection breaks before the first event.
+/// The first message of a stream. It always has an id, so a client can resume even if it disconnects before the first event.
 enum First {
-    /// Only with that, which is no event.
+    /// An id without an event.
     Id,
-    /// What the reader last read is of another life of this agent.
+    /// A `lagged` event, because the client's last id is from a previous run of the agent.
     Restarted,
 }
 
 #[derive(Deserialize)]
 pub(super) struct StreamQuery {
-    /// So many packets a second of each watched node.
+    /// The number of packets to sample per second at each watched node.
     #[serde(default)]
     packets: u32,
 }
 
 pub(super) async fn stream(
     State(observer): State<Observer>,
-    Query(wanted): Query<StreamQuery>,
+    Query(query): Query<StreamQuery>,
     headers: HeaderMap,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let permit = permit(&observer)?;
-    let packets = (wanted.packets > 0).then(|| observer.claim(wanted.packets));
+    let packets = (query.packets > 0).then(|| observer.subscribe(query.packets));
     let reader = Reader::new(observer, packets, headers.get("last-event-id").and_then(|id| id.to_str().ok()));
     let events = stream::unfold((reader, permit), |(mut reader, permit)| async move {
         let event = reader.next().await?;
@@ -55,14 +55,14 @@ pub(super) async fn stream(
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }
 
-/// A place among the open streams, given back when dropped.
+/// A permit for one open stream, which is released on drop.
 pub struct StreamPermit(Observer);
 
-/// A place among them, if one is free.
+/// Acquires a stream permit. Fails with 503 if the limit on open streams has been reached.
 pub fn permit(observer: &Observer) -> Result<StreamPermit, Problem> {
-    let full = || format!("{} streams are open already", observer.streams.0);
+    let detail = || format!("the limit of {} open streams has been reached", observer.streams.0);
     let free = observer.streams.1.try_acquire().map(SemaphorePermit::forget);
-    free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-streams", full()))?;
+    free.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, "too-many-streams", detail()))?;
     Ok(StreamPermit(observer.clone()))
 }
 
@@ -73,11 +73,11 @@ impl Drop for StreamPermit {
 }
 
 impl Reader {
-    fn new(observer: Observer, packets: Option<Claim>, last: Option<&str>) -> Reader {
+    fn new(observer: Observer, packets: Option<Subscription>, last: Option<&str>) -> Reader {
         let newest = observer.journal.newest();
         let (after, first) = match last.and_then(parse) {
             None => (newest, First::Id),
-            // A number that was never given is as one of another life.
+            // A sequence number that was never issued is treated like one from a previous run.
             Some((session, number)) if session == observer.journal.session && number <= newest => (number, First::Id),
             Some(_) => (0, First::Restarted),
         };
@@ -91,36 +91,36 @@ impl Reader {
             Some(First::Restarted) => return Some(lagged(json!({ "kind": "lagged", "restarted": true })).id(id(self))),
             None => {}
         }
-        let found = tokio::select! {
+        let result = tokio::select! {
             biased;
-            found = self.observer.journal.next(self.after) => found,
-            event = passing(&mut self.packets) => return Some(event),
+            result = self.observer.journal.next(self.after) => result,
+            event = next_sample(&mut self.packets) => return Some(event),
         };
-        match found {
-            Found::Entry(entry) => {
+        match result {
+            ReadResult::Entry(entry) => {
                 self.after = entry.number;
-                Some(told(id(self), &entry))
+                Some(entry_event(id(self), &entry))
             }
-            Found::Lagged(n) => {
+            ReadResult::Lagged(n) => {
                 self.after += n;
                 Some(lagged(json!({ "kind": "lagged", "missed": n })).id(id(self)))
             }
-            Found::End => None,
+            ReadResult::End => None,
         }
     }
 }
 
-/// The next packet; never for whoever asked for none.
-async fn passing(packets: &mut Option<Claim>) -> Event {
-    let Some(claim) = packets else { return pending().await };
-    match claim.passing.recv().await {
-        Ok(passing) => Event::default().event(passing.0).data(&passing.1),
+/// Waits for the next sample. Never completes if the stream has no subscription.
+async fn next_sample(packets: &mut Option<Subscription>) -> Event {
+    let Some(subscription) = packets else { return pending().await };
+    match subscription.receiver.recv().await {
+        Ok(sample) => Event::default().event(sample.0).data(&sample.1),
         Err(RecvError::Lagged(n)) => lagged(json!({ "kind": "lagged", "missed": n, "of": "packets" })),
         Err(RecvError::Closed) => pending().await,
     }
 }
 
-fn told(id: String, entry: &Entry) -> Event {
+fn entry_event(id: String, entry: &Entry) -> Event {
     Event::default().id(id).event(entry.kind).data(&entry.data)
 }
 

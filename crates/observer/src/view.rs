@@ -1,6 +1,6 @@
-//! What the watched nodes see now.
+//! Snapshots of the watched nodes' membership views and internal state.
 
-use super::json::{member, status, unix_ms};
+use super::json::{self, status, unix_ms};
 use super::{Observer, Runs, Watched, lock, packets};
 use crate::rounded;
 use axum::Json;
@@ -17,37 +17,37 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 use tokio::time::timeout;
 
-/// A node that does not answer within this is left out of the picture: it may just have been paused.
-const ANSWERS: Duration = Duration::from_secs(1);
+/// A node that does not respond within this time is omitted from the snapshot. It may have just been paused.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What one node holds of another.
-pub struct Belief {
-    /// Who it is.
+/// One node's view of one member.
+pub struct MemberView {
+    /// The member's name, addresses and tags.
     pub record: Arc<Record>,
-    /// Alive, suspect, dead or left.
+    /// The member's status: alive, suspect, dead or left.
     pub status: Status,
-    /// The incarnation of that status.
+    /// The incarnation number to which the status applies.
     pub incarnation: u64,
-    /// How long it has had this status.
+    /// How long the member has had this status.
     pub since: Duration,
-    /// Who accuses it, the first one first.
+    /// The nodes that suspect the member, starting with the first to do so.
     pub by: Vec<PeerId>,
-    /// Accrued suspicion, where heartbeats are watched.
+    /// The phi accrual value, if heartbeats are enabled.
     pub phi: Option<f64>,
 }
 
-/// What one node holds of everyone it knows.
-pub type View = BTreeMap<PeerId, Belief>;
+/// One node's view of all its members.
+pub type View = BTreeMap<PeerId, MemberView>;
 
-/// What this node holds of everyone; nothing if it does not answer.
+/// Returns the node's membership view, or `None` if the node does not respond.
 async fn view(node: &Node) -> Option<View> {
     let now = node.now();
-    timeout(ANSWERS, node.handle().look(move |full| beliefs(full, now))).await.ok()?.ok()
+    timeout(QUERY_TIMEOUT, node.handle().look(move |full| read_view(full, now))).await.ok()?.ok()
 }
 
-fn beliefs(full: &Full, now: Time) -> View {
+fn read_view(full: &Full, now: Time) -> View {
     let swim = full.swim();
-    let belief = |m: &bruit::Member| Belief {
+    let to_view = |m: &bruit::Member| MemberView {
         record: Arc::clone(&m.record),
         status: m.status,
         incarnation: m.incarnation,
@@ -55,13 +55,13 @@ fn beliefs(full: &Full, now: Time) -> View {
         by: swim.accusers(m.id()).to_vec(),
         phi: full.state().and_then(|state| state.phi(m.id(), now)),
     };
-    swim.members().map(|m| (m.id(), belief(m))).collect()
+    swim.members().map(|m| (m.id(), to_view(m))).collect()
 }
 
 impl Observer {
-    /// What each of these sees; nothing of those that cannot be asked.
-    pub async fn views(&self, of: &[Watched]) -> Vec<Option<View>> {
-        join_all(of.iter().map(|watched| async {
+    /// Returns the view of each given node, or `None` for a node that is paused, stopped or unresponsive.
+    pub async fn views(&self, nodes: &[Watched]) -> Vec<Option<View>> {
+        join_all(nodes.iter().map(|watched| async {
             match watched.asked() {
                 Some(node) => view(node).await,
                 None => None,
@@ -72,21 +72,24 @@ impl Observer {
 }
 
 pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
-    // Before anything is looked at: whoever reads on after it misses nothing.
+    // Read the journal position first, so that a client that resumes from it misses no change.
     let entry = observer.journal.id(observer.journal.newest());
     let watched = observer.everyone();
     let views = observer.views(&watched).await;
     let names = names(&views);
-    let mut seen = Map::new();
-    for (one, view) in watched.iter().zip(&views) {
+    let mut views_json = Map::new();
+    for (node, view) in watched.iter().zip(&views) {
         if let Some(view) = view {
-            seen.insert(one.name.clone(), view.values().map(|belief| (belief.name(), told(belief, &names))).collect());
+            views_json.insert(
+                node.name.clone(),
+                view.values().map(|member| (member.name(), member_view_json(member, &names))).collect(),
+            );
         }
     }
     let infections = lock(&observer.infections);
     Ok(Json(json!({
         "demo": observer.is_demo(),
-        "me": observer.me,
+        "me": observer.local_name,
         "membership": format!("{:?}", observer.membership).to_lowercase(),
         "ring": watched.iter().filter_map(Watched::asked).any(|node| node.ring().shares().is_ok()),
         "entry": entry,
@@ -94,57 +97,57 @@ pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
         "round_ms": observer.round.as_millis() as u64,
         "loss": observer.loss.load(Ordering::Relaxed),
         "nodes": nodes(&watched, &views),
-        "views": seen,
+        "views": views_json,
         "events": infections.events(),
         "infections": infections.infections(),
     })))
 }
 
-impl Belief {
+impl MemberView {
     fn name(&self) -> String {
         self.record.name().into()
     }
 }
 
-fn told(belief: &Belief, names: &BTreeMap<PeerId, String>) -> Value {
+fn member_view_json(member: &MemberView, names: &BTreeMap<PeerId, String>) -> Value {
     let name = |id: &PeerId| names.get(id).cloned().unwrap_or_else(|| format!("{id:?}"));
-    let suspected = belief.status == Status::Suspect;
+    let suspected = member.status == Status::Suspect;
     json!({
-        "status": status(belief.status),
-        "incarnation": belief.incarnation,
-        "since_ms": belief.since.as_millis() as u64,
-        "by": suspected.then(|| belief.by.iter().map(name).collect::<Vec<_>>()),
-        "phi": belief.phi.map(rounded),
+        "status": status(member.status),
+        "incarnation": member.incarnation,
+        "since_ms": member.since.as_millis() as u64,
+        "by": suspected.then(|| member.by.iter().map(name).collect::<Vec<_>>()),
+        "phi": member.phi.map(rounded),
     })
 }
 
-/// Everyone that somebody knows, by id.
+/// Returns the name of every member that appears in any view.
 fn names(views: &[Option<View>]) -> BTreeMap<PeerId, String> {
-    views.iter().flatten().flatten().map(|(id, belief)| (*id, belief.name())).collect()
+    views.iter().flatten().flatten().map(|(id, member)| (*id, member.name())).collect()
 }
 
-/// Those watched, in order, then the others that they know.
+/// Lists the watched nodes in order, followed by the other members in their views.
 fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<Value> {
     let own = watched.iter().map(
-        |one| json!({ "name": one.name, "address": one.address, "zone": one.zone, "watched": true, "runs": one.runs.word() }),
+        |node| json!({ "name": node.name, "address": node.address, "zone": node.zone, "watched": true, "runs": node.runs.word() }),
     );
-    let known: BTreeMap<&str, &Belief> =
-        views.iter().flatten().flatten().map(|(_, belief)| (belief.record.name(), belief)).collect();
-    let others = known.into_iter().filter(|x| !watched.iter().any(|one| one.name == x.0)).map(|(name, belief)| {
-        let (at, zone) = (belief.record.addresses().first(), belief.record.tags().get("zone"));
+    let known: BTreeMap<&str, &MemberView> =
+        views.iter().flatten().flatten().map(|(_, member)| (member.record.name(), member)).collect();
+    let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(|(name, member)| {
+        let (at, zone) = (member.record.addresses().first(), member.record.tags().get("zone"));
         json!({ "name": name, "address": at, "zone": zone, "watched": false, "runs": Runs::Freely.word() })
     });
     own.chain(others).collect()
 }
 
-/// What one watched node knows and plans.
+/// Returns the details of one watched node: its members, timers, store sizes and recent packets.
 pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> Answer {
     let node = observer.node(Some(&name))?;
     observer.lease(&name);
     let (members, now) = (node.members().await?, node.now());
-    let mut view: Vec<Value> = members.iter().map(|m| member(m, now)).collect();
+    let mut view: Vec<Value> = members.iter().map(|m| json::member(m, now)).collect();
     view.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-    let (health, queue) = node.handle().look(|full| (full.swim().health(), queue(full))).await?;
+    let (health, store_sizes) = node.handle().look(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
     let timers = timers.iter().map(|(name, left)| json!({ "name": timer_name(name), "in_ms": left.as_millis() as u64 }));
     Ok(Json(json!({
@@ -152,13 +155,13 @@ pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<Stri
         "health": health,
         "view": view,
         "timers": timers.collect::<Vec<_>>(),
-        "queue": queue,
-        "packets": packets::opened(&node).await,
+        "queue": store_sizes,
+        "packets": packets::recent_decoded(&node).await,
     })))
 }
 
-/// How much of each kind a node holds.
-fn queue(full: &Full) -> Value {
+/// Returns the number of events, history entries and endpoints that the node stores.
+fn store_sizes(full: &Full) -> Value {
     json!({
         "events": full.events().store().len(),
         "history": full.history().book().len(),
@@ -166,7 +169,7 @@ fn queue(full: &Full) -> Value {
     })
 }
 
-/// A timer as `part.timer`.
+/// Formats a timer's name as `protocol.timer`.
 fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
     match timer {
         beside::Timer::Swim(timer) => format!("swim.{timer:?}"),

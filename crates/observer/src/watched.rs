@@ -1,23 +1,23 @@
-//! One node that is watched.
+//! A watched node and its run state.
 
 use bruit::Node;
 use std::net::SocketAddr;
 
-/// What is the matter with a watched node, by our own hand.
+/// The run state of a watched node, which reflects the faults that the demo has injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Runs {
-    /// Nothing.
+    /// The node is running normally.
     Freely,
-    /// It stands still.
+    /// The node is paused.
     Paused,
-    /// It is cut off from some others.
+    /// The node is partitioned from some of the others.
     Cut,
-    /// It has ended.
+    /// The node has stopped.
     Stopped,
 }
 
 impl Runs {
-    /// As the page names it.
+    /// Returns the name of this state in the API.
     pub fn word(self) -> &'static str {
         match self {
             Runs::Freely => "runs",
@@ -28,22 +28,22 @@ impl Runs {
     }
 }
 
-/// A node that is watched.
+/// A node that an observer watches.
 #[derive(Clone, Debug)]
 pub struct Watched {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where it is bound.
+    /// The node's first advertised address, or else its bound address.
     pub address: SocketAddr,
-    /// Its tag `zone`.
+    /// The value of the node's `zone` tag.
     pub(crate) zone: Option<String>,
-    /// What was done to it.
+    /// The node's run state.
     pub runs: Runs,
     pub(super) node: Option<Node>,
 }
 
 impl Watched {
-    /// A node that has just started.
+    /// Creates the entry for a node that has just started.
     pub fn running(node: &Node) -> Watched {
         let record = node.handle().record();
         Watched {
@@ -55,7 +55,7 @@ impl Watched {
         }
     }
 
-    /// The node, if it answers what it is asked.
+    /// Returns the node if it can be queried, which means that it is neither paused nor stopped.
     pub fn asked(&self) -> Option<&Node> {
         self.node.as_ref().filter(|_| self.runs != Runs::Paused)
     }
@@ -65,7 +65,7 @@ impl Watched {
     }
 }
 
-/// A name in the order in which people count: n2 before n10.
+/// A sort key that orders names naturally, so that n2 comes before n10.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     stem: String,
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_in_the_order_in_which_people_count() {
+    fn names_sort_in_natural_order() {
         let mut names = ["n10", "n2", "web", "n1", "a-3", "7"];
         names.sort_by_key(|name| Name::of(name));
         assert_eq!(names, ["7", "a-3", "n1", "n2", "n10", "web"]);

@@ -1,8 +1,8 @@
-//! Numbers that each node says, and what all of them add up to.
+//! Routes that set the local node's gauges and aggregate gauges across the cluster.
 
 use crate::agent::Agent;
-use crate::figure::{Figure, owned};
-use crate::settings::digits;
+use crate::figure::{Figure, sample_json};
+use crate::settings::normalize_number;
 use axum::Json;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -18,97 +18,97 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-type Terms = Query<Vec<(String, String)>>;
+type Params = Query<Vec<(String, String)>>;
 
-/// How long silent members are waited for unless one says so, and at most. A name that nobody knows costs two questions, and the
-/// answer must begin before the interface gives up.
-const WAIT_MS: u64 = 2_000;
+/// The default and maximum time to wait for unresponsive members. An unknown gauge name takes two queries, and the response
+/// must start before the server's request timeout.
+const DEFAULT_WAIT_MS: u64 = 2_000;
 const MAX_WAIT_MS: u64 = 25_000;
-/// How often those are asked for whom the cluster cannot do it.
-const EVERY: Duration = Duration::from_secs(1);
-/// So many of those who are missing are named; the others are counted.
-const NAMED: usize = 64;
+/// The polling interval for functions that a standing query cannot compute.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of missing members that a response names. The rest are only counted.
+const MAX_NAMED_MISSING: usize = 64;
 
-/// Whom to ask for what, and how long to wait.
+/// The query parameters of an aggregate request: the function, the member filter and the timeout.
 struct AggregateQuery {
-    figure: Option<Figure>,
+    function: Option<Figure>,
     group: Filter,
     wait: Duration,
 }
 
 impl AggregateQuery {
-    /// Of a query in which `tag` may come several times.
-    fn read(Query(terms): Terms, with: &[&str]) -> Result<AggregateQuery, Problem> {
-        if let Some((name, _)) = terms.iter().find(|x| !with.contains(&x.0.as_str())) {
-            return Err(Problem::bad(format!("unknown field `{name}`, expected one of {}", with.join(", "))));
+    /// Parses the query parameters, accepting only those in `allowed`. Only `tag` may be repeated.
+    fn read(Query(params): Params, allowed: &[&str]) -> Result<AggregateQuery, Problem> {
+        if let Some((name, _)) = params.iter().find(|x| !allowed.contains(&x.0.as_str())) {
+            return Err(Problem::bad(format!("unknown field `{name}`, expected one of {}", allowed.join(", "))));
         }
-        let all = |name| terms.iter().filter(move |x| x.0 == name).map(|x| x.1.as_str());
+        let all = |name| params.iter().filter(move |x| x.0 == name).map(|x| x.1.as_str());
         let one = |name| match all(name).nth(1) {
-            Some(_) => Err(Problem::bad(format!("`{name}` is given twice"))),
+            Some(_) => Err(Problem::bad(format!("`{name}` is specified more than once"))),
             None => Ok(all(name).next()),
         };
-        let wait = one("wait_ms")?.map_or(Ok(WAIT_MS), str::parse);
+        let wait = one("wait_ms")?.map_or(Ok(DEFAULT_WAIT_MS), str::parse);
         let wait = wait.ok().filter(|wait| *wait <= MAX_WAIT_MS);
-        let wait = wait.ok_or_else(|| Problem::bad(format!("wait_ms is a whole number up to {MAX_WAIT_MS}")))?;
+        let wait = wait.ok_or_else(|| Problem::bad(format!("`wait_ms` must be an integer between 0 and {MAX_WAIT_MS}")))?;
         let mut group = Filter::parse(all("tag")).map_err(|e| Problem::bad(e.to_string()))?;
         if let Some(glob) = one("node")? {
             group = group.node(glob).map_err(|e| Problem::bad(e.to_string()))?;
         }
-        let figure = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad(why))?;
-        Ok(AggregateQuery { figure, group, wait: Duration::from_millis(wait) })
+        let function = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad(why))?;
+        Ok(AggregateQuery { function, group, wait: Duration::from_millis(wait) })
     }
 
-    fn question(&self, name: &str) -> Result<Question, CallError> {
-        let question = Question::of(name)?.within(self.group.clone());
-        Ok(match self.figure {
-            Some(figure) => figure.ask(question)?,
-            None => question,
+    fn query(&self, name: &str) -> Result<Question, CallError> {
+        let query = Question::of(name)?.within(self.group.clone());
+        Ok(match self.function {
+            Some(function) => function.extend_query(query)?,
+            None => query,
         })
     }
 }
 
-/// How many of those who should have answered did, and who did not.
+/// Returns, as JSON, how many of the expected members responded and which did not.
 fn coverage(summary: &Summary) -> Value {
     let mut missing: Vec<&str> = summary.missing.iter().map(|name| &**name).collect();
     missing.sort_unstable();
-    let named = &missing[..missing.len().min(NAMED)];
+    let named = &missing[..missing.len().min(MAX_NAMED_MISSING)];
     let unnamed = missing.len() - named.len() + summary.unnamed as usize;
     json!({ "answered": summary.answered, "of": summary.of(), "missing": named, "unnamed": unnamed })
 }
 
-fn told(name: &str, figure: Option<Figure>, summary: &Summary) -> Value {
-    let mut told = json!({
+fn summary_json(name: &str, function: Option<Figure>, summary: &Summary) -> Value {
+    let mut body = json!({
         "name": name,
         "count": summary.count,
         "sum": summary.sum,
         "average": summary.average,
-        "min": summary.min.as_ref().map(owned),
-        "max": summary.max.as_ref().map(owned),
+        "min": summary.min.as_ref().map(sample_json),
+        "max": summary.max.as_ref().map(sample_json),
     });
-    bruit_observer::merge(&mut told, coverage(summary));
-    if let Some(figure) = figure {
-        bruit_observer::merge(&mut told, json!({ "fn": figure.to_string(), "value": figure.of(summary) }));
+    bruit_observer::merge(&mut body, coverage(summary));
+    if let Some(function) = function {
+        bruit_observer::merge(&mut body, json!({ "fn": function.to_string(), "value": function.value(summary) }));
     }
-    told
+    body
 }
 
-/// Which numbers there are, and how many nodes have each.
-pub(super) async fn all(State(agent): State<Arc<Agent>>, terms: Terms) -> Answer {
-    let asked = AggregateQuery::read(terms, &["tag", "node", "wait_ms"])?;
-    let summary = agent.node.aggregate().ask(Question::names().within(asked.group), asked.wait).await?;
-    let numbers = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
-    let mut told = json!({ "numbers": numbers.collect::<Vec<_>>() });
-    bruit_observer::merge(&mut told, coverage(&summary));
-    Ok(Json(told))
+/// Lists the gauges in the cluster, each with the number of nodes that have it.
+pub(super) async fn all(State(agent): State<Arc<Agent>>, params: Params) -> Answer {
+    let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
+    let summary = agent.node.aggregate().ask(Question::names().within(request.group), request.wait).await?;
+    let gauges = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
+    let mut body = json!({ "numbers": gauges.collect::<Vec<_>>() });
+    bruit_observer::merge(&mut body, coverage(&summary));
+    Ok(Json(body))
 }
 
-const TERMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
+const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 
-/// What all nodes, or a group of them, add up to now.
-pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, terms: Terms) -> Answer {
-    let asked = AggregateQuery::read(terms, &TERMS)?;
-    let summary = agent.node.aggregate().ask(asked.question(&name)?, asked.wait).await?;
-    Ok(Json(told(&name, asked.figure, &summary)))
+/// Aggregates a gauge over all members, or over those that match the filter.
+pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> Answer {
+    let request = AggregateQuery::read(params, &PARAMS)?;
+    let summary = agent.node.aggregate().ask(request.query(&name)?, request.wait).await?;
+    Ok(Json(summary_json(&name, request.function, &summary)))
 }
 
 #[derive(Deserialize)]
@@ -117,86 +117,88 @@ struct NewValue {
     value: Value,
 }
 
-/// Says a number of this node's own: a number, or the text of one as people type it.
+/// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
 pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> Answer {
     let NewValue { value } = body_json(&body)?;
-    let typed = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let typed = bruit_http::abridge(&typed);
+    let input = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let input = bruit_http::abridge(&input);
     let number = match &value {
         Value::Number(number) => number.as_f64(),
-        Value::String(text) => digits(text).parse().ok(),
+        Value::String(text) => normalize_number(text).parse().ok(),
         _ => None,
     };
-    let no_number = || Problem::refused_number(format!("`{typed}` is no number; write it as in 1.5, -3 or 1e6"));
-    let number = number.ok_or_else(no_number)?;
+    let not_a_number = || Problem::refused_number(format!("`{input}` is not a number; expected a value such as 1.5, -3 or 1e6"));
+    let number = number.ok_or_else(not_a_number)?;
     agent.node.aggregate().set(&name, number).await.map_err(|error| match error {
-        CallError::Aggregate(Refused::Value(_) | Refused::Breach(_)) => Problem::from(error).of(&format!("{name} = {typed}")),
+        CallError::Aggregate(Refused::Value(_) | Refused::Breach(_)) => {
+            Problem::from(error).context(&format!("{name} = {input}"))
+        }
         _ => error.into(),
     })?;
     Ok(Json(json!({ "name": name, "node": agent.node.name(), "value": number })))
 }
 
-/// Takes a number of this node's own back.
+/// Removes a gauge from the local node.
 pub(super) async fn remove(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
     agent.node.aggregate().remove(&name).await?;
     Ok(Json(json!({ "name": name, "node": agent.node.name() })))
 }
 
-/// Where each second's answer comes from.
+/// The source of a stream's results.
 enum Source {
-    /// One node asks for all who want to know.
-    Kept(Watch),
-    /// This one asks for itself.
-    Own(Node, Question, Interval),
+    /// A standing query, which one node runs on behalf of all subscribers.
+    Standing(Watch),
+    /// A query that the local node repeats at an interval.
+    Polled(Node, Question, Interval),
 }
 
 impl Source {
     async fn next(&mut self, wait: Duration) -> Option<Summary> {
         match self {
-            Source::Kept(watch) => watch.next().await,
-            Source::Own(node, question, clock) => {
-                clock.tick().await;
-                node.aggregate().ask(question.clone(), wait).await.ok()
+            Source::Standing(watch) => watch.next().await,
+            Source::Polled(node, query, ticker) => {
+                ticker.tick().await;
+                node.aggregate().ask(query.clone(), wait).await.ok()
             }
         }
     }
 }
 
-/// What it holds for as long as somebody reads.
+/// The state of one open stream.
 struct Reader {
     name: String,
-    asked: AggregateQuery,
+    request: AggregateQuery,
     source: Source,
     first: Option<Summary>,
-    _place: StreamPermit,
+    _permit: StreamPermit,
 }
 
-/// The same each second, as server-sent events.
+/// Streams the aggregate of a gauge once per second, as server-sent events.
 pub(super) async fn watch(
     State(agent): State<Arc<Agent>>,
     Path(name): Path<String>,
-    terms: Terms,
+    params: Params,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
-    let asked = AggregateQuery::read(terms, &TERMS)?;
-    let (question, place) = (asked.question(&name)?, bruit_observer::permit(&agent.observer)?);
-    // What nobody has is told at once, as in `get`.
-    let first = Some(agent.node.aggregate().ask(question.clone(), asked.wait).await?);
-    let source = if asked.figure.is_none_or(Figure::is_kept) {
-        Source::Kept(agent.node.aggregate().watch(question).await?)
+    let request = AggregateQuery::read(params, &PARAMS)?;
+    let (query, permit) = (request.query(&name)?, bruit_observer::permit(&agent.observer)?);
+    // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
+    let first = Some(agent.node.aggregate().ask(query.clone(), request.wait).await?);
+    let source = if request.function.is_none_or(Figure::fits_standing_query) {
+        Source::Standing(agent.node.aggregate().watch(query).await?)
     } else {
-        let mut clock = interval(EVERY);
-        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        clock.reset();
-        Source::Own(agent.node.clone(), question, clock)
+        let mut ticker = interval(POLL_INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticker.reset();
+        Source::Polled(agent.node.clone(), query, ticker)
     };
-    let reader = Reader { name, asked, source, first, _place: place };
+    let reader = Reader { name, request, source, first, _permit: permit };
     let events = stream::unfold(reader, |mut reader| async move {
         let summary = match reader.first.take() {
             Some(first) => first,
-            None => reader.source.next(reader.asked.wait).await?,
+            None => reader.source.next(reader.request.wait).await?,
         };
-        let told = told(&reader.name, reader.asked.figure, &summary);
-        Some((Ok(Event::default().event("aggregate").data(told.to_string())), reader))
+        let body = summary_json(&reader.name, reader.request.function, &summary);
+        Some((Ok(Event::default().event("aggregate").data(body.to_string())), reader))
     });
     Ok(Sse::new(events).keep_alive(KeepAlive::default()))
 }

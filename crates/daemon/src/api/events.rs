@@ -1,4 +1,4 @@
-//! Recent events, and how they spread.
+//! Routes that list recent user events and show how they were disseminated.
 
 use crate::agent::Agent;
 use axum::Json;
@@ -12,7 +12,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// What is recent here, oldest first; what is known to be lacking comes last, without a name.
+/// Lists the node's recent events, oldest first. Events that it is known to be missing come last and have no name.
 pub(super) async fn all(State(agent): State<Arc<Agent>>) -> Answer {
     let recent = agent.node.recent_events().await?;
     let members = agent.node.members().await?;
@@ -20,20 +20,20 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>) -> Answer {
         let known = members.iter().find(|m| m.id() == peer).map(|m| m.record.name().to_owned());
         known.unwrap_or_else(|| format!("{peer:?}"))
     };
-    let row = |one: &Infection| {
-        let (state, left) = match one.standing {
+    let row = |infection: &Infection| {
+        let (state, left) = match infection.standing {
             Standing::Infective { left } => ("infective", Some(left)),
             Standing::Removed => ("removed", None),
         };
         json!({
-            "id": one.event.stamp.id.to_string(),
-            "name": &*one.event.name,
-            "from": name(one.event.stamp.id.origin),
-            "age_ms": one.age.as_millis() as u64,
+            "id": infection.event.stamp.id.to_string(),
+            "name": &*infection.event.name,
+            "from": name(infection.event.stamp.id.origin),
+            "age_ms": infection.age.as_millis() as u64,
             "state": state,
             "sends_left": left,
-            "hop": one.hop,
-            "via": one.via.map(name),
+            "hop": infection.hop,
+            "via": infection.via.map(name),
         })
     };
     let lacking = std::iter::repeat_n(json!({ "state": "susceptible" }), recent.lacking);
@@ -46,18 +46,22 @@ pub(super) struct TreeQuery {
     id: Option<String>,
 }
 
-/// The infection tree of this event, or of the newest.
-pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(which): Query<TreeQuery>) -> Answer {
+/// Returns the infection tree of the event `id`, which defaults to the most recent event.
+pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> Answer {
     let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, "unknown-event", detail);
     let recent = agent.node.recent_events().await?;
-    let id: EventId = match which.id {
+    let id: EventId = match query.id {
         Some(id) => id.parse().map_err(|e| Problem::bad(format!("{id:?}: {e}")))?,
-        None => recent.events.last().map(|one| one.event.stamp.id).ok_or_else(|| unknown("no event is recent here".into()))?,
+        None => recent
+            .events
+            .last()
+            .map(|infection| infection.event.stamp.id)
+            .ok_or_else(|| unknown("this node has no recent events".into()))?,
     };
-    let here = recent.events.iter().find(|one| one.event.stamp.id == id);
+    let local = recent.events.iter().find(|infection| infection.event.stamp.id == id);
     let Tree { branches, lacking, silent, .. } = agent.node.event_tree(id).await?;
     if branches.is_empty() {
-        return Err(unknown(format!("nobody who answers keeps event {id}")));
+        return Err(unknown(format!("event {id} not found on any member that responded")));
     }
     let now = unix_ms(SystemTime::now());
     let branch = |b: &bruit::Branch| {
@@ -67,7 +71,7 @@ pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(which): Query<Tr
     let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
     Ok(Json(json!({
         "id": id.to_string(),
-        "name": here.map(|one| &*one.event.name),
+        "name": local.map(|infection| &*infection.event.name),
         "nodes": branches.iter().map(branch).collect::<Vec<_>>(),
         "lacking": names(&lacking),
         "silent": names(&silent),

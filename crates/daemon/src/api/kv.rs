@@ -1,4 +1,4 @@
-//! The routes of the key-value database. This file has those that concern the replica rather than its keys.
+//! The routes of the key-value store. This file has those that concern the replica as a whole rather than its keys.
 
 mod body;
 mod conditions;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[serde(deny_unknown_fields)]
 pub(super) struct NoQuery {}
 
-/// How much there is, who has it, and what this node did for it.
+/// Returns the replica's sync state and size, and the other members that hold the database.
 pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> Answer {
     let (status, names) = (agent.node.kv().status().await?, Names::of(&agent.node).await?);
     let named = |peers: &[bruit::PeerId]| {
@@ -62,11 +62,11 @@ pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -
     })))
 }
 
-/// Says that this database and those of the members that are apart belong together.
+/// Merges this database with the independently created databases of other members, or accepts an incomplete copy as complete.
 pub(super) async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> Answer {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
-        let why = "no member has a database that was written apart from this one: join the other cluster first";
+        let why = "no member has an independently created database to merge with: join the other cluster first";
         return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
     }
     if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {

@@ -1,4 +1,4 @@
-//! Accrual failure detection: how the heart of each other node is heard, beside what membership says of it.
+//! `/v1/phi`: the phi accrual failure detector's view of each remote node, alongside its SWIM status.
 
 use super::state::NodeQuery;
 use crate::agent::Agent;
@@ -14,21 +14,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Each other node with its phi, by name, and where phi and membership were of two minds.
-pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(which): Query<NodeQuery>) -> Answer {
-    let (node, only) = (&agent.node, which.node);
+/// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
+pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> Answer {
+    let (node, only) = (&agent.node, query.node);
     let settings = agent.settings().state;
     if settings.detector == Detector::Swim {
-        let how = "no heart beats here, the detector is swim: start all agents with `--state-detector both`, or phi";
-        return Err(Problem::new(StatusCode::CONFLICT, "no-heartbeats", how));
+        let detail =
+            "heartbeats are disabled because the detector is swim: start all agents with `--state-detector both` or `phi`";
+        return Err(Problem::new(StatusCode::CONFLICT, "no-heartbeats", detail));
     }
     let names = Names::of(node).await?;
     let status: BTreeMap<PeerId, Status> = node.members().await?.iter().map(|m| (m.id(), m.status)).collect();
     let pulses = node.state().phi().await?;
     let mut nodes: Vec<Value> =
-        pulses.iter().map(|(id, pulse)| heard(&names.name(*id), *pulse, status.get(id).copied())).collect();
+        pulses.iter().map(|(id, pulse)| phi_json(&names.name(*id), *pulse, status.get(id).copied())).collect();
     if let Some(only) = &only {
-        nodes.retain(|heard| heard["node"] == *only);
+        nodes.retain(|entry| entry["node"] == *only);
         if nodes.is_empty() {
             return Err(Problem::unknown_member(only));
         }
@@ -39,7 +40,7 @@ pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(which): Query<Nod
         .iter()
         .map(|d| (names.name(d.node), d))
         .filter(|(name, _)| only.as_ref().is_none_or(|only| only == name))
-        .map(|(name, d)| differed(&agent, &name, d))
+        .map(|(name, d)| disagreement_json(&agent, &name, d))
         .collect();
     Ok(Json(json!({
         "detector": word(&DETECTORS, &settings.detector),
@@ -49,7 +50,7 @@ pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(which): Query<Nod
     })))
 }
 
-fn heard(name: &str, pulse: Option<Pulse>, status: Option<Status>) -> Value {
+fn phi_json(name: &str, pulse: Option<Pulse>, status: Option<Status>) -> Value {
     let millis = |f: fn(&Pulse) -> bruit::proto::Duration| pulse.as_ref().map(|pulse| f(pulse).as_millis() as u64);
     json!({
         "node": name,
@@ -57,22 +58,22 @@ fn heard(name: &str, pulse: Option<Pulse>, status: Option<Status>) -> Value {
         "mean_ms": millis(|pulse| pulse.mean),
         "samples": pulse.map_or(0, |pulse| pulse.samples),
         "last_ms": millis(|pulse| pulse.silence),
-        "by_phi": pulse.map(|pulse| opinion(pulse.alive)),
+        "by_phi": pulse.map(|pulse| liveness(pulse.alive)),
         "by_swim": status.map(bruit_observer::status),
     })
 }
 
-fn differed(agent: &Agent, name: &str, d: &Disagreement) -> Value {
+fn disagreement_json(agent: &Agent, name: &str, d: &Disagreement) -> Value {
     let ago = agent.node.now().since(d.at);
     json!({
         "node": name,
         "at_ms": unix_ms(SystemTime::now()).saturating_sub(ago.as_millis() as u64),
-        "by_swim": opinion(d.alive),
-        "by_phi": opinion(!d.alive),
+        "by_swim": liveness(d.alive),
+        "by_phi": liveness(!d.alive),
         "phi": rounded(d.phi),
     })
 }
 
-fn opinion(alive: bool) -> &'static str {
+fn liveness(alive: bool) -> &'static str {
     if alive { "alive" } else { "unreachable" }
 }

@@ -1,9 +1,9 @@
-//! What changes nothing.
+//! Read-only routes: agent information, members, health, settings and metrics.
 
 use crate::agent::{Agent, Phase};
 use crate::health::Health;
 use crate::metrics;
-use crate::settings::{ENCRYPTS, MEMBERSHIPS, PROFILES, listing, word};
+use crate::settings::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, listing, word};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -31,7 +31,7 @@ pub(super) async fn info(State(agent): State<Arc<Agent>>) -> Answer {
         "membership": word(&MEMBERSHIPS, &settings.membership),
         "profile": word(&PROFILES, &settings.profile),
         "label": settings.label,
-        "encrypt": word(&ENCRYPTS, &settings.sealed()),
+        "encrypt": word(&ENCRYPT_MODES, &settings.encrypt_mode()),
         "data_dir": settings.data_dir,
         "started_ms": unix_ms(agent.started_at),
         "uptime_ms": agent.started.elapsed().as_millis() as u64,
@@ -46,12 +46,12 @@ pub(super) struct MembersQuery {
     status: Option<String>,
 }
 
-/// Sorted by name, so that two answers can be compared.
-pub(super) async fn members(State(agent): State<Arc<Agent>>, Query(which): Query<MembersQuery>) -> Answer {
+/// Lists the members, sorted by name so that responses can be compared.
+pub(super) async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> Answer {
     let mut members = agent.node.members().await?;
-    if let Some(wanted) = &which.status {
+    if let Some(wanted) = &query.status {
         if !["alive", "suspect", "dead", "left"].contains(&wanted.as_str()) {
-            return Err(Problem::bad("status is one of alive, suspect, dead, left"));
+            return Err(Problem::bad("`status` must be one of alive, suspect, dead, left"));
         }
         members.retain(|m| status(m.status) == wanted);
     }
@@ -66,58 +66,58 @@ pub(super) async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<Str
 }
 
 pub(super) async fn health(State(agent): State<Arc<Agent>>) -> Answer {
-    let condition = Health::of(&agent).await?;
+    let report = Health::of(&agent).await?;
     Ok(Json(json!({
-        "ok": condition.is_well(),
-        "ready": condition.ready,
-        "checks": BTreeMap::from_iter(condition.results()),
-        "problems": BTreeMap::from_iter(condition.problems()),
-        "local_health": condition.score,
-        "disk": condition.disk,
-        "database": condition.database,
+        "ok": report.is_ok(),
+        "ready": report.ready,
+        "checks": BTreeMap::from_iter(report.results()),
+        "problems": BTreeMap::from_iter(report.problems()),
+        "local_health": report.score,
+        "disk": report.disk,
+        "database": report.database,
     })))
 }
 
-/// The node's task takes turns.
+/// The liveness probe. Passes if the node's task responds to a call.
 pub(super) async fn livez(State(agent): State<Arc<Agent>>) -> Result<&'static str, Problem> {
     agent.node.tags().await?;
     Ok("ok\n")
 }
 
-/// What `/readyz` is asked for.
+/// The query parameters of `/readyz`.
 #[derive(Deserialize)]
-pub(super) struct Ready {
+pub(super) struct ReadyQuery {
     verbose: Option<String>,
 }
 
 /// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
-pub(super) async fn readyz(State(agent): State<Arc<Agent>>, Query(how): Query<Ready>) -> Result<String, Problem> {
-    let condition = Health::of(&agent).await?;
+pub(super) async fn readyz(State(agent): State<Arc<Agent>>, Query(query): Query<ReadyQuery>) -> Result<String, Problem> {
+    let report = Health::of(&agent).await?;
     let listed: Vec<_> =
-        condition.results().map(|(name, holds)| format!("{name} {}", if holds { "ok" } else { "failed" })).collect();
-    match (condition.ready, how.verbose) {
+        report.results().map(|(name, passes)| format!("{name} {}", if passes { "ok" } else { "failed" })).collect();
+    match (report.ready, query.verbose) {
         (true, None) => Ok("ok\n".into()),
         (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
         (false, _) => {
-            let detail = condition.problems().fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
+            let detail = report.problems().fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
         }
     }
 }
 
-/// The settings that hold now, each with where it comes from.
+/// Returns the settings that are currently in effect, each with its origin.
 pub(super) async fn config(State(agent): State<Arc<Agent>>) -> Answer {
     Ok(Json(listing::listed(&agent.loaded(), true)))
 }
 
-/// The ids of the keys, the one that seals first.
+/// Returns the encryption mode and the ids of the encryption keys, primary key first.
 pub(super) async fn keys(State(agent): State<Arc<Agent>>) -> Answer {
     let ids = agent.node.key_ids().await?;
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    Ok(Json(json!({ "encrypt": word(&ENCRYPTS, &agent.settings().sealed()), "keys": ids })))
+    Ok(Json(json!({ "encrypt": word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()), "keys": ids })))
 }
 
-/// What operators asked for, oldest first.
+/// Returns the membership commands that operators have issued, oldest first.
 pub(super) async fn history(State(agent): State<Arc<Agent>>) -> Answer {
     let all = agent.node.history().await?;
     let entry = |e: &Arc<Entry>| {

@@ -1,4 +1,4 @@
-//! The ring: who owns a key, and how this agent stands.
+//! Routes that look up the owners of a key and change a member's ring status.
 
 use crate::agent::Agent;
 use axum::Json;
@@ -14,14 +14,18 @@ use std::time::Duration;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Many {
+pub(super) struct OwnersQuery {
     n: Option<usize>,
 }
 
-/// The owners of a key, the first one first.
-pub(super) async fn owners(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(Many { n }): Query<Many>) -> Answer {
-    let shares = agent.node.ring().shares()?;
-    let owners = shares.owners(&key, n.unwrap_or(1)).map_err(bruit::CallError::from)?;
+/// Returns the owners of a key, primary owner first.
+pub(super) async fn owners(
+    State(agent): State<Arc<Agent>>,
+    Path(key): Path<String>,
+    Query(OwnersQuery { n }): Query<OwnersQuery>,
+) -> Answer {
+    let snapshot = agent.node.ring().shares()?;
+    let owners = snapshot.owners(&key, n.unwrap_or(1)).map_err(bruit::CallError::from)?;
     let owners: Vec<Value> = owners
         .iter()
         .map(|owner| {
@@ -39,19 +43,20 @@ pub(super) async fn owners(State(agent): State<Arc<Agent>>, Path(key): Path<Stri
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stand {
+struct StatusRequest {
     standing: String,
 }
 
-/// How this agent stands from now on.
-pub(super) async fn stand(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
-    let Stand { standing } = body_json(&body)?;
-    let standing: Standing =
-        standing.parse().map_err(|_| Problem::bad(format!("`{standing}` is none of `joining`, `ready`, `leaving`, `left`")))?;
+/// Sets this agent's ring status.
+pub(super) async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+    let StatusRequest { standing } = body_json(&body)?;
+    let standing: Standing = standing
+        .parse()
+        .map_err(|_| Problem::bad(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
     let (ring, name) = (agent.node.ring(), agent.node.name());
     ring.stand(standing).await?;
-    let stands = ring.shares()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
-    Ok(Json(json!({ "name": name, "standing": stands.name() })))
+    let status = ring.shares()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
+    Ok(Json(json!({ "name": name, "standing": status.name() })))
 }
 
 #[derive(Deserialize)]
@@ -62,10 +67,10 @@ struct Drain {
     within_ms: u64,
 }
 
-/// A member gives up its slots; this agent, unless another is named.
+/// Drains a member, which then gives up its slots. The member defaults to this agent.
 pub(super) async fn drain(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
     let Drain { name, within_ms } = body_json(&body)?;
     let name = name.as_deref().unwrap_or(agent.node.name());
-    let stands = agent.node.ring().drain(name, Duration::from_millis(within_ms)).await?;
-    Ok(Json(json!({ "name": name, "standing": stands.name() })))
+    let status = agent.node.ring().drain(name, Duration::from_millis(within_ms)).await?;
+    Ok(Json(json!({ "name": name, "standing": status.name() })))
 }

@@ -1,4 +1,4 @@
-//! Endpoint state: what each node says of itself, and what all share.
+//! Routes that read endpoint state: the per-node keys and the shared namespaces.
 
 use crate::agent::Agent;
 use axum::Json;
@@ -12,26 +12,26 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Which node is meant.
+/// A query that selects one node by name.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeQuery {
     pub(super) node: Option<String>,
 }
 
-/// Each node with what it says, by name; of shared keys, those whose latest value it wrote.
-pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(which): Query<NodeQuery>) -> Answer {
-    let (node, only) = (&agent.node, which.node);
-    let names = Names::of_all_times(node).await?;
+/// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
+pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> Answer {
+    let (node, only) = (&agent.node, query.node);
+    let names = Names::with_history(node).await?;
     let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
     let alive = node.state().alive().await?;
-    let of = |id: &PeerId, endpoint: &Endpoint| {
+    let row = |id: &PeerId, endpoint: &Endpoint| {
         let name = names.name(*id);
-        let mut said = of(&name, *id, endpoint, &shared);
-        said["alive"] = alive.contains(id).into();
-        (name, said)
+        let mut entry = endpoint_json(&name, *id, endpoint, &shared);
+        entry["alive"] = alive.contains(id).into();
+        (name, entry)
     };
-    let mut listed: Vec<(String, Value)> = nodes.iter().map(|(id, endpoint)| of(id, endpoint)).collect();
+    let mut listed: Vec<(String, Value)> = nodes.iter().map(|(id, endpoint)| row(id, endpoint)).collect();
     if let Some(only) = only {
         listed.retain(|x| x.0 == only);
         if listed.is_empty() {
@@ -42,9 +42,9 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(which): Query<Nod
     Ok(Json(listed.into_iter().map(|x| x.1).collect()))
 }
 
-fn of(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, Shared>) -> Value {
-    let shown = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == id);
-    let values = endpoint.values().filter(|x| shown(x.0));
+fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, Shared>) -> Value {
+    let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == id);
+    let values = endpoint.values().filter(|x| is_listed(x.0));
     json!({
         "node": name,
         "generation": endpoint.heart_beat.generation,
@@ -53,34 +53,34 @@ fn of(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, Shared
     })
 }
 
-/// What a node says under one of its own keys; this one, unless another is named.
-pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(which): Query<NodeQuery>) -> Answer {
-    let node = which.node.unwrap_or_else(|| agent.node.name().to_owned());
+/// Returns the value of a per-node key. The node defaults to the local node.
+pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> Answer {
+    let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
     if agent.node.state().of(&node).await?.is_none() {
         return Err(Problem::unknown_member(&node));
     }
-    let silent = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("{node} says nothing under {key}"));
-    let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(silent)?;
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("key \"{key}\" not found on node {node:?}"));
+    let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(not_found)?;
     Ok(Json(bruit_observer::state_value(&node, &key, &found)))
 }
 
-/// The latest value of a shared key, and who wrote it.
+/// Returns the latest value of a shared key, and the node that wrote it.
 pub(super) async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> Answer {
     let key = Key::shared(&namespace, &key);
-    let unset = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("nobody has written {key}"));
-    let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(unset)?;
-    let writer = Names::of_all_times(&agent.node).await?.name(found.writer);
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("shared key \"{key}\" not found"));
+    let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
+    let writer = Names::with_history(&agent.node).await?.name(found.writer);
     Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
 }
 
-/// How many keys a namespace has here, and of how many writers it is still to come.
+/// Returns the local number of keys in a namespace, and the number of writers whose values a rebuild has yet to fetch.
 pub(super) async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> Answer {
     let state = agent.node.state();
     let left = state.rebuilding().await?;
     let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
     if keys == 0 && left == 0 {
-        let why = format!("nobody has written in namespace {namespace:?}");
+        let why = format!("namespace {namespace:?} not found");
         return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-namespace", why));
     }
     Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))
@@ -92,9 +92,11 @@ struct Reset {
     from_peers: bool,
 }
 
-/// Forgets what others wrote in a namespace and takes it back from them; the look at it says how far that is.
+/// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them again. A GET reports the progress.
 pub(super) async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> Answer {
-    let Reset { from_peers: true } = body_json(&body)? else { return Err(Problem::bad("it comes from peers, or not at all")) };
+    let Reset { from_peers: true } = body_json(&body)? else {
+        return Err(Problem::bad("`from_peers` must be true: a namespace can only be rebuilt from peers"));
+    };
     let keys = agent.node.state().shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
     let left = agent.node.state().reset(&namespace).await?;
     Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))

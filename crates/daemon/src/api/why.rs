@@ -1,4 +1,4 @@
-//! Why a member is believed to be what it is.
+//! `/v1/members/{name}/why`: explains how a member got its current status.
 
 use crate::agent::Agent;
 use axum::Json;
@@ -11,33 +11,36 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Who suspected it, who confirmed, what was tried, phi and local health then, how it ended.
+/// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
 pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
     let node = &agent.node;
     let (member, case) = (node.member(&name).await?, node.why(&name).await?);
     if member.is_none() && case.is_none() {
         return Err(Problem::unknown_member(&name));
     }
-    let doubt = node.state().phi_when_suspected(&name).await?;
+    let recorded = node.state().phi_when_suspected(&name).await?;
     let pulse = node.state().phi().await?.get(&bruit::PeerId::named(&name)).copied().flatten();
     let (names, clock) = (Names::of(node).await?, Clock::of(&agent));
-    // A doubt of an earlier suspicion says nothing about this one.
-    let phi = case.as_ref().and_then(|case| doubt.filter(|doubt| doubt.at == case.since)).map(|doubt| rounded(doubt.phi));
-    let told = case.map(|case| {
-        let mut told = told(&case, &names, clock);
-        told["phi"] = json!(phi);
-        told
+    // Ignore a phi value that was recorded for an earlier suspicion.
+    let phi = case
+        .as_ref()
+        .and_then(|case| recorded.filter(|recorded| recorded.at == case.since))
+        .map(|recorded| rounded(recorded.phi));
+    let details = case.map(|case| {
+        let mut details = case_json(&case, &names, clock);
+        details["phi"] = json!(phi);
+        details
     });
     Ok(Json(json!({
         "node": name,
         "status": member.as_ref().map(|m| bruit_observer::status(m.status)),
         "since_ms": member.as_ref().map(|m| node.now().since(m.since).as_millis() as u64),
         "phi": pulse.map(|pulse| rounded(pulse.phi)),
-        "case": told,
+        "case": details,
     })))
 }
 
-/// Unix time in milliseconds of the node's own time, by one look at both clocks, so that differences are exact.
+/// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that converted intervals are exact.
 #[derive(Clone, Copy)]
 struct Clock(i128);
 
@@ -51,7 +54,7 @@ impl Clock {
     }
 }
 
-fn told(case: &Case, names: &Names, clock: Clock) -> Value {
+fn case_json(case: &Case, names: &Names, clock: Clock) -> Value {
     let name = |id: &bruit::PeerId| names.name(*id);
     let step = |step: &bruit::Step| {
         let (what, helper) = match step.what {

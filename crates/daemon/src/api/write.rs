@@ -1,4 +1,4 @@
-//! What changes the node or the cluster.
+//! Routes that change membership, tags, settings or the log filter.
 
 use crate::agent::{Agent, Phase};
 use crate::reload::Refused;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use tracing::info;
 
-/// The most seeds that one request joins through.
+/// The maximum number of seeds in one join request.
 const MAX_SEEDS: usize = 256;
 
 #[derive(Deserialize)]
@@ -30,11 +30,11 @@ struct Join {
 pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
     let Join { addresses } = body_json(&body)?;
     if addresses.is_empty() || addresses.len() > MAX_SEEDS {
-        return Err(Problem::bad(format!("give 1 to {MAX_SEEDS} addresses")));
+        return Err(Problem::bad(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
     }
     let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
     let seeds = seeds.map_err(|invalid| Problem::bad(invalid.to_string()))?;
-    agent.node.asked_by(caller.who()).join(&seeds).await?;
+    agent.node.asked_by(caller.identity()).join(&seeds).await?;
     let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
     Ok(Json(json!({ "joined": true, "live": live })))
 }
@@ -50,7 +50,7 @@ pub(super) struct LeaveQuery {
     at: Option<String>,
 }
 
-/// Answers when the agent has left. An agent that cannot hand its data over keeps running, unless the leave is forced.
+/// Leaves the cluster, then responds. An agent that cannot hand its data over keeps running, unless the leave is forced.
 pub(super) async fn leave(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
@@ -64,14 +64,14 @@ pub(super) async fn leave(
     // Earlier releases ignored the body.
     let Leave { force } = body_json(&body).unwrap_or_default();
     let leaving = Arc::clone(&agent);
-    // In a task of its own: a completed handover must end in the leave, even if the client has disconnected.
+    // Use a separate task, so that a completed handover always leads to the leave, even if the client has disconnected.
     let started = tokio::spawn(async move {
         if !force {
             leaving.hand_over().await?;
         }
         leaving.skips_handover.store(true, Ordering::Relaxed);
-        let _ = leaving.leave_asked_by.set(caller.who());
-        leaving.turn_to(Phase::Leaving);
+        let _ = leaving.leave_requested_by.set(caller.identity());
+        leaving.transition_to(Phase::Leaving);
         Ok(())
     });
     if let Ok(Err(error @ CallError::NotHandedOver { .. })) = started.await {
@@ -93,18 +93,20 @@ struct ForceLeave {
     force: bool,
 }
 
-/// How long one ping may take before a member is sent away, and how many there are: two of three may be lost.
-const ANSWER: (Duration, usize) = (Duration::from_millis(300), 3);
+/// The timeout of each ping that checks whether the target of a force-leave is still alive.
+const PING_TIMEOUT: Duration = Duration::from_millis(300);
+/// The number of such pings. Two of the three may be lost.
+const PING_ATTEMPTS: usize = 3;
 
-/// Whether a member answers a ping in time. One that is believed to have left is not asked.
-async fn answers(node: &Node, name: &str) -> Result<bool, Problem> {
+/// Returns whether a member responds to a ping in time. A member that is unknown or has left is not pinged.
+async fn responds_to_ping(node: &Node, name: &str) -> Result<bool, Problem> {
     if node.member(name).await?.is_none_or(|member| member.status == Status::Left) {
         return Ok(false);
     }
-    for _ in 0..ANSWER.1 {
-        match timeout(ANSWER.0, node.ping(name)).await {
+    for _ in 0..PING_ATTEMPTS {
+        match timeout(PING_TIMEOUT, node.ping(name)).await {
             Ok(Ok(Some(_))) => return Ok(true),
-            // Silent, or too many are pinged to tell.
+            // The ping went unanswered, or timed out here before the node reported a result.
             Ok(Ok(None)) | Err(_) => {}
             Ok(Err(invalid)) => return Err(invalid.into()),
         }
@@ -114,12 +116,12 @@ async fn answers(node: &Node, name: &str) -> Result<bool, Problem> {
 
 pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
     let ForceLeave { name, prune, force } = body_json(&body)?;
-    if !force && name != agent.node.name() && answers(&agent.node, &name).await? {
+    if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
         let remedy =
-            "`bruit leave` on its own machine says goodbye; --force (\"force\": true) declares it to have left all the same";
-        return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} lives: it answers a ping. {remedy}")));
+            "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
+        return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
     }
-    agent.node.asked_by(caller.who()).force_leave(&name, prune).await?;
+    agent.node.asked_by(caller.identity()).force_leave(&name, prune).await?;
     Ok(Json(json!({ "name": name, "pruned": prune })))
 }
 
@@ -129,7 +131,7 @@ pub(super) async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> Ans
     tags_answer(agent.tags.replace(tags).await)
 }
 
-/// A JSON merge patch (RFC 7396): a string sets a tag, null removes it, the others stay.
+/// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and other tags are unchanged.
 pub(super) async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
     let patch: BTreeMap<String, Option<String>> = body_json(&body)?;
     tags_answer(agent.tags.patch(patch).await)
@@ -163,11 +165,11 @@ struct Filter {
     filter: String,
 }
 
-/// Until the setting changes or the agent is restarted.
+/// Changes the log filter until the `log` setting changes or the agent restarts.
 pub(super) async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
     let Filter { filter } = body_json(&body)?;
     let filter = log_filter(&filter).map_err(|invalid| Problem::bad(invalid.to_string()))?;
     agent.log.set(filter.clone());
-    info!(target: "bruit::agent::api::change", filter = filter.text, "the log changes");
+    info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
     Ok(Json(json!({ "filter": agent.log.filter() })))
 }

@@ -13,14 +13,14 @@ use tracing::{info, warn};
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between probes while the program serves no requests.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
-/// Outlasts two lost SYNs.
+/// The connect timeout of a probe, which is long enough to tolerate two lost SYNs.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a health check waits for a probe before it takes the last result. Kubernetes waits a second.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The state of the upstream program.
 pub(crate) struct Upstream {
-    /// The cause and the remedy, while it is down.
+    /// The cause and the remedy while the program is down.
     problem: watch::Sender<Option<String>>,
     requested: Notify,
 }
@@ -34,7 +34,7 @@ impl Upstream {
         upstream
     }
 
-    /// Probes the program, and returns why it is down.
+    /// Triggers a probe, and returns the problem if the program is down.
     pub(crate) async fn problem(&self) -> Option<String> {
         let mut problem = self.problem.subscribe();
         self.requested.notify_one();

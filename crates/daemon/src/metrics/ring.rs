@@ -1,35 +1,43 @@
-//! The ring, and the requests that are forwarded by it.
+//! Metrics for the ring and for request forwarding.
 
 use super::{Exposition, Problem};
 use crate::agent::Agent;
 use bruit::PeerId;
 use bruit::ring::{Health, Standing};
 
-/// Bits of a version that a floating-point number shows exactly.
+/// The number of ring version bits that are exported, chosen so that a floating-point sample represents them exactly.
 const VERSION_BITS: u32 = 48;
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     if agent.settings().ring.is_none() {
         return Ok(());
     }
-    let shares = agent.node.ring().shares()?;
-    let standings = [Standing::Joining, Standing::Ready, Standing::Leaving, Standing::Left].map(|standing| {
-        let members = shares.sharers().iter().filter(|sharer| sharer.standing == standing).count();
+    let snapshot = agent.node.ring().shares()?;
+    let by_status = [Standing::Joining, Standing::Ready, Standing::Leaving, Standing::Left].map(|standing| {
+        let members = snapshot.sharers().iter().filter(|member| member.standing == standing).count();
         (format!("standing=\"{standing}\""), members)
     });
-    page.family("ring_members", "gauge", "Members of the ring, by how they stand.", standings);
-    let (held, health) = (shares.sharers().iter().filter(|sharer| sharer.held).count(), agent.node.ring().health()?);
-    page.gauge("ring_held", "Members that serve nothing and whose slots are held.", held);
-    page.gauge("ring_alone", "1 if this agent has served all keys for five seconds.", u8::from(health == Health::Alone));
+    page.family("ring_members", "gauge", "Ring members, by ring status.", by_status);
+    let (held, health) = (snapshot.sharers().iter().filter(|member| member.held).count(), agent.node.ring().health()?);
+    page.gauge("ring_held", "Ring members that are not serving and whose slots are held for them.", held);
+    page.gauge(
+        "ring_alone",
+        "1 if this agent has been serving all keys for at least five seconds.",
+        u8::from(health == Health::Alone),
+    );
     let differs = matches!(health, Health::Differs { .. });
-    page.gauge("ring_differs", "1 if a member has had another ring for five seconds.", u8::from(differs));
-    if let Ok(ring) = shares.ring() {
+    page.gauge(
+        "ring_differs",
+        "1 if a member's ring has differed from the local ring for at least five seconds.",
+        u8::from(differs),
+    );
+    if let Ok(ring) = snapshot.ring() {
         let own = ring.shares().get(&PeerId::named(agent.node.name())).map_or(0, |share| share.0);
-        page.gauge("ring_slots", "Slots that this agent owns, of 16,384.", own);
+        page.gauge("ring_slots", "Slots that this agent owns, out of 16,384.", own);
         page.gauge(
             "ring_version",
-            "Equal on all agents that have the same ring.",
-            shares.version() >> (u64::BITS - VERSION_BITS),
+            "Hash of the ring, equal on all agents that have the same ring.",
+            snapshot.version() >> (u64::BITS - VERSION_BITS),
         );
     }
     if let Some(upstream) = &agent.upstream {
@@ -37,7 +45,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         page.gauge("upstream_up", help, u8::from(upstream.problem().await.is_none()));
     }
     if let Some(forward) = &agent.forward {
-        page.counters("forwards_total", "Requests to the port that forwards, by what became of them.", "what", forward.counts());
+        page.counters("forwards_total", "Requests received on the forwarding port, by outcome.", "what", forward.counts());
     }
     Ok(())
 }

@@ -1,16 +1,16 @@
-//! What endpoint state does and holds.
+//! Metrics for endpoint state.
 
 use super::{Exposition, Problem, escaped};
 use crate::agent::Agent;
 use bruit::{Key, PeerId};
 use std::collections::BTreeMap;
 
-/// Who broke the schema of which key, and how often.
+/// The number of schema violations for each node and key.
 type Refusals = Vec<(PeerId, Key, u64)>;
 
-/// What is held.
+/// The numbers of nodes, keys and bytes in the local copy of endpoint state.
 #[derive(Default)]
-struct Held {
+struct Usage {
     alive: usize,
     unreachable: usize,
     own: usize,
@@ -21,27 +21,27 @@ struct Held {
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent.node.handle().look(|full| {
         let state = full.state()?;
-        let mut held = Held::default();
+        let mut usage = Usage::default();
         for (node, endpoint) in state.nodes() {
-            let count = if state.is_alive(node) { &mut held.alive } else { &mut held.unreachable };
+            let count = if state.is_alive(node) { &mut usage.alive } else { &mut usage.unreachable };
             *count += 1;
             for (key, value) in endpoint.values().filter(|x| !x.0.is_shared()) {
-                held.own += 1;
-                held.bytes += key.name.len() + value.value.len();
+                usage.own += 1;
+                usage.bytes += key.name.len() + value.value.len();
             }
         }
         for key in state.shared() {
-            held.shared += 1;
-            held.bytes += key.namespace.len() + key.name.len();
-            held.bytes += state.get_in(&key.namespace, &key.name).map_or(0, |shown| shown.value.value.len());
+            usage.shared += 1;
+            usage.bytes += key.namespace.len() + key.name.len();
+            usage.bytes += state.get_in(&key.namespace, &key.name).map_or(0, |latest| latest.value.value.len());
         }
         let refused: Refusals = state.refusals().map(|(node, key, count)| (node, key.clone(), count)).collect();
-        Some((state.counters(), held, refused, state.rebuilding()))
+        Some((state.counters(), usage, refused, state.rebuilding()))
     });
-    let Some((c, held, refused, rebuilding)) = look.await? else { return Ok(()) };
-    page.counter("state_rounds_total", "Rounds of endpoint state.", c.rounds);
+    let Some((c, usage, refused, rebuilding)) = look.await? else { return Ok(()) };
+    page.counter("state_rounds_total", "Endpoint state gossip rounds.", c.rounds);
     let sent = [("syn", c.syns), ("ack", c.acks), ("ack2", c.ack2s), ("relayed", c.relayed), ("piggybacked", c.piggybacked)];
-    page.counters("state_sent_total", "Messages of the exchange sent, and changes ahead of it.", "kind", sent);
+    page.counters("state_sent_total", "Endpoint state exchange messages and pushed updates sent, by kind.", "kind", sent);
     let deltas = [
         ("news", c.news),
         ("same", c.same),
@@ -52,12 +52,12 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         ("too_far", c.too_far),
         ("full", c.full),
     ];
-    page.counters("state_received_total", "What others said of nodes, by what became of it.", "result", deltas);
-    let nodes = [("alive", held.alive), ("unreachable", held.unreachable)];
-    page.family("state_nodes", "gauge", "Nodes whose state is held, this one included.", labelled("state", nodes));
-    let keys = [("own", held.own), ("shared", held.shared)];
-    page.family("state_keys", "gauge", "Values held, by the kind of their key.", labelled("kind", keys));
-    page.gauge("state_bytes", "Bytes of the keys and values held.", held.bytes);
+    page.counters("state_received_total", "Endpoint state updates received, by result.", "result", deltas);
+    let nodes = [("alive", usage.alive), ("unreachable", usage.unreachable)];
+    page.family("state_nodes", "gauge", "Nodes with stored endpoint state, including the local node.", labelled("state", nodes));
+    let keys = [("own", usage.own), ("shared", usage.shared)];
+    page.family("state_keys", "gauge", "Stored endpoint state values: per-node (own) or shared.", labelled("kind", keys));
+    page.gauge("state_bytes", "Size of the stored endpoint state keys and values, in bytes.", usage.bytes);
     let names: BTreeMap<PeerId, String> =
         agent.node.members().await?.iter().map(|m| (m.id(), m.record.name().to_owned())).collect();
     let by_key = refused.iter().map(|(node, key, count)| {
@@ -67,14 +67,14 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     page.family(
         "state_refused_total",
         "counter",
-        "Values received that broke the schema of their key, and were dropped.",
+        "Received values that were dropped because they violated their key's schema.",
         by_key,
     );
-    let unnamed = "The same of nodes and keys beyond the 256 that are named.";
+    let unnamed = "Schema violations beyond the 256 node and key pairs that bruit_state_refused_total labels.";
     page.counter("state_refused_unnamed_total", unnamed, c.unnamed);
-    page.counter("state_disagreements_total", "Times that membership and phi were of two minds about a node.", c.disagreements);
-    page.counter("state_convicted_total", "Nodes that phi convicted.", c.convicted);
-    page.gauge("state_rebuilding", "Writers whose values are still to come, of the namespace that is being rebuilt.", rebuilding);
+    page.counter("state_disagreements_total", "Times that SWIM and phi disagreed on whether a node is alive.", c.disagreements);
+    page.counter("state_convicted_total", "Nodes that the phi detector marked unreachable.", c.convicted);
+    page.gauge("state_rebuilding", "Writers whose values the running namespace rebuild has yet to fetch.", rebuilding);
     Ok(())
 }
 

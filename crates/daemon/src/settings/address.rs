@@ -1,53 +1,53 @@
-//! `host:port`, as people type it.
+//! Parses `host:port` addresses in the forms that users commonly write.
 
 use super::fault::{Invalid, invalid};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
-/// The port of an agent, where none is said.
+/// The default gossip port.
 pub(crate) const PORT: u16 = 7946;
 
-/// A host, in brackets if it is an IPv6 address, and the port if one is said.
-pub(super) type Place = (String, Option<u16>);
+/// A host and an optional port. An IPv6 address is enclosed in brackets.
+pub(super) type HostPort = (String, Option<u16>);
 
-/// Reads `host`, `host:port` or an IPv6 address in brackets; of a URL, where it leads.
-pub(super) fn place(text: &str) -> Result<Place, Invalid> {
+/// Parses `host` or `host:port`, with IPv6 addresses in brackets. A URL is reduced to its host and port.
+pub(super) fn parse(text: &str) -> Result<HostPort, Invalid> {
     let text = text.split_once("://").map_or(text, |url| url.1.trim_end_matches('/')).trim();
     let (host, port) = match (text.starts_with('['), text.rsplit_once(':')) {
         (true, _) if text.ends_with(']') => (text, None),
         (false, None) => (text, None),
-        (_, Some((host, port))) => (host, Some(port.trim().parse::<u16>().map_err(|_| no_place(text))?)),
-        (true, None) => return Err(no_place(text)),
+        (_, Some((host, port))) => (host, Some(port.trim().parse::<u16>().map_err(|_| invalid_address(text))?)),
+        (true, None) => return Err(invalid_address(text)),
     };
     if host.is_empty() || port.is_none() && host.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(no_place(text));
+        return Err(invalid_address(text));
     }
     if host.starts_with('[') == host.ends_with(']') && (host.starts_with('[') || !host.contains(':')) {
         return Ok((host.into(), port));
     }
-    // What a name's last colon ends is a port, and of an IPv6 address it may be a group.
+    // In an IPv6 address without brackets, the digits after the last colon could be either a port or the last group.
     if is_v6(text) {
-        return Err(two_readings(text, host, port));
+        return Err(ambiguous_ipv6(text, host, port));
     }
-    if is_v6(host) { Ok((format!("[{host}]"), port)) } else { Err(no_place(text)) }
+    if is_v6(host) { Ok((format!("[{host}]"), port)) } else { Err(invalid_address(text)) }
 }
 
-fn no_place(text: &str) -> Invalid {
+fn invalid_address(text: &str) -> Invalid {
     let help = match text.strip_prefix(':').unwrap_or(text).parse::<u16>() {
-        Ok(port) => format!("{port} is a port: say the host, too, as in 10.0.0.1:{port}"),
-        Err(_) => "write it as in 10.0.0.1:7946 or [::1]:7946".into(),
+        Ok(port) => format!("{port} is only a port: add a host, as in 10.0.0.1:{port}"),
+        Err(_) => "expected an address such as 10.0.0.1:7946 or [::1]:7946".into(),
     };
     Invalid { message: format!("`{text}` is not host:port"), help: Some(help) }
 }
 
-/// `2001:db8::a1:1001` is an address, or one with a port behind it.
-fn two_readings(text: &str, host: &str, port: Option<u16>) -> Invalid {
-    let whole = format!("[{text}]:{PORT}");
+/// Returns the error for an IPv6 address such as `2001:db8::a1:1001`, which can be read with or without a port.
+fn ambiguous_ipv6(text: &str, host: &str, port: Option<u16>) -> Invalid {
+    let bracketed = format!("[{text}]:{PORT}");
     let help = match port.filter(|_| is_v6(host)) {
-        Some(port) => format!("write {whole} if it is an address without a port, [{host}]:{port} if {port} is the port"),
-        None => format!("write {whole}"),
+        Some(port) => format!("write {bracketed} if it is an address without a port, [{host}]:{port} if {port} is the port"),
+        None => format!("write {bracketed}"),
     };
     Invalid {
-        message: format!("`{text}` is an IPv6 address without brackets: where its port begins cannot be told"),
+        message: format!("`{text}` is ambiguous: an IPv6 address needs brackets to separate it from the port"),
         help: Some(help),
     }
 }
@@ -56,50 +56,50 @@ fn is_v6(text: &str) -> bool {
     text.split('%').next().is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok())
 }
 
-/// The address that a host is, if it is no name.
+/// Parses a host as an IP address. Returns `None` for a host name.
 pub(super) fn ip(host: &str) -> Option<IpAddr> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     bare.split('%').next()?.parse().ok()
 }
 
-/// A node to join through: a host, with a port or without, or a service, whose DNS records say the ports.
+/// Parses a seed: a host with an optional port, or a service name whose DNS SRV records provide the ports.
 pub(crate) fn seed(text: &str) -> Result<String, Invalid> {
     let text = text.trim();
     if text.starts_with('_') {
         return Ok(text.into());
     }
-    let (host, port) = place(text)?;
+    let (host, port) = parse(text)?;
     Ok(format!("{host}:{}", port.unwrap_or(PORT)))
 }
 
-/// An address that others are told; without a port it is the bound one's.
-pub(super) fn told(text: &str) -> Result<SocketAddr, Invalid> {
-    let text = &without_link(text.trim());
-    let told = text.parse().ok().or_else(|| text.parse().ok().map(|ip: std::net::Ipv4Addr| SocketAddr::new(ip.into(), 0)));
-    if let Some(told) = told {
-        return Ok(told);
+/// Parses an advertised address. A missing port becomes 0, which stands for the bound port.
+pub(super) fn advertised(text: &str) -> Result<SocketAddr, Invalid> {
+    let text = &strip_zone(text.trim());
+    let address = text.parse().ok().or_else(|| text.parse().ok().map(|ip: std::net::Ipv4Addr| SocketAddr::new(ip.into(), 0)));
+    if let Some(address) = address {
+        return Ok(address);
     }
-    let (host, port) = place(text)?;
+    let (host, port) = parse(text)?;
     format!("{host}:{}", port.unwrap_or(0)).parse().map_err(|_| Invalid {
         message: format!("`{text}` is not address:port"),
-        help: Some("others are told an address, not a name; port 0 stands for the bound one".into()),
+        help: Some("advertise an IP address, not a name; port 0 stands for the bound port".into()),
     })
 }
 
-/// Which link an address is on, `[fe80::1%eth0]:7946`, is this host's own word for it and not told to others.
-fn without_link(text: &str) -> String {
+/// Strips the IPv6 zone, as in `[fe80::1%eth0]:7946`. A zone is only meaningful on this host, so it is not advertised.
+fn strip_zone(text: &str) -> String {
     match (text.find('%'), text.find(']')) {
         (Some(from), Some(to)) if from < to => text[..from].to_owned() + &text[to..],
         _ => text.to_owned(),
     }
 }
 
-/// The items of a list of addresses: people put several into one text.
+/// Splits a list of addresses. Each string may contain several, separated by commas or whitespace.
 pub(super) fn items(texts: &[String]) -> Result<Vec<&str>, Invalid> {
     let mut items = Vec::new();
     for text in texts {
         if text.trim().is_empty() {
-            return Err(invalid("an address is empty; leave it out, or say host:port"));
+            return Err(invalid("empty address; remove it, or specify host:port"));
         }
         items.extend(text.split(|c: char| c == ',' || c.is_whitespace()).filter(|item| !item.is_empty()));
     }
@@ -111,8 +111,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_is_said_or_is_the_agents() {
-        for (text, is) in [
+    fn seed_port_defaults_to_the_gossip_port() {
+        for (text, expected) in [
             ("host", "host:7946"),
             ("host:7000", "host:7000"),
             ("10.0.0.1", "10.0.0.1:7946"),
@@ -123,16 +123,16 @@ mod tests {
             (" host ", "host:7946"),
             ("tcp://host:7000/", "host:7000"),
         ] {
-            assert_eq!(seed(text).expect(text), is);
+            assert_eq!(seed(text).expect(text), expected);
         }
     }
 
     #[test]
-    fn what_has_two_readings_is_refused_with_both() {
-        let why = seed("2001:db8::a1:1001").expect_err("it has two").to_string();
+    fn ambiguous_address_is_rejected_with_both_readings() {
+        let why = seed("2001:db8::a1:1001").expect_err("ambiguous").to_string();
         assert!(why.contains("[2001:db8::a1:1001]:7946") && why.contains("[2001:db8::a1]:1001"), "{why}");
         assert!(seed("::1").expect_err("no brackets").to_string().contains("write [::1]:7946"));
-        assert!(seed("fe80::1%eth0").is_err() && told("2001:db8::a1:1001").is_err());
+        assert!(seed("fe80::1%eth0").is_err() && advertised("2001:db8::a1:1001").is_err());
         for invalid in ["", ":7946", "7946", "host:", "host:x", "host:70000", "http://host:1/path", "[::1", "[::1]x"] {
             assert!(seed(invalid).is_err(), "{invalid}");
         }
@@ -140,10 +140,10 @@ mod tests {
     }
 
     #[test]
-    fn others_are_told_addresses() {
-        assert_eq!(told("10.0.0.1").expect("an address"), "10.0.0.1:0".parse().expect("one"));
-        assert_eq!(told("[::1]").expect("an address"), "[::1]:0".parse().expect("one"));
-        assert_eq!(told("[fe80::1%eth0]:7946").expect("an address"), "[fe80::1]:7946".parse().expect("one"));
-        assert!(told("host:1").expect_err("a name").to_string().contains("not a name"));
+    fn advertised_address_must_be_an_ip_address() {
+        assert_eq!(advertised("10.0.0.1").expect("an address"), "10.0.0.1:0".parse().expect("an address"));
+        assert_eq!(advertised("[::1]").expect("an address"), "[::1]:0".parse().expect("an address"));
+        assert_eq!(advertised("[fe80::1%eth0]:7946").expect("an address"), "[fe80::1]:7946".parse().expect("an address"));
+        assert!(advertised("host:1").expect_err("a name").to_string().contains("not a name"));
     }
 }

@@ -1,4 +1,4 @@
-//! `[aggregate]`: which numbers are asked for all the time, and what this node's own may be.
+//! The `[aggregate]` settings: standing queries, and schemas for the local node's gauges.
 
 use super::fault::{Invalid, invalid};
 use super::{Settings, schema};
@@ -8,53 +8,56 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The table of settings.
+/// The parsed `[aggregate]` table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Aggregate {
-    /// Numbers that are asked for each second.
+    /// The gauges that are aggregated every second.
     pub(crate) keep: Vec<String>,
     pub(crate) schemas: BTreeMap<Arc<str>, Schema>,
 }
 
 impl Aggregate {
-    /// As a node is told, in such a network.
+    /// Returns the aggregation protocol's configuration for a network profile.
     pub(crate) fn config(&self, profile: Profile) -> AggregateConfig {
         let config = AggregateConfig { schemas: self.schemas.clone(), ..AggregateConfig::default() };
         match profile {
-            // An answer is not asked for again while it is on its way: 100 ms each.
+            // Do not retry while a response is still in flight, which takes 100 ms each way.
             Profile::Wan => AggregateConfig { again: Duration::from_millis(200), ..config },
             Profile::Lan | Profile::Local => config,
         }
     }
 }
 
-/// Whether a number can be called so.
-fn named(name: &str) -> Result<(), Invalid> {
+/// Checks that `name` is a valid gauge name.
+fn check_name(name: &str) -> Result<(), Invalid> {
     Question::of(name).map(drop).map_err(|why| invalid(why.to_string()))
 }
 
 pub(super) fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    texts.iter().try_for_each(|name| named(name))?;
+    texts.iter().try_for_each(|name| check_name(name))?;
     texts.sort();
     texts.dedup();
     if texts.len() > MAX_KEPT {
-        return Err(invalid(format!("{} numbers; a cluster keeps at most {MAX_KEPT}", texts.len())));
+        return Err(invalid(format!(
+            "{} gauges are listed, but a cluster runs at most {MAX_KEPT} standing queries",
+            texts.len()
+        )));
     }
     settings.aggregate.keep.clone_from(texts);
     Ok(())
 }
 
-/// One more schema: the number's name, then its fields as `name=value`.
+/// Adds a gauge schema. `texts` holds the gauge name, followed by the schema's fields as `name=value`.
 pub(super) fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let (name, schema) = schema::of(texts)?;
-    named(name)?;
+    let (name, schema) = schema::parse(texts)?;
+    check_name(name)?;
     if !matches!(schema, Schema::F64 { .. } | Schema::Int { .. }) {
-        let help = Some("say type = \"f64\" or type = \"int\"".into());
-        return Err(Invalid { message: format!("the schema of `{name}`: only numbers are added up"), help });
+        let help = Some("use type = \"f64\" or type = \"int\"".into());
+        return Err(Invalid { message: format!("invalid schema for `{name}`: a gauge must be numeric"), help });
     }
     settings.aggregate.schemas.insert(name.into(), schema);
     if settings.aggregate.schemas.len() > MAX_NUMBERS {
-        return Err(invalid(format!("more than {MAX_NUMBERS} schemas; a node has no more numbers than that")));
+        return Err(invalid(format!("too many schemas: a node has at most {MAX_NUMBERS} gauges")));
     }
     Ok(())
 }
@@ -63,26 +66,26 @@ pub(super) fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result
 mod tests {
     use super::*;
 
-    fn texts(of: &[&str]) -> Vec<String> {
-        of.iter().map(|text| (*text).to_owned()).collect()
+    fn texts(items: &[&str]) -> Vec<String> {
+        items.iter().map(|text| (*text).to_owned()).collect()
     }
 
     #[test]
-    fn only_numbers_have_schemas() {
-        let said = |of: &[&str]| schema(&mut Settings::default(), &mut texts(of)).map_err(|invalid| invalid.to_string());
-        assert_eq!(said(&["disk/free", "type=f64", "min=0"]), Ok(()));
-        for (of, part) in [
-            (&["mode", "type=enum", "values=on"][..], "only numbers are added up"),
+    fn gauge_schema_must_be_numeric() {
+        let parse = |items: &[&str]| schema(&mut Settings::default(), &mut texts(items)).map_err(|invalid| invalid.to_string());
+        assert_eq!(parse(&["disk/free", "type=f64", "min=0"]), Ok(()));
+        for (items, part) in [
+            (&["mode", "type=enum", "values=on"][..], "must be numeric"),
             (&["two words", "type=f64"], "no name of a number"),
-            (&["load"], "it has no type"),
+            (&["load"], "`type` is missing"),
         ] {
-            let why = said(of).expect_err("it is none");
-            assert!(why.contains(part), "{of:?}: {why}");
+            let why = parse(items).expect_err("an invalid schema");
+            assert!(why.contains(part), "{items:?}: {why}");
         }
     }
 
     #[test]
-    fn what_is_kept_twice_is_kept_once() {
+    fn keep_list_is_deduplicated_and_validated() {
         let (mut settings, mut names) = (Settings::default(), texts(&["load1", "disk", "load1"]));
         keep(&mut settings, &mut names).expect("names");
         assert_eq!(settings.aggregate.keep, ["disk", "load1"]);

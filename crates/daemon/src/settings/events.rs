@@ -1,27 +1,27 @@
-//! `[events]`: how events travel.
+//! The `[events]` settings, which select how user events are disseminated.
 
 use super::Settings;
 use super::fault::{Invalid, invalid};
-use super::value::span;
+use super::value::parse_duration;
 use bruit::{Profile, Spread};
 use clap::ValueEnum;
 use std::time::Duration;
 
-/// How events travel, in a word.
+/// The dissemination protocol for user events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Dissemination {
-    /// At once to a few, then in the spare room of packets.
+    /// Send to a few peers immediately, then piggyback on other packets.
     #[default]
     Backlog,
-    /// As rumors.
+    /// Use rumor mongering.
     Rumor,
-    /// By direct mail from their origin.
+    /// Send from the origin directly to every member (direct mail).
     Mail,
-    /// Along each origin's spanning tree.
+    /// Send along a spanning tree rooted at the origin.
     Tree,
 }
 
-/// The words for how events travel.
+/// The values of `events.spread`.
 pub(crate) const DISSEMINATIONS: [(&str, Dissemination); 4] = [
     ("backlog", Dissemination::Backlog),
     ("rumor", Dissemination::Rumor),
@@ -29,18 +29,18 @@ pub(crate) const DISSEMINATIONS: [(&str, Dissemination); 4] = [
     ("tree", Dissemination::Tree),
 ];
 
-/// The table of settings.
+/// The parsed `[events]` table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
-    pub(crate) way: Dissemination,
-    /// The cycle of rumors; the network's, unless set.
+    pub(crate) dissemination: Dissemination,
+    /// The interval between rumor rounds. The default depends on the network profile.
     pub(crate) rumor_every: Option<Duration>,
 }
 
 impl Dissemination {
-    /// As a stack is told, in such a network.
+    /// Returns the protocol's configuration for a network profile.
     pub fn spread(self, profile: Profile, rumor_every: Option<Duration>) -> Spread {
-        // As far apart as a few round trips, so that what is on its way is not sent again.
+        // The interval is a few round trips, so that messages in flight are not retransmitted.
         let every = Duration::from_millis(match profile {
             Profile::Local => 20,
             Profile::Lan => 100,
@@ -56,7 +56,7 @@ impl Dissemination {
 }
 
 pub(super) fn rumor_every(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let every = span(texts)?;
+    let every = parse_duration(texts)?;
     Spread::rumor(every).check().map_err(|bad| invalid(bad.to_string()))?;
     settings.events.rumor_every = Some(every);
     Ok(())

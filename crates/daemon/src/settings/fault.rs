@@ -1,11 +1,11 @@
-//! What is wrong with a setting, shown where it stands.
+//! Errors in the settings, displayed with their source location.
 
 use std::fmt;
 
-/// A near miss is at most so many letters away.
-const NEAR: usize = 2;
+/// The maximum edit distance for a "did you mean" suggestion.
+const MAX_SUGGESTION_DISTANCE: usize = 2;
 
-/// One mistake.
+/// An error or warning about a setting, with its location.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) message: String,
@@ -13,7 +13,7 @@ pub(crate) struct Fault {
     pub(crate) help: Option<String>,
 }
 
-/// Why a value does not do.
+/// The reason that a value is invalid, without a location.
 #[derive(Debug)]
 pub(crate) struct Invalid {
     pub(crate) message: String,
@@ -37,25 +37,25 @@ pub(super) fn invalid(message: impl Into<String>) -> Invalid {
     Invalid { message: message.into(), help: None }
 }
 
-/// What to point at.
+/// The source location of an error.
 #[derive(Clone, Debug)]
 pub(crate) enum Location {
-    /// A flag or a variable, as it was given.
-    Word(String),
+    /// A flag or environment variable, as the user wrote it.
+    Argument(String),
     /// A whole file.
     File(String),
-    /// A place in a file; line and column count from 1, the width is in characters.
-    Place { path: String, line: usize, column: usize, width: usize, text: String },
+    /// A span in a file. Lines and columns start at 1, and the width is in characters.
+    Span { path: String, line: usize, column: usize, width: usize, text: String },
 }
 
 impl Location {
-    /// The place of a span of bytes in a file's text.
+    /// Returns the location of a byte range in a file whose contents are `all`.
     pub(super) fn span(path: &str, all: &str, span: std::ops::Range<usize>) -> Location {
         let start = floor(all, span.start.min(all.len()));
         let begin = all[..start].rfind('\n').map_or(0, |i| i + 1);
         let text = all[begin..].lines().next().unwrap_or_default();
         let end = floor(all, span.end.clamp(start, begin + text.len().max(start - begin)));
-        Location::Place {
+        Location::Span {
             path: path.into(),
             line: all[..begin].matches('\n').count() + 1,
             column: all[begin..start].chars().count() + 1,
@@ -65,7 +65,7 @@ impl Location {
     }
 
     pub(super) fn line(&self) -> usize {
-        if let Location::Place { line, .. } = self { *line } else { 0 }
+        if let Location::Span { line, .. } = self { *line } else { 0 }
     }
 }
 
@@ -79,18 +79,18 @@ fn floor(text: &str, mut i: usize) -> usize {
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Location::Word(word) | Location::File(word) => f.write_str(word),
-            Location::Place { path, line, column, .. } => write!(f, "{path}:{line}:{column}"),
+            Location::Argument(word) | Location::File(word) => f.write_str(word),
+            Location::Span { path, line, column, .. } => write!(f, "{path}:{line}:{column}"),
         }
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let margin = if let Location::Place { line, .. } = &self.at { line.to_string().len() } else { 1 };
+        let margin = if let Location::Span { line, .. } = &self.at { line.to_string().len() } else { 1 };
         writeln!(f, "error: {}", self.message)?;
         writeln!(f, "{:margin$}--> {}", "", self.at)?;
-        if let Location::Place { line, column, width, text, .. } = &self.at {
+        if let Location::Span { line, column, width, text, .. } = &self.at {
             writeln!(f, "{:margin$} |", "")?;
             writeln!(f, "{line} | {text}")?;
             writeln!(f, "{:margin$} | {:skip$}{}", "", "", "^".repeat(*width), skip = column - 1)?;
@@ -102,7 +102,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// All that was found.
+/// All errors found in the settings.
 #[derive(Debug, Default)]
 pub struct Faults(Vec<Fault>);
 
@@ -124,16 +124,16 @@ impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|fault| writeln!(f, "{fault}"))?;
         let s = if self.0.len() == 1 { "" } else { "s" };
-        write!(f, "{} fault{s} in the settings", self.0.len())
+        write!(f, "{} error{s} in the settings", self.0.len())
     }
 }
 
-/// The candidate that was most likely meant.
+/// Returns the candidate closest to `word`, if one is close enough to suggest.
 pub(super) fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    candidates.map(|c| (distance(word, c), c)).filter(|x| x.0 <= NEAR && x.0 < x.1.len()).min().map(|x| x.1)
+    candidates.map(|c| (distance(word, c), c)).filter(|x| x.0 <= MAX_SUGGESTION_DISTANCE && x.0 < x.1.len()).min().map(|x| x.1)
 }
 
-/// Letters to insert, remove, replace or swap with the next one (optimal string alignment).
+/// Returns the edit distance in insertions, deletions, substitutions and adjacent transpositions (optimal string alignment).
 pub(super) fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_has_its_caret() {
+    fn error_underlines_its_span() {
         let text = "a = 1\né = [\n";
         let at = Location::span("x.toml", text, 6..8);
         let fault = Fault { message: "m".into(), at, help: Some("h".into()) };

@@ -1,15 +1,15 @@
-//! Settings on the command line.
+//! The command-line flags for the settings.
 
 use super::{Layer, Location, Origin, SETTINGS, Shape, Value};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// The flags of an agent, as they were typed.
+/// The unparsed command-line flags of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AgentOptions {
     pub(super) config: Option<PathBuf>,
-    /// By the name of their setting.
+    /// The values of each flag, keyed by setting name.
     given: BTreeMap<&'static str, Vec<String>>,
 }
 
@@ -17,7 +17,7 @@ impl AgentOptions {
     pub(super) fn layer(&self) -> Layer {
         let given = SETTINGS.iter().filter_map(|setting| {
             let (flag, texts) = (setting.flag?.0, self.given.get(setting.name)?.clone());
-            let at = Location::Word(format!("{flag} {}", texts.join(" ")));
+            let at = Location::Argument(format!("{flag} {}", texts.join(" ")));
             Some((setting, Value { texts, origin: Origin::Flag(flag), at }))
         });
         given.collect()
@@ -34,7 +34,7 @@ impl Args for AgentOptions {
             let help = setting.help.to_owned() + &default.unwrap_or_default();
             Some(Arg::new(setting.name).long(flag.trim_start_matches('-')).value_name(value).action(action).help(help))
         });
-        command.arg(file.help("A TOML file of settings; also BRUIT_CONFIG")).args(flags)
+        command.arg(file.help("TOML configuration file. Can also be set with BRUIT_CONFIG")).args(flags)
     }
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)

@@ -1,15 +1,15 @@
-//! `[kv]`: how much the database may hold.
+//! The `[kv]` settings: the size limit of the key-value store.
 
 use super::fault::{Fault, Invalid, invalid};
-use super::value::only;
+use super::value::first_text;
 use super::{Setting, Settings, Value};
 use bruit::Membership;
 use bruit::kv::{max_for_memory, memory_for_max};
 
-/// Units of a size, in small letters, as powers of 1,024. Whoever writes `MB` means `MiB`, most often.
+/// The size units in lower case, as powers of 1,024. `MB` is read as `MiB`, which is what users usually mean.
 const UNITS: [(&str, u32); 4] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)];
 
-/// A number of bytes, as people write it: `256 MiB`, `1g`, `268435456`.
+/// Parses a size in bytes, such as `256 MiB`, `1g` or `268435456`.
 fn size(text: &str) -> Option<u64> {
     let bare = text.trim().replace('_', "").to_lowercase();
     let digits = bare.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(bare.len());
@@ -20,15 +20,16 @@ fn size(text: &str) -> Option<u64> {
 }
 
 pub(super) fn max(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let help = || Some("write it as in 256 MiB or 1 GiB".into());
-    let max = size(only(texts)).ok_or_else(|| Invalid { message: format!("`{}` is no size", only(texts)), help: help() })?;
+    let help = || Some("expected a size such as 256 MiB or 1 GiB".into());
+    let max = size(first_text(texts))
+        .ok_or_else(|| Invalid { message: format!("`{}` is not a valid size", first_text(texts)), help: help() })?;
     let kv = bruit::kv::Config { max, ..settings.kv.clone() };
-    kv.check().map_err(|bad| invalid(format!("`{}`: {bad}", only(texts))))?;
+    kv.check().map_err(|bad| invalid(format!("`{}`: {bad}", first_text(texts))))?;
     settings.kv = kv;
     Ok(())
 }
 
-/// A warning if `kv.max` does not fit into memory. It is not an error, because the default must work in a small container.
+/// Returns a warning if `kv.max` does not fit into memory. It is not an error, as the default must work in a small container.
 pub(super) fn exceeds_memory(settings: &Settings, values: &[(&'static Setting, Value)]) -> Option<Fault> {
     let limit = settings.memory_limit.as_ref().filter(|_| settings.membership != Membership::Partial)?;
     let value = &values.iter().find(|(setting, _)| setting.name == "kv.max")?.1;
@@ -36,7 +37,7 @@ pub(super) fn exceeds_memory(settings: &Settings, values: &[(&'static Setting, V
     (needed > limit.bytes).then(|| Fault {
         message: format!(
             "kv.max is {}, but {limit} allows only {fits} MiB of data, and writes beyond that are refused",
-            only(&value.texts)
+            first_text(&value.texts)
         ),
         at: value.at.clone(),
         help: Some(format!(
@@ -53,7 +54,7 @@ mod tests {
     use crate::settings::defaults;
 
     #[test]
-    fn a_limit_that_does_not_fit_is_reported_with_remedies_that_do() {
+    fn oversized_limit_warns_with_values_that_fit() {
         let warning = |memory_mib: u64, max_mib: u64| {
             let memory_limit = Some(MemoryLimit { bytes: memory_mib << 20, file: Some("memory.max".into()) });
             let kv = bruit::kv::Config { max: max_mib << 20, ..Default::default() };
@@ -66,8 +67,8 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_spelled_in_many_ways() {
-        for (text, is) in [
+    fn size_accepts_common_spellings() {
+        for (text, expected) in [
             ("256 MiB", 256 << 20),
             ("256MB", 256 << 20),
             ("1.5g", 3 << 29),
@@ -76,7 +77,7 @@ mod tests {
             ("2_097_152 bytes", 2 << 20),
             ("4096k", 4 << 20),
         ] {
-            assert_eq!(size(text), Some(is), "{text}");
+            assert_eq!(size(text), Some(expected), "{text}");
         }
         for text in ["", "MiB", "much", "1 XiB", "-1 MiB", "1,5 GiB"] {
             assert_eq!(size(text), None, "{text}");

@@ -1,15 +1,15 @@
-//! The table of docs/settings.md: printed from the settings, their flags and what they take. `UPDATE_PAGES=1` renews it.
+//! Tests that the table in docs/settings.md matches [`SETTINGS`]. Run them with `UPDATE_PAGES=1` to regenerate it.
 
 use super::{PREFIX, SETTINGS, Setting, Settings, Shape};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/settings.md");
-/// What the table stands between.
+/// The markers that enclose the generated table.
 const BEGIN: &str = "<!-- printed by crates/daemon/src/settings/manual.rs -->\n";
 const END: &str = "<!-- end -->";
 
 fn row(setting: &Setting) -> String {
     let Setting { name, takes, help, .. } = setting;
-    assert!(!takes.is_empty() && !help.is_empty(), "{name} is not explained");
+    assert!(!takes.is_empty() && !help.is_empty(), "{name} is not documented");
     let variable = setting.variable().map(|name| PREFIX.to_owned() + &name.to_uppercase());
     let code = |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or("-".into(), |text| format!("`{text}`"));
     let [flag, variable, default] = [setting.flag.map(|flag| flag.0), variable.as_deref(), setting.default].map(code);
@@ -18,25 +18,24 @@ fn row(setting: &Setting) -> String {
 }
 
 #[test]
-fn the_page_shows_each_setting_as_it_is() {
-    let head =
-        "| setting | flag | variable | default | values | a change needs | what it does |\n|---|---|---|---|---|---|---|\n";
+fn manual_table_matches_the_settings() {
+    let head = "| setting | flag | variable | default | values | applied on | description |\n|---|---|---|---|---|---|---|\n";
     let table = SETTINGS.iter().fold(head.to_owned(), |table, key| table + &row(key));
     let page = std::fs::read_to_string(PAGE).expect("docs/settings.md");
-    let (before, rest) = page.split_once(BEGIN).expect("where the table begins");
-    let (shown, after) = rest.split_once(END).expect("where it ends");
+    let (before, rest) = page.split_once(BEGIN).expect("the table's start marker");
+    let (shown, after) = rest.split_once(END).expect("the table's end marker");
     if std::env::var_os("UPDATE_PAGES").is_some() {
         return std::fs::write(PAGE, [before, BEGIN, &table, END, after].concat()).expect("docs/settings.md");
     }
-    assert_eq!(shown, table, "UPDATE_PAGES=1 renews docs/settings.md");
+    assert_eq!(shown, table, "run with UPDATE_PAGES=1 to regenerate docs/settings.md");
 }
 
 #[test]
-fn settings_take_what_the_page_says() {
-    let fits = |setting: &Setting, text: &str| (setting.apply)(&mut Settings::default(), &mut vec![text.to_owned()]).is_ok();
+fn settings_accept_the_documented_values() {
+    let accepts = |setting: &Setting, text: &str| (setting.apply)(&mut Settings::default(), &mut vec![text.to_owned()]).is_ok();
     for setting in SETTINGS.iter().filter(|setting| setting.shape == Shape::Word) {
         let mut words = setting.takes.split('`').skip(1).step_by(2);
-        assert!(words.all(|word| fits(setting, word)) && !fits(setting, "moon"), "{}", setting.name);
+        assert!(words.all(|word| accepts(setting, word)) && !accepts(setting, "moon"), "{}", setting.name);
     }
     let examples: &[(&str, &[&str], &[&str])] = &[
         ("node", &["n"], &[""]),
@@ -66,7 +65,7 @@ fn settings_take_what_the_page_says() {
     ];
     for (name, good, bad) in examples {
         let setting = SETTINGS.iter().find(|setting| setting.name == *name).expect(name);
-        good.iter().for_each(|text| assert!(fits(setting, text), "{name} = {text}"));
-        bad.iter().for_each(|text| assert!(!fits(setting, text), "{name} = {text}"));
+        good.iter().for_each(|text| assert!(accepts(setting, text), "{name} = {text}"));
+        bad.iter().for_each(|text| assert!(!accepts(setting, text), "{name} = {text}"));
     }
 }

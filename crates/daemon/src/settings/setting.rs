@@ -1,40 +1,40 @@
 use super::Settings;
 use super::fault::Invalid;
 
-/// How a setting is written in a file.
+/// The TOML type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
-    /// `"text"`.
+    /// A string: `"text"`.
     Text,
-    /// `"text"`, one of some words; a switch is one, too.
+    /// A keyword from a fixed set, written as a string. A boolean selects the keyword that means on or off.
     Word,
-    /// `["text", ...]`.
+    /// An array of strings: `["text", ...]`.
     List,
-    /// `1` or `1.5`.
+    /// A number: `1` or `1.5`.
     Number,
-    /// `{ key = "text", ... }`.
+    /// A table of strings: `{ key = "text", ... }`.
     Table,
-    /// `{ key = { type = "text", ... }, ... }`, in the file alone.
+    /// A table of schemas, which only the file can set: `{ key = { type = "text", ... }, ... }`.
     Schemas,
 }
 
-/// Takes a value, and leaves its texts as settings write them.
+/// Parses a value into the settings, and rewrites its strings in canonical form.
 type Apply = fn(&mut Settings, &mut Vec<String>) -> Result<(), Invalid>;
 
-/// One setting.
+/// The definition of one setting.
 #[derive(Debug)]
 pub(crate) struct Setting {
-    /// Its key in the file.
+    /// The key in the configuration file.
     pub(crate) name: &'static str,
     pub(super) shape: Shape,
     pub(super) apply: Apply,
-    /// Its flag, and what `--help` calls the value.
+    /// The command-line flag, and the placeholder for its value in `--help`.
     pub(super) flag: Option<(&'static str, &'static str)>,
     pub(super) default: Option<&'static str>,
-    /// Its bounds, in words.
+    /// A description of the accepted values, for the manual.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test prints the manual's table"))]
     pub(super) takes: &'static str,
-    /// Takes it over from settings that were read again. Without this a change needs a restart.
+    /// Copies the value from reloaded settings. If `None`, a change requires a restart.
     pub(crate) reload: Option<fn(&mut Settings, &Settings)>,
     pub(super) help: &'static str,
 }
@@ -59,7 +59,7 @@ impl Setting {
         Setting { help, ..self }
     }
 
-    /// Its variable of the environment, without the prefix; schemas have none.
+    /// Returns the name of the environment variable, in lower case and without the prefix. Schemas have no variable.
     pub(super) fn variable(&self) -> Option<String> {
         (self.shape != Shape::Schemas).then(|| self.name.replace('.', "_"))
     }

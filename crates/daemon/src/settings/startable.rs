@@ -11,46 +11,46 @@ use std::path::Path;
 /// The first port that needs no privilege.
 const UNPRIVILEGED: u16 = 1024;
 
-/// A TCP listener: its setting, host and port. Port 0 is one that the agent picks.
+/// A TCP listener's setting name, host and port. Port 0 means that the agent picks one.
 type Listener = (&'static str, String, u16);
 
-/// The agent's listeners, beginning with `bind`.
+/// Returns the agent's listeners, starting with `bind`.
 fn listeners(settings: &Settings) -> Vec<Listener> {
     let bind = settings.bind.clone().unwrap_or((Ipv4Addr::LOCALHOST.to_string(), None));
     let others = [("http", &settings.http), ("forward", &settings.forward)];
-    let others = others.into_iter().filter_map(|(name, at)| Some((name, address::place(at.as_ref()?).ok()?)));
+    let others = others.into_iter().filter_map(|(name, at)| Some((name, address::parse(at.as_ref()?).ok()?)));
     [("bind", bind)].into_iter().chain(others).map(|(name, (host, port))| (name, host, port.unwrap_or(0))).collect()
 }
 
-/// The address of a host, if it is known without a lookup.
+/// Returns the address of a host, if it is known without a DNS lookup.
 fn ip(host: &str) -> Option<IpAddr> {
     address::ip(host).map(|ip| ip.to_canonical()).or((host == "localhost").then_some(Ipv4Addr::LOCALHOST.into()))
 }
 
-/// Whether two sockets cannot both be bound. `[::]` covers both families.
+/// Returns whether two sockets cannot both be bound. `[::]` covers both address families.
 fn overlap((a, a_port): (&str, u16), (b, b_port): (&str, u16)) -> bool {
     let covers = |a: IpAddr, b: IpAddr| a == b || a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
     a_port != 0 && a_port == b_port && (a == b || ip(a).zip(ip(b)).is_some_and(|(a, b)| covers(a, b) || covers(b, a)))
 }
 
-/// The faults that no change of machine or user would cure.
+/// Returns the errors that would occur on any machine and for any user.
 pub(super) fn conflicts(settings: &Settings, values: &[(&'static Setting, Value)]) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut add = |name: &str, message: String, help: &str| {
-        let at = values.iter().find(|x| x.0.name == name).map_or(Location::Word(name.into()), |x| x.1.at.clone());
+        let at = values.iter().find(|x| x.0.name == name).map_or(Location::Argument(name.into()), |x| x.1.at.clone());
         faults.push(Fault { message, at, help: Some(help.into()) });
     };
     if settings.ring.is_some() && settings.membership == Membership::Partial {
         add(
             "ring",
-            "the ring needs all members, but membership is `partial`".into(),
+            "the ring requires full membership, but membership is `partial`".into(),
             "set ring to `off`, or membership to `full`",
         );
     }
     let listeners = listeners(settings);
     for (i, (name, host, port)) in listeners.iter().enumerate() {
         if let Some((other, ..)) = listeners[..i].iter().find(|other| overlap((host, *port), (&other.1, other.2))) {
-            add(name, format!("{name} and {other} both listen on TCP port {port}"), "give each a port of its own");
+            add(name, format!("{name} and {other} both listen on TCP port {port}"), "give each a different port");
         }
         if ip(host).is_some_and(|ip| ip.is_multicast()) {
             add(name, format!("{host} is a multicast group, on which TCP cannot listen"), "give an address of this machine");
@@ -71,12 +71,13 @@ pub(super) fn conflicts(settings: &Settings, values: &[(&'static Setting, Value)
     faults
 }
 
-/// The longest part of `path` that exists.
+/// Returns the longest prefix of `path` that exists.
 fn existing_ancestor(path: &Path) -> &Path {
     path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("."))
 }
 
-/// What prevents a start on this machine as this user. A port in use is not reported: the agent in question may be running.
+/// Returns the reasons that a start would fail on this machine as this user. A port in use is not reported, because the agent
+/// being checked may already be running.
 pub(super) fn local_obstacles(settings: &Settings) -> Vec<String> {
     let unbindable =
         |(name, host, port): Listener| Some(format!("cannot bind {host} ({name}): {}", try_bind(&host, port).err()?));
@@ -89,7 +90,7 @@ pub(super) fn local_obstacles(settings: &Settings) -> Vec<String> {
     obstacles
 }
 
-/// Binds UDP for a moment. The real port is used only where it matters, so as not to take it from an agent that is starting.
+/// Briefly binds a UDP socket. Uses the real port only if it is privileged, to avoid taking it from an agent that is starting.
 fn try_bind(host: &str, port: u16) -> io::Result<()> {
     let port = if port < UNPRIVILEGED { port } else { 0 };
     let addresses: Vec<SocketAddr> = (host.trim_matches(['[', ']']), port).to_socket_addrs()?.collect();

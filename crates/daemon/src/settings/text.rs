@@ -1,18 +1,18 @@
-//! A file's bytes as text, whatever editor saved them.
+//! Decodes the configuration file, accepting the encodings and line endings that common editors produce.
 
-/// What a file says, and where in it stood what is no text.
+/// The decoded contents of a file, with the positions of any invalid bytes.
 #[derive(Debug, Default)]
 pub(super) struct Text {
     pub(super) text: String,
-    /// Bytes of `text` at which a replacement character stands for what could not be read.
-    pub(super) lost: Vec<usize>,
+    /// The byte offsets in `text` at which a replacement character stands for invalid input.
+    pub(super) invalid_offsets: Vec<usize>,
 }
 
 impl Text {
-    /// UTF-8 or UTF-16, with a byte order mark or without; a file that ends its lines by CR alone has line feeds.
+    /// Decodes UTF-8 or UTF-16, with or without a byte order mark. Bare CR line endings are converted to LF.
     pub(super) fn read(bytes: &[u8]) -> Text {
         let mut read = Text::default();
-        match wide(bytes) {
+        match utf16_units(bytes) {
             Some(units) => char::decode_utf16(units).for_each(|unit| read.push(unit.ok())),
             None => {
                 for chunk in bytes.utf8_chunks() {
@@ -24,7 +24,7 @@ impl Text {
             }
         }
         if !read.text.contains('\n') {
-            // As long as before, so that all places stay.
+            // The replacement has the same length, so the offsets remain valid.
             read.text = read.text.replace('\r', "\n");
         }
         read
@@ -35,19 +35,19 @@ impl Text {
             return;
         }
         if c.is_none() {
-            self.lost.push(self.text.len());
+            self.invalid_offsets.push(self.text.len());
         }
         self.text.push(c.unwrap_or(char::REPLACEMENT_CHARACTER));
     }
 
-    /// Whether nothing is said: a disk that was full leaves no bytes, or zeros.
+    /// Returns whether the text has only whitespace and NUL bytes. A write to a full disk can leave a file empty or zero-filled.
     pub(super) fn is_blank(&self) -> bool {
         self.text.chars().all(|c| c.is_whitespace() || c == '\0')
     }
 }
 
-/// The units of UTF-16: its mark comes first or, without one, a letter whose other half is zero.
-fn wide(bytes: &[u8]) -> Option<impl Iterator<Item = u16>> {
+/// Returns the code units if the input is UTF-16, which is detected by a byte order mark or by a zero byte in the first unit.
+fn utf16_units(bytes: &[u8]) -> Option<impl Iterator<Item = u16>> {
     let unit = match bytes {
         [0xFF, 0xFE, ..] => u16::from_le_bytes,
         [0xFE, 0xFF, ..] => u16::from_be_bytes,
@@ -63,28 +63,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_text_in_every_encoding() {
-        let said = "# é\nlog = \"info\"\n";
-        let wide = |bytes: fn(u16) -> [u8; 2], text: &str| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
-        let marked = format!("\u{feff}{said}");
+    fn all_encodings_decode_to_the_same_text() {
+        let contents = "# é\nlog = \"info\"\n";
+        let utf16_units = |bytes: fn(u16) -> [u8; 2], text: &str| text.encode_utf16().flat_map(bytes).collect::<Vec<u8>>();
+        let marked = format!("\u{feff}{contents}");
         for bytes in [
-            said.as_bytes().to_vec(),
+            contents.as_bytes().to_vec(),
             marked.as_bytes().to_vec(),
-            wide(u16::to_le_bytes, &marked),
-            wide(u16::to_be_bytes, &marked),
-            wide(u16::to_le_bytes, said),
-            wide(u16::to_be_bytes, said),
-            said.replace('\n', "\r").into_bytes(),
+            utf16_units(u16::to_le_bytes, &marked),
+            utf16_units(u16::to_be_bytes, &marked),
+            utf16_units(u16::to_le_bytes, contents),
+            utf16_units(u16::to_be_bytes, contents),
+            contents.replace('\n', "\r").into_bytes(),
         ] {
             let read = Text::read(&bytes);
-            assert_eq!((read.text.as_str(), read.lost.len()), (said, 0), "{bytes:?}");
+            assert_eq!((read.text.as_str(), read.invalid_offsets.len()), (contents, 0), "{bytes:?}");
         }
     }
 
     #[test]
-    fn what_is_no_text_has_a_place() {
+    fn invalid_bytes_are_located_and_blank_files_detected() {
         let read = Text::read(b"# f\xFCr\nnode = \"a\"\n");
-        assert_eq!((read.text.as_str(), read.lost), ("# f\u{fffd}r\nnode = \"a\"\n", vec![3]));
+        assert_eq!((read.text.as_str(), read.invalid_offsets), ("# f\u{fffd}r\nnode = \"a\"\n", vec![3]));
         assert!(Text::read(b"").is_blank() && Text::read(&[0; 512]).is_blank() && Text::read(b"\xEF\xBB\xBF \r\n").is_blank());
         assert!(!Text::read(b"# nothing yet\n").is_blank());
     }

@@ -1,4 +1,4 @@
-//! Packets as a node gives them.
+//! Reads sampled packets from a node's packet tap.
 
 use crate::unix_ms;
 use bruit::capture::notes;
@@ -8,71 +8,71 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-/// How one node is sampled.
+/// The sampling state of one node.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Tap {
-    /// Which process.
+    /// The node's session id, which changes when it restarts.
     pub(super) session: u64,
-    /// So many packets a second.
+    /// The sampling rate, in packets per second.
     pub(super) rate: u32,
-    /// The last packet that was told.
+    /// The sequence number of the last packet read.
     pub(super) last: u64,
-    /// Packets that were not kept so far.
-    pub(super) passed: u64,
+    /// The total number of packets that the node has not sampled.
+    pub(super) skipped: u64,
 }
 
-/// Packets of a node, each with who its peer is and when it was, in unix time.
-pub(super) type Taken = Vec<(Tapped, String, u64)>;
+/// Sampled packets, each with the peer's name and a timestamp in Unix milliseconds.
+pub(super) type Samples = Vec<(Tapped, String, u64)>;
 
-/// Has so many packets a second sampled; those that are new.
-pub(super) async fn take(node: &Node, before: Tap, rate: u32) -> Option<(Tap, Taken)> {
+/// Sets the node's sampling rate, and returns the updated state and the packets sampled since the previous call.
+pub(super) async fn poll_tap(node: &Node, before: Tap, rate: u32) -> Option<(Tap, Samples)> {
     if before.rate != rate {
         node.handle().tap(rate).await.ok()?;
     }
     if rate == 0 {
         return Some((Tap { session: before.session, ..Tap::default() }, Vec::new()));
     }
-    let (packets, passed) = packets(node, before.last).await?;
+    let (packets, skipped) = packets(node, before.last).await?;
     let last = packets.last().map_or(before.last, |x| x.0.number);
-    Some((Tap { rate, last, passed, ..before }, packets))
+    Some((Tap { rate, last, skipped, ..before }, packets))
 }
 
-/// The packets that a node has kept above this number, and how many it has not kept.
-async fn packets(node: &Node, last: u64) -> Option<(Taken, u64)> {
-    let (packets, passed) = node.handle().tapped(last).await.ok()?;
+/// Returns the sampled packets after sequence number `last`, and the total number of packets that were not sampled.
+async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
+    let (packets, skipped) = node.handle().tapped(last).await.ok()?;
     let peers: Vec<PeerId> = packets.iter().map(|packet| packet.peer).collect();
     let names = names(node, peers).await?;
     let (now, wall) = (node.now(), unix_ms(SystemTime::now()));
-    let told = |packet: Tapped| {
+    let describe = |packet: Tapped| {
         let name = names.get(&packet.peer).cloned().unwrap_or_else(|| packet.address.to_string());
         let at_ms = wall.saturating_sub(now.since(packet.at).as_millis() as u64);
         (packet, name, at_ms)
     };
-    Some((packets.into_iter().map(told).collect(), passed))
+    Some((packets.into_iter().map(describe).collect(), skipped))
 }
 
-/// Those of these that are members, by name.
-async fn names(node: &Node, of: Vec<PeerId>) -> Option<BTreeMap<PeerId, String>> {
+/// Returns the names of those peers that are members.
+async fn names(node: &Node, peers: Vec<PeerId>) -> Option<BTreeMap<PeerId, String>> {
     let name = |full: &Full, id: PeerId| Some((id, full.swim().member(id)?.record.name().to_owned()));
-    node.handle().look(move |full| of.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
+    node.handle().look(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
 }
 
-/// The last packets that a node has kept, opened and written down.
-pub(crate) async fn opened(node: &Node) -> Vec<Value> {
+/// Returns the node's most recent sampled packets as JSON, with their messages decoded.
+pub(crate) async fn recent_decoded(node: &Node) -> Vec<Value> {
     let Some((packets, _)) = packets(node, 0).await else { return Vec::new() };
     let all = node.members().await.unwrap_or_default();
     let names: BTreeMap<PeerId, &str> = all.iter().map(|m| (m.id(), m.record.name())).collect();
     let name = |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).to_owned());
-    let told = |(packet, peer, at_ms): &(Tapped, String, u64)| {
-        let (said, _) = notes::<<Full as Protocol>::Message>(&packet.body, &name);
+    let describe = |(packet, peer, at_ms): &(Tapped, String, u64)| {
+        let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &name);
         json!({
             "at_ms": at_ms,
             "dir": if packet.direction == Direction::In { "in" } else { "out" },
             "peer": peer,
             "bytes": packet.bytes,
             "sealed": packet.sealed,
-            "messages": said.into_iter().map(|note| note.text).collect::<Vec<_>>(),
+            "messages": messages.into_iter().map(|note| note.text).collect::<Vec<_>>(),
         })
     };
-    packets.iter().map(told).collect()
+    packets.iter().map(describe).collect()
 }

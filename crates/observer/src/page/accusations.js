@@ -21,7 +21,7 @@ export class Accusations {
   #feed;
   #cases = h("ul", { class: "cases" });
   #note = h("p", { class: "soft" });
-  #whom = grid("Who accuses whom");
+  #whom = grid("Member status by observer");
   #phi = grid("Phi");
   #shape = "";
   #asked = 0;
@@ -33,21 +33,21 @@ export class Accusations {
     const key = h(
       "p",
       { class: "soft" },
-      "A row is who says it, a column of whom: ▲ suspect, ✕ dead, ○ left. Framed: it is itself one of the accusers.",
+      "Each row shows one node's view of the nodes in the columns: ▲ suspect, ✕ dead, ○ left. A framed cell means that the row's node raised or confirmed the suspicion.",
     );
     const phi = h(
       "p",
       { class: "soft" },
-      `Phi grows with silence, measured by the gaps so far; at ${CONVICTS} the accrual detector convicts.`,
+      `Phi rises with the time since the last heartbeat, relative to past intervals. At ${CONVICTS}, the accrual failure detector marks the node unreachable.`,
     );
     byId("view-accusations").append(
-      h("div", { class: "head" }, h("h2", {}, "Who accuses whom")),
+      h("div", { class: "head" }, h("h2", {}, "Suspicions")),
       this.#cases,
       this.#note,
       h(
         "div",
         { class: "grids" },
-        h("div", {}, h("h3", {}, "Accuser by accused"), key, this.#whom.scroll),
+        h("div", {}, h("h3", {}, "Member status by observer"), key, this.#whom.scroll),
         h("div", {}, h("h3", {}, "Phi"), phi, this.#phi.scroll),
       ),
     );
@@ -62,7 +62,7 @@ export class Accusations {
     const accusers = few
       ? rows
       : rows.filter((name) => troubled.some((whom) => this.#world.seen(whom).accusers.includes(name))).slice(0, MOST);
-    say(this.#note, few ? "" : `Of ${names.length} nodes only those that accuse or are accused are shown.`);
+    say(this.#note, few ? "" : `Of ${names.length} nodes, only those involved in a suspicion are shown.`);
     this.#note.hidden = few;
     const shape = `${accusers.join()} ${columns.join()}`;
     if (shape !== this.#shape) [this.#whom, this.#phi].forEach((grid) => grid.shape(accusers, columns));
@@ -91,17 +91,17 @@ export class Accusations {
     say(phi, value === null ? "" : value >= 9.95 ? "9+" : value.toFixed(1).replace(/^0/, ""));
     const step = value === null ? "" : `phi-${Math.min(4, Math.floor((value / CONVICTS) * 4))}`;
     set(phi, "class", step);
-    set(phi, "title", value === null ? null : `${observer} of ${target}: phi ${value.toFixed(2)}`);
+    set(phi, "title", value === null ? null : `${observer}: phi of ${target} is ${value.toFixed(2)}`);
   }
 
   /** @param {string[]} troubled */
   #list(troubled) {
     const lines = troubled.map((name) => {
       const { shown, by, of, since, accusers } = this.#world.seen(name);
-      const who = accusers.length > 0 ? `, accused by ${accusers.join(", ")}` : "";
-      return `${name} is ${shown} for ${by[shown]} of ${of}, ${duration(this.#world.clock.shown - since)}${who}`;
+      const who = accusers.length > 0 ? `, suspected by ${accusers.join(", ")}` : "";
+      return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${duration(this.#world.clock.shown - since)}${who}`;
     });
-    if (lines.length === 0) lines.push("Nobody accuses anybody.");
+    if (lines.length === 0) lines.push("No node is suspected.");
     lines.forEach((line, i) => say(this.#cases.children[i] ?? this.#cases.appendChild(h("li", {})), line));
     while (this.#cases.children.length > lines.length) this.#cases.lastElementChild?.remove();
   }

@@ -14,7 +14,7 @@ import { h, say } from "./dom.js";
  * @returns {HTMLElement[]}
  */
 export function actions(node, world, acted) {
-  const code = h("code", { class: "command", tabindex: 0, "aria-label": "The same on the command line" });
+  const code = h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command" });
   const problem = h("p", { class: "problem", role: "alert", hidden: true });
   const act = async (/** @type {string} */ path, /** @type {unknown} */ body) => {
     world.clock.goLive();
@@ -31,7 +31,7 @@ export function actions(node, world, acted) {
     ["Pause", node.runs === "runs" || node.runs === "cut", commands.signal("STOP", node.name), () => act("pause", one)],
     ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => act("resume", one)],
     ["Restart", true, commands.restart(node, through), () => act("restart", one)],
-    ["Cut off", node.runs === "runs", commands.cut([node], "both"), () => act("cut", { nodes: [node.name], way: "both" })],
+    ["Partition", node.runs === "runs", commands.cut([node], "both"), () => act("cut", { nodes: [node.name], way: "both" })],
     ["Heal all", node.runs === "cut", commands.cut([node], "both", true), () => act("heal", {})],
   ];
   const fitting = all.filter(([, fits]) => fits);

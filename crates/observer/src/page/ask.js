@@ -11,8 +11,8 @@ export async function ask(method, path, body) {
     const answer = await fetch(path, { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body) });
     if (answer.ok) return "";
     const problem = await answer.json().catch(() => ({}));
-    return problem.detail ?? problem.title ?? `the server answers ${answer.status}`;
+    return problem.detail ?? problem.title ?? `the server returned status ${answer.status}`;
   } catch {
-    return "the server does not answer";
+    return "the server is not responding";
   }
 }

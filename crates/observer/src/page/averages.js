@@ -64,8 +64,8 @@ function summed({ number, group, nodes }, truth) {
   const all = Object.entries(nodes);
   if (truth !== null) {
     const known = all.filter(([, { average }]) => isTrue(average, truth)).length;
-    return [title, figure(truth), `${known} of ${all.length} know it`];
+    return [title, figure(truth), `${known} of ${all.length} converged`];
   }
   const [name, average] = all.flatMap(([name, { average }]) => (average === null ? [] : [[name, figure(average)]]))[0] ?? ["", "-"];
-  return [title, average, name && `as ${name} knows it`];
+  return [title, average, name && `as seen by ${name}`];
 }

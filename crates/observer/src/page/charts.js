@@ -33,9 +33,9 @@ export class Charts {
       "ul",
       { class: "key" },
       ...[
-        ["s", "susceptible: has not heard it"],
-        ["i", "infective: tells it"],
-        ["r", "removed: has stopped telling it"],
+        ["s", "susceptible: has not received it"],
+        ["i", "infective: is forwarding it"],
+        ["r", "removed: has stopped forwarding it"],
         ["logistic", "logistic growth"],
       ].map(([name, text]) => h("li", { class: name }, text)),
     );
@@ -44,7 +44,7 @@ export class Charts {
         "div",
         { class: "head" },
         h("h2", {}, "Charts"),
-        h("div", { class: "row", role: "group", "aria-label": "Span of time" }, ...this.#buttons),
+        h("div", { class: "row", role: "group", "aria-label": "Time range" }, ...this.#buttons),
       ),
       key,
       ...this.#plots.map((plot) => plot.element),
@@ -107,7 +107,7 @@ export class Charts {
     const whole = (/** @type {number} */ n) => String(Math.round(n));
     this.#plots[0].draw({
       ...shared,
-      title: rumor ? `Nodes by what they know of ${rumor.name} ${rumor.payload}${rate}` : "No event yet",
+      title: rumor ? `Nodes by infection state for ${rumor.name} ${rumor.payload}${rate}` : "No event yet",
       curves: [
         { name: "r", series: r, fill: true },
         { name: "i", series: i, fill: true },

@@ -18,9 +18,9 @@ export class Controls {
   #way = h(
     "select",
     { id: "control-way" },
-    h("option", { value: "both" }, "both ways"),
-    h("option", { value: "in" }, "hears nothing"),
-    h("option", { value: "out" }, "is not heard"),
+    h("option", { value: "both" }, "both directions"),
+    h("option", { value: "in" }, "inbound only"),
+    h("option", { value: "out" }, "outbound only"),
   );
   #picked = h("p", { class: "soft small" });
   #loss = h("input", { id: "control-loss", type: "range", min: 0, max: 60, step: 1, value: 0 });
@@ -34,7 +34,7 @@ export class Controls {
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const node = h("div", { class: "row" }, labelled("At", this.#at));
+    const node = h("div", { class: "row" }, labelled("Node", this.#at));
     const say = h(
       "form",
       { submit: (/** @type {Event} */ e) => this.#say(e) },
@@ -51,7 +51,7 @@ export class Controls {
       "form",
       { submit: (/** @type {Event} */ e) => this.#cut(e) },
       this.#picked,
-      h("div", { class: "row" }, labelled("Cut off", this.#way), button("Cut"), this.#healing),
+      h("div", { class: "row" }, labelled("Partition", this.#way), button("Apply"), this.#healing),
       this.#codes.cut,
     );
     const loss = h("form", {}, h("div", { class: "row" }, labelled("Loss", this.#loss), this.#lossShown), this.#codes.loss);
@@ -75,7 +75,7 @@ export class Controls {
     const picked = this.#targets().map(({ name }) => name);
     say(
       this.#picked,
-      picked.length > 0 ? `Cut off together: ${picked.join(", ")}` : "Shift-click or Shift-Enter picks whom to cut off.",
+      picked.length > 0 ? `Nodes to partition: ${picked.join(", ")}` : "Shift-click or Shift-Enter selects nodes to partition.",
     );
     this.#codify();
   }
@@ -97,7 +97,7 @@ export class Controls {
     const cut = this.#world.names
       .flatMap((name) => this.#world.moment.nodes.get(name) ?? [])
       .filter(({ runs }) => runs === "cut");
-    set(this.#healing, "title", cut.length > 0 ? commands.cut(cut, way, true) : "Nothing is cut");
+    set(this.#healing, "title", cut.length > 0 ? commands.cut(cut, way, true) : "No partition is active");
     say(this.#codes.loss, commands.loss(Number(this.#loss.value)));
     say(this.#lossShown, `${this.#loss.value} %`);
     this.#codes.cut.hidden = targets.length === 0;
@@ -144,7 +144,7 @@ export class Controls {
 }
 
 function code() {
-  return h("code", { class: "command", tabindex: 0, "aria-label": "The same on the command line" });
+  return h("code", { class: "command", tabindex: 0, "aria-label": "Equivalent command" });
 }
 
 /** @param {string} text @param {() => void} [act] Instead of sending the form. */

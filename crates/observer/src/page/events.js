@@ -87,11 +87,11 @@ export class Events {
       {
         type: "button",
         class: "quiet",
-        title: "Watch it again, slowly",
-        "aria-label": `Watch ${event.name} again, slowly`,
+        title: "Replay in slow motion",
+        "aria-label": `Replay ${event.name} in slow motion`,
         click: () => this.#watch(event, reach),
       },
-      "↺ slowly",
+      "↺ Replay",
     );
     return h("li", { class: chosen ? "chosen" : null }, choose, chosen ? slowly : null);
   }
@@ -129,11 +129,11 @@ export const watchesAll = (world) => running(world).every(({ watched }) => watch
  * @param {Reach} reach
  */
 export function spread({ got, of, all, hops, took, sending }) {
-  if (!all) return [`came here in ${count(hops, "hop")}`, sending ? "still told here" : "told here no more"];
+  if (!all) return [`received after ${count(hops, "hop")}`, sending ? "still forwarding" : "no longer forwarding"];
   return [
     `${got} of ${of} nodes`,
     `${count(hops, "hop")} in ${duration(took)}`,
-    sending ? `${sending} still telling it` : "nobody tells it any more",
+    sending ? `${sending} still forwarding` : "forwarding has stopped",
   ];
 }
 

@@ -14,7 +14,7 @@ export class ExchangeView {
   #world;
   #title = h("p", { class: "lead" });
   #cards = h("div", { class: "exchange" });
-  #next = h("button", { type: "button" }, "Take the next");
+  #next = h("button", { type: "button" }, "Capture next");
   #at = h("select", { id: "exchange-at" });
   #problem = h("p", { class: "problem", role: "status", hidden: true });
   /** @type {Exchange | null} */
@@ -26,13 +26,13 @@ export class ExchangeView {
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const last = h("button", { type: "button", class: "quiet", click: () => this.#trace() }, "Show its last");
-    const bar = h("div", { class: "row" }, this.#next, h("label", { class: "field", for: "exchange-at" }, "At", this.#at), last);
+    const last = h("button", { type: "button", class: "quiet", click: () => this.#trace() }, "Show latest");
+    const bar = h("div", { class: "row" }, this.#next, h("label", { class: "field", for: "exchange-at" }, "Node", this.#at), last);
     this.#next.addEventListener("click", () => this.#wait());
     const explained = h(
       "p",
       { class: "soft" },
-      "SYN says what I know of whom, as node:generation:version. ACK answers with what it wants and what it has that is newer. ACK2 brings what was wanted. Only what differs travels: it is lit.",
+      "SYN lists the initiator's digests as node:generation:version. ACK requests what the peer is missing and carries its newer values. ACK2 carries the requested values. Only differences are transferred; they are highlighted.",
     );
     byId("view-exchange").append(
       h("div", { class: "head" }, h("h2", {}, "Exchange"), bar),
@@ -54,9 +54,9 @@ export class ExchangeView {
     }
     if (!this.#begun && watched.length > 0) this.#begin();
     if (this.#waiting && exchange && exchange !== this.#frozen) this.#freeze(exchange);
-    say(this.#next, this.#waiting ? "Waiting for the next" : "Take the next");
+    say(this.#next, this.#waiting ? "Waiting for an exchange" : "Capture next");
     set(this.#next, "aria-busy", this.#waiting ? "true" : null);
-    if (!this.#frozen) say(this.#title, "When all views are equal, nobody has anything to ask: no exchange yet.");
+    if (!this.#frozen) say(this.#title, "No exchange yet. Nodes exchange state only when their views differ.");
   }
 
   /** What there was before we came, until the next is taken. */
@@ -80,7 +80,7 @@ export class ExchangeView {
     const answer = await fetch(`/v1/trace?at=${encodeURIComponent(at)}`).catch(() => null);
     const said = answer?.ok ? await answer.json() : null;
     this.#problem.hidden = said !== null;
-    say(this.#problem, said ? "" : `${at} has begun no exchange yet: its view was always equal to the others'.`);
+    say(this.#problem, said ? "" : `${at} has not initiated an exchange yet: its state has always matched its peers'.`);
     if (said) this.#freeze({ at_ms: NaN, ...said, at });
   }
 
@@ -95,7 +95,7 @@ export class ExchangeView {
       this.#title,
       `${at} with ${peer}${Number.isFinite(exchange.at_ms) ? `, ${clockTime(exchange.at_ms)}` : ""}: ${lit.size} of ${lines.syn.length} differ`,
     );
-    const parts = [[part("", lines.syn)], [part("wants", lines.wants), part("has newer", lines.ack)], [part("", lines.ack2)]];
+    const parts = [[part("", lines.syn)], [part("requests", lines.wants), part("newer values", lines.ack)], [part("", lines.ack2)]];
     this.#cards.replaceChildren(
       ...NAMES.map((name, i) => this.#card(name, i === 1 ? [peer, at] : [at, peer], exchange, i, parts[i])),
     );
@@ -123,7 +123,7 @@ export class ExchangeView {
         h("span", { class: "way" }, `${from} → ${to}`),
         h("span", { class: "bytes" }, bytes(exchange.bytes[i])),
       ),
-      ...(there.length > 0 ? there : [h("p", { class: "soft" }, "nothing")]),
+      ...(there.length > 0 ? there : [h("p", { class: "soft" }, "empty")]),
     );
   }
 }

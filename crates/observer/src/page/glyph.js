@@ -92,7 +92,7 @@ export class Glyph {
     say(this.#average, drawn ? average : "");
     set(this.#average, "class", isTrue ? "average true" : "average");
     set(this.#label, "dy", drawn && own ? (-this.#up).toFixed(1) : null);
-    this.#numbers = [own && `says ${own}`, average && `knows the average ${average}`].filter(Boolean).join(", ");
+    this.#numbers = [own && `value ${own}`, average && `cluster average ${average}`].filter(Boolean).join(", ");
   }
 
   /**
@@ -141,10 +141,10 @@ export class Glyph {
  */
 function described(node, seen, infection) {
   const opinions = STATUSES.filter((status) => seen.by[status] > 0).map(
-    (status) => `${status} for ${seen.by[status]} of ${seen.of}`,
+    (status) => `${status} in ${seen.by[status]} of ${seen.of} views`,
   );
-  const parts = [node.name, opinions.join(", ") || "seen by nobody"];
-  if (node.runs !== "runs") parts.push(node.runs);
-  if (infection) parts.push(infection.via ? `has the event from ${infection.via}, hop ${infection.hop}` : "origin of the event");
+  const parts = [node.name, opinions.join(", ") || "not in any view"];
+  if (node.runs !== "runs") parts.push(node.runs === "cut" ? "partitioned" : node.runs);
+  if (infection) parts.push(infection.via ? `received the event from ${infection.via}, hop ${infection.hop}` : "origin of the event");
   return parts.join("; ");
 }

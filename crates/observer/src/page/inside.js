@@ -19,8 +19,8 @@ const LONGEST_MS = 5_000;
 export function inside(into, said, world) {
   if (!said) {
     const why = world.demo
-      ? "It does not run: there is nobody to ask."
-      : "Only this agent tells what it plans; open the page of that one.";
+      ? "This node is not running, so it cannot be queried."
+      : "Details are only available for the local agent. Open this node's own page to see them.";
     if (into.textContent !== why) into.replaceChildren(h("p", { class: "soft" }, why));
     return;
   }
@@ -32,12 +32,12 @@ export function inside(into, said, world) {
     );
   const parts = /** @type {[string, Element[]][]} */ ([
     [
-      `Its view: ${count(said.view.length, "member")}`,
+      `Membership view: ${count(said.view.length, "member")}`,
       [h("table", {}, h("tbody", {}, ...said.view.toSorted((a, b) => inOrder(a.name, b.name)).map(member)))],
     ],
     ["Timers", [h("ul", { class: "timers" }, ...said.timers.map(timer))]],
     [
-      `Queue${health(said.health)}`,
+      `Stored entries${health(said.health)}`,
       [
         h(
           "dl",
@@ -62,7 +62,7 @@ export function inside(into, said, world) {
 
 /** @param {unknown} health Lifeguard's score: 0 is well. */
 function health(health) {
-  return typeof health === "number" ? `; own health ${health}` : "";
+  return typeof health === "number" ? `; local health ${health}` : "";
 }
 
 /** @param {Member} member */
@@ -94,7 +94,7 @@ function packet({ at_ms, dir, peer, bytes: size, sealed, messages }) {
     "p",
     {},
     h("span", { class: `way ${dir}` }, `${way} ${peer}`),
-    h("span", { class: "soft" }, `${clockTime(at_ms)} · ${bytes(size)}${sealed ? " · sealed" : ""}`),
+    h("span", { class: "soft" }, `${clockTime(at_ms)} · ${bytes(size)}${sealed ? " · encrypted" : ""}`),
   );
   return h("li", {}, head, ...messages.map((message) => h("code", {}, message)));
 }

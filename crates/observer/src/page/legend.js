@@ -22,8 +22,8 @@ const PACKETS = [
 export function legend() {
   const list = (/** @type {string} */ title, /** @type {string} */ of, /** @type {Entry[]} */ entries) =>
     h("ul", { "aria-label": title, class: of }, ...entries.map(([label, kind, path]) => entry(label, kind, path)));
-  const ring = h("p", {}, "A node's shape is what most others think of it, its ring how many of them.");
-  const average = "Numbers: its own below the name, the known average inside.";
+  const ring = h("p", {}, "A node's shape shows its most common status among peers; its ring shows each status's share.");
+  const average = "Numbers: the node's value below its name, its copy of the average inside.";
   return h(
     "details",
     { open: window.innerWidth > 1_100 },

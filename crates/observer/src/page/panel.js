@@ -91,19 +91,19 @@ export class Panel {
       h("span", { class: `says ${status}` }, `${status} ${seen.by[status]}`),
     );
     const facts = /** @type {[string, (string | Element)[]][]} */ ([
-      ["The others say", opinions.length > 0 ? opinions : ["nothing"]],
-      ["in this state for", [duration(this.#world.clock.shown - seen.since)]],
+      ["Seen by peers as", opinions.length > 0 ? opinions : ["unknown"]],
+      ["In this state for", [duration(this.#world.clock.shown - seen.since)]],
       ["Incarnation", [String(seen.incarnation)]],
       ["Address", [node.address]],
     ]);
     for (const { number, group, nodes } of this.#world.moment.kept) {
       const { own = null, average = null } = nodes[node.name] ?? {};
-      const said = [own !== null && figure(own), average !== null && `knows the average ${figure(average)}`];
-      facts.push([[number, group].filter(Boolean).join(" of "), [said.filter(Boolean).join(", ") || "nothing"]]);
+      const said = [own !== null && figure(own), average !== null && `cluster average ${figure(average)}`];
+      facts.push([[number, group].filter(Boolean).join(" of "), [said.filter(Boolean).join(", ") || "no value"]]);
     }
     if (node.zone) facts.push(["Zone", [node.zone]]);
-    if (node.runs !== "runs") facts.push(["In truth", [node.runs]]);
-    if (seen.accusers.length > 0) facts.push(["Accused by", [seen.accusers.join(", ")]]);
+    if (node.runs !== "runs") facts.push(["Actual state", [node.runs === "cut" ? "partitioned" : node.runs]]);
+    if (seen.accusers.length > 0) facts.push(["Suspected by", [seen.accusers.join(", ")]]);
     this.#facts.replaceChildren(...facts.map(([what, is]) => h("div", {}, h("dt", {}, what), h("dd", {}, ...is))));
   }
 

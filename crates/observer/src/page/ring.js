@@ -30,13 +30,13 @@ export class Ring {
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const head = h("tr", {}, ...["member", "standing", "zone", "slots"].map((name) => h("th", { scope: "col" }, name)));
+    const head = h("tr", {}, ...["member", "status", "zone", "slots"].map((name) => h("th", { scope: "col" }, name)));
     const table = h("table", { tabindex: 0 }, h("thead", {}, head), this.#rows);
-    byId("view-ring").append(h("h2", {}, "Who owns the keys"), this.#caption, h("div", { class: "slots" }, this.#drawing, table));
+    byId("view-ring").append(h("h2", {}, "Key ownership"), this.#caption, h("div", { class: "slots" }, this.#drawing, table));
   }
 
   update() {
-    if (!this.#world.ring) say(this.#caption, "No node here takes part in the ring: start them with --ring.");
+    if (!this.#world.ring) say(this.#caption, "No watched node is a ring member. Start the nodes with --ring.");
   }
 
   frame() {
@@ -63,7 +63,7 @@ export class Ring {
     const going = (planned ? moves : moved).filter(({ from }) => from !== null);
     const count = total(going).toLocaleString("en");
     const change = going.length === 0 ? "" : planned ? ` ${count} are about to move.` : ` The last change moved ${count}.`;
-    say(this.#caption, `${shares.slots.toLocaleString("en")} slots by owner, as node ${at} has them now.${change}`);
+    say(this.#caption, `${shares.slots.toLocaleString("en")} slots by owner, as currently seen by node ${at}.${change}`);
     const gone = new Set(going.flatMap(({ from }) => from ?? []));
     for (const { name } of shares.members) gone.delete(name);
     const members = [...shares.members, ...[...gone].map((name) => ({ name, standing: "gone", held: false, zone: null, slots: 0 }))];

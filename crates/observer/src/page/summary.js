@@ -24,8 +24,8 @@ export function bannered(world) {
   if (world.connection !== "lost") lostAt = 0;
   else if (lostAt === 0) lostAt = Date.now();
   const gone = world.known
-    ? `The server does not answer. This is its picture of ${clockTime(lostAt)}; asking again every second.`
-    : "The server does not answer; asking again every second.";
+    ? `The server is not responding. Showing its state as of ${clockTime(lostAt)}; retrying every second.`
+    : "The server is not responding; retrying every second.";
   banner.hidden = lostAt === 0;
   say(banner, lostAt > 0 ? gone : "");
   byId("past").hidden = world.clock.live;
@@ -38,5 +38,5 @@ export function bannered(world) {
  */
 function shownPast({ clock, history }) {
   const [at, from] = [clockTime(clock.shown), clockTime(history.start)];
-  return clock.shown < history.start ? `events as they were at ${at}, members as at ${from}` : `as it was at ${at}`;
+  return clock.shown < history.start ? `events as of ${at}, members as of ${from}` : `state as of ${at}`;
 }

@@ -12,8 +12,8 @@ export function startTheme(changed) {
   const dark = () => (chosen() ? chosen() === "dark" : system.matches);
   const show = () => {
     say(button, dark() ? "☀" : "☾");
-    set(button, "aria-label", dark() ? "Light colours" : "Dark colours");
-    set(button, "title", dark() ? "Light colours" : "Dark colours");
+    set(button, "aria-label", dark() ? "Light theme" : "Dark theme");
+    set(button, "title", dark() ? "Light theme" : "Dark theme");
     refreshInk();
     changed();
   };

@@ -30,7 +30,7 @@ export class Timeline {
     max: 0,
     step: STEP_MS,
     value: 0,
-    "aria-label": "Time shown, back from now",
+    "aria-label": "Displayed time, relative to now",
   });
   #track = h("div", { class: "track" }, this.#canvas, this.#range);
   #drawn = 0;
@@ -71,7 +71,7 @@ export class Timeline {
     const playing = !clock.live && clock.speed > 0;
     set(this.#live, "aria-pressed", String(clock.live));
     say(this.#play, playing ? "❚❚" : "▶");
-    set(this.#play, "aria-label", playing ? "Stop here" : clock.live ? "Play the last ten seconds" : "Play from here");
+    set(this.#play, "aria-label", playing ? "Pause playback" : clock.live ? "Play the last ten seconds" : "Play from here");
     const nearest = SPEEDS.findLast(([, speed]) => speed >= clock.speed);
     if (playing && nearest) this.#speed.value = String(nearest[1]);
     const back = clock.now - clock.shown;

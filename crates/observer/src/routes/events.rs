@@ -1,4 +1,4 @@
-//! A watched node sends an event.
+//! `POST /v1/events`: broadcasts a user event from a watched node.
 
 use crate::at::At;
 use axum::Json;
@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
 
-/// How long one waits unless one says so, and at most: the answer must begin before the interface gives up.
-const WAIT_MS: u64 = 10_000;
+/// The default and maximum time to wait for acknowledgements. The response must start before the server's request timeout.
+const DEFAULT_WAIT_MS: u64 = 10_000;
 const MAX_WAIT_MS: u64 = 55_000;
 
 #[derive(Deserialize)]
@@ -20,43 +20,43 @@ struct NewEvent {
     name: String,
     payload: Option<String>,
     payload_base64: Option<String>,
-    /// Terms `key=glob`; to all without any.
+    /// Tag filters of the form `key=glob`. An empty list addresses all members.
     #[serde(default)]
     to: Vec<String>,
-    /// A glob for names.
+    /// A glob that member names must match.
     node: Option<String>,
-    /// `all`, a number or a percentage.
+    /// The number of acknowledgements to wait for: `all`, a count or a percentage.
     wait: Option<String>,
     timeout_ms: Option<u64>,
 }
 
-pub(crate) async fn say(At(node): At, body: Body) -> Answer {
-    let say: NewEvent = body_json(&body)?;
-    let payload = match (say.payload, say.payload_base64) {
-        (Some(_), Some(_)) => return Err(Problem::bad("give `payload` or `payload_base64`, not both")),
+pub(crate) async fn broadcast(At(node): At, body: Body) -> Answer {
+    let request: NewEvent = body_json(&body)?;
+    let payload = match (request.payload, request.payload_base64) {
+        (Some(_), Some(_)) => return Err(Problem::bad("`payload` and `payload_base64` are mutually exclusive")),
         (text, None) => text.unwrap_or_default().into_bytes(),
         (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(|e| Problem::bad(format!("payload_base64: {e}")))?,
     };
-    let mut group = Filter::parse(say.to.iter().map(String::as_str)).map_err(|e| Problem::bad(e.to_string()))?;
-    if let Some(glob) = &say.node {
+    let mut group = Filter::parse(request.to.iter().map(String::as_str)).map_err(|e| Problem::bad(e.to_string()))?;
+    if let Some(glob) = &request.node {
         group = group.node(glob).map_err(|e| Problem::bad(e.to_string()))?;
     }
-    let Some(share) = say.wait else {
-        if say.timeout_ms.is_some() {
-            return Err(Problem::bad("`timeout_ms` is for `wait`"));
+    let Some(share) = request.wait else {
+        if request.timeout_ms.is_some() {
+            return Err(Problem::bad("`timeout_ms` requires `wait`"));
         }
-        let id = node.event_to(group, &say.name, payload).await?;
-        return Ok(Json(json!({ "name": say.name, "id": id.to_string() })));
+        let id = node.event_to(group, &request.name, payload).await?;
+        return Ok(Json(json!({ "name": request.name, "id": id.to_string() })));
     };
     let share: Share = share.parse().map_err(|e| Problem::bad(format!("wait: {e}")))?;
-    let timeout = say.timeout_ms.unwrap_or(WAIT_MS);
+    let timeout = request.timeout_ms.unwrap_or(DEFAULT_WAIT_MS);
     if timeout > MAX_WAIT_MS {
-        return Err(Problem::bad(format!("wait at most {MAX_WAIT_MS} ms")));
+        return Err(Problem::bad(format!("`timeout_ms` is {timeout}, but must be at most {MAX_WAIT_MS} ms")));
     }
-    let waited = node.event_wait(group, &say.name, payload, share, Duration::from_millis(timeout)).await?;
+    let waited = node.event_wait(group, &request.name, payload, share, Duration::from_millis(timeout)).await?;
     let Waited { id, addressed, covered, missing, took, met } = waited;
     Ok(Json(json!({
-        "name": say.name,
+        "name": request.name,
         "id": id.to_string(),
         "addressed": addressed,
         "covered": covered,

@@ -1,4 +1,4 @@
-//! The ring as a watched node has it: who takes part, and which slots move.
+//! Routes that show a watched node's view of the ring: its members and the planned slot moves.
 
 use crate::at::At;
 use crate::zone;
@@ -10,8 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The most owners of a slot that are planned for.
-const MAX_COPIES: usize = 16;
+/// The maximum number of owners per slot in a plan.
+const MAX_OWNERS: usize = 16;
 
 #[derive(Deserialize)]
 pub(crate) struct Compare {
@@ -19,31 +19,31 @@ pub(crate) struct Compare {
     compare: bool,
 }
 
-/// Who takes part and, if that is asked for, which ring each has.
+/// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
 pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>) -> Answer {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
-    let shares = node.ring().shares()?;
-    let owned = shares.ring().map(|ring| ring.shares()).unwrap_or_default();
+    let snapshot = node.ring().shares()?;
+    let owned = snapshot.ring().map(|ring| ring.shares()).unwrap_or_default();
     let hex = |hash: u64| (hash != 0).then(|| format!("{hash:016x}"));
-    let member = |sharer: &Sharer| {
-        let report = reports.get(&sharer.record.id());
-        let own = (sharer.record.name() == node.name()).then(|| shares.version());
+    let member = |ring_member: &Sharer| {
+        let report = reports.get(&ring_member.record.id());
+        let own = (ring_member.record.name() == node.name()).then(|| snapshot.version());
         let differs = report.and_then(|report| report.differs);
         let differs =
             differs.map(|(why, since)| json!({ "why": why.to_string(), "since_ms": node.now().since(since).as_millis() as u64 }));
         json!({
-            "name": sharer.record.name(),
-            "standing": sharer.standing.name(),
-            "held": sharer.held,
-            "zone": zone(&sharer.record),
-            "slots": owned.get(&sharer.record.id()).map_or(0, |share| share.0),
+            "name": ring_member.record.name(),
+            "standing": ring_member.standing.name(),
+            "held": ring_member.held,
+            "zone": zone(&ring_member.record),
+            "slots": owned.get(&ring_member.record.id()).map_or(0, |share| share.0),
             "version": own.or(report.map(|report| report.version.hash)).and_then(hex),
             "differs": differs,
         })
     };
-    let mut members: Vec<Value> = shares.sharers().iter().map(member).collect();
+    let mut members: Vec<Value> = snapshot.sharers().iter().map(member).collect();
     members.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-    Ok(Json(json!({ "slots": SLOTS, "version": hex(shares.version()), "members": members })))
+    Ok(Json(json!({ "slots": SLOTS, "version": hex(snapshot.version()), "members": members })))
 }
 
 #[derive(Deserialize)]
@@ -53,35 +53,36 @@ pub(crate) struct Plan {
     list: bool,
 }
 
-/// Which slots are to go from whom to whom, and which went last.
+/// Returns the planned slot moves, and those of the last ring change.
 pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> Answer {
-    let copies = n.unwrap_or(1);
-    if !(1..=MAX_COPIES).contains(&copies) {
-        return Err(Problem::bad(format!("n is how many owners a slot has, 1 to {MAX_COPIES}")));
+    let owners = n.unwrap_or(1);
+    if !(1..=MAX_OWNERS).contains(&owners) {
+        return Err(Problem::bad(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
     }
-    let (shares, members) = (node.ring().shares()?, node.members().await?);
-    // With many owners of each slot it takes longer than a probe may wait.
+    let (snapshot, members) = (node.ring().shares()?, node.members().await?);
+    // With many owners per slot, the computation would block the runtime for longer than a probe timeout.
     let plan = tokio::task::spawn_blocking(move || {
-        let records = members.iter().map(|member| &member.record).chain(shares.sharers().iter().map(|sharer| &sharer.record));
+        let records =
+            members.iter().map(|member| &member.record).chain(snapshot.sharers().iter().map(|ring_member| &ring_member.record));
         let names = records.map(|record| (record.id(), record.name())).collect();
-        json!({ "moves": grouped(shares.moves(copies), &names, list), "moved": grouped(shares.moved(copies), &names, list) })
+        json!({ "moves": grouped(snapshot.moves(owners), &names, list), "moved": grouped(snapshot.moved(owners), &names, list) })
     });
     Ok(Json(plan.await.map_err(|_| Stopped)?))
 }
 
-/// By who gives and who takes; with `list`, the slots' numbers, too.
+/// Groups moves by source and destination. With `list`, each group includes its slot numbers.
 fn grouped(moves: Vec<Move>, names: &BTreeMap<PeerId, &str>, list: bool) -> Vec<Value> {
     let name = |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).into());
     let mut groups: BTreeMap<_, Vec<u16>> = BTreeMap::new();
     for Move { slot, from, to } in moves {
         groups.entry((from.map(name), name(to))).or_default().push(slot);
     }
-    let told = groups.into_iter().map(|((from, to), slots)| {
-        let mut told = json!({ "from": from, "to": to, "slots": slots.len() });
+    let rows = groups.into_iter().map(|((from, to), slots)| {
+        let mut row = json!({ "from": from, "to": to, "slots": slots.len() });
         if list {
-            told["list"] = slots.into();
+            row["list"] = slots.into();
         }
-        told
+        row
     });
-    told.collect()
+    rows.collect()
 }

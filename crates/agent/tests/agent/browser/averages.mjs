@@ -23,7 +23,7 @@ async function agreed(page, count) {
     const [all, said] = [await drawn(page), await middle(page)];
     const truth = all.reduce((sum, { own }) => sum + Number(own), 0) / all.length;
     const shown = String(Number(truth.toPrecision(3)));
-    const lines = ["average load", shown, `${count} of ${count} know it`];
+    const lines = ["average load", shown, `${count} of ${count} converged`];
     return all.length === count && all.every(({ average }) => average === shown) && said.split(/\n+/).join() === lines.join();
   };
   await until(right, async () => `${await middle(page)}: ${JSON.stringify(await drawn(page))}`);
@@ -35,7 +35,7 @@ test("24 loads become one average, and another one when a node is gone", async (
     const page = await browser.visit(running.page);
     await nodes(page, 24, "alive");
     await agreed(page, 24);
-    assert.match(await page.locator("[data-node]").first().getAttribute("aria-label"), /; says \d+, knows the average [\d.]+$/);
+    assert.match(await page.locator("[data-node]").first().getAttribute("aria-label"), /; value \d+, cluster average [\d.]+$/);
     await shot(page, "average-light");
     for (const [name, options] of [
       ["average-dark", { colorScheme: "dark" }],
@@ -49,7 +49,7 @@ test("24 loads become one average, and another one when a node is gone", async (
     }
     await page.click('[data-node="n7"] .hit');
     const facts = () => page.locator("#panel > .facts").textContent();
-    await until(async () => /load\d+, knows the average [\d.]+/.test(await facts()), facts);
+    await until(async () => /load\d+, cluster average [\d.]+/.test(await facts()), facts);
     await page.click("#panel >> text=Kill");
     await agreed(page, 23);
     quiet(page);

@@ -25,7 +25,7 @@ const names = () => page.locator("[data-node]").evaluateAll((all) => all.map((on
 
 test("24 nodes are drawn, and all others think that each is alive", async () => {
   await nodes(page, 24, "alive");
-  await until(async () => /alive for 23 of 23/.test(await label((await names())[0])), "23 of 23 for the first");
+  await until(async () => /alive in 23 of 23 views/.test(await label((await names())[0])), "23 of 23 for the first");
   assert.match(await page.locator("#summary").textContent(), /24 nodes · 24 alive/);
 });
 
@@ -38,7 +38,7 @@ test("an event that is sent from the page leaves its tree", async () => {
     () => page.locator("#caption").textContent(),
   );
   const labels = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.getAttribute("aria-label")));
-  const told = async () => (await labels()).filter((one) => /has the event from .+, hop \d+/.test(one)).length;
+  const told = async () => (await labels()).filter((one) => /received the event from .+, hop \d+/.test(one)).length;
   await until(
     async () => (await told()) === 23,
     async () => `23 have it from somebody, not ${await told()}`,
@@ -59,7 +59,7 @@ test("a node that is killed by click is suspected, then dead to all", async () =
   await becomes("suspect");
   await becomes("dead");
   await until(
-    async () => /dead for 23 of 23/.test(await label(victim)),
+    async () => /dead in 23 of 23 views/.test(await label(victim)),
     () => label(victim),
   );
   await page.keyboard.press("Escape");
@@ -121,7 +121,7 @@ test("the keyboard is enough", async () => {
 
 test("who is paused sees nothing, and sees again what it saw when it goes on", async () => {
   const [first, second] = await names();
-  const seen = (by) => until(async () => (await label(first)).includes(`alive for ${by} of ${by}`), () => label(first));
+  const seen = (by) => until(async () => (await label(first)).includes(`alive in ${by} of ${by} views`), () => label(first));
   await seen(22);
   await page.click(`[data-node="${second}"] .hit`);
   await page.click("#panel >> text=Pause");
@@ -145,7 +145,7 @@ test("scrubbing shows the cluster as it was", async () => {
     async () => (await page.locator(`[data-node="${victim}"]`).getAttribute("data-status")) === "alive",
     () => label(victim),
   );
-  assert.match(await page.locator("#past").textContent(), /as it was at/);
+  assert.match(await page.locator("#past").textContent(), /state as of/);
   await page.click("text=● Live");
   await until(
     async () => (await page.locator(`[data-node="${victim}"]`).getAttribute("data-status")) === "dead",
@@ -156,14 +156,14 @@ test("scrubbing shows the cluster as it was", async () => {
 test("an event from before the page was opened is watched among members as they are known", async () => {
   const late = await browser.visit(running.page);
   await late.click("[data-event] >> nth=0");
-  await late.click("text=↺ slowly");
+  await late.click("text=↺ Replay");
   const past = () => late.locator("#past").textContent();
-  await until(async () => /^events as they were at .+, members as at /.test(await past()), past);
+  await until(async () => /^events as of .+, members as of /.test(await past()), past);
   await late.close();
 });
 
 test("who accuses whom is a table, and the charts share one axis", async () => {
-  await page.click("nav >> text=Accusations");
+  await page.click("nav >> text=Suspicions");
   const column = (sign) => page.locator("#view-accusations .grids > :first-child td", { hasText: sign });
   await until(
     async () => (await column("✕").count()) === 23,

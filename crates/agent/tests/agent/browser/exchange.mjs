@@ -25,7 +25,7 @@ const VALUES = Array.from({ length: 40 }, (_, i) => [`key-${i}`, "x".repeat(400)
 async function last(page, at) {
   await page.selectOption("#exchange-at", at);
   const answered = page.waitForResponse((answer) => answer.url().includes("/v1/trace"));
-  await page.click("text=Show its last");
+  await page.click("text=Show latest");
   const { syn, ack, ack2 } = await (await answered).json();
   await until(
     async () => isDeepStrictEqual(await cards(page), { syn, ack, ack2 }),
@@ -108,7 +108,7 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
     );
     assert.ok((await page.locator(".message .lit").count()) > 0, "what differs is lit");
     await shot(page, "exchange");
-    await page.click("text=Take the next");
+    await page.click("text=Capture next");
     const title = page.locator("#view-exchange .lead");
     await until(
       async () => /\d\d:\d\d:\d\d/.test(await title.textContent()),

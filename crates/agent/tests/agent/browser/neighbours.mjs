@@ -20,7 +20,7 @@ test("each is alive to its neighbours, and an event goes along their links", asy
   await nodes(page, 24, "alive");
   const labels = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.getAttribute("aria-label")));
   // Five at the most; one more for a moment, when a neighbour was replaced.
-  const few = (label) => /alive for ([1-6]) of \1/.test(label);
+  const few = (label) => /alive in ([1-6]) of \1/.test(label);
   await until(async () => (await labels()).every(few), async () => (await labels()).find((label) => !few(label)));
   await page.click("#controls >> text=Send");
   const caption = () => page.locator("#caption").textContent();

@@ -14,7 +14,7 @@ test("of the others an agent says nothing", () => {
   const agent = world("n1");
   assert.deepEqual([addressed(agent), watchesAll(agent)], [1, false]);
   const said = spread({ got: 1, of: 1, all: false, hops: 2, took: 0, sending: 1 });
-  assert.deepEqual(said, ["came here in 2 hops", "still told here"]);
+  assert.deepEqual(said, ["received after 2 hops", "still forwarding"]);
 });
 
 test("the demo watches all", () => {

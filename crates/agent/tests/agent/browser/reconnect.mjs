@@ -23,7 +23,7 @@ test("the page outlives its agent and finds the next one", async () => {
   await first.stop();
   const banner = page.locator("#banner");
   await until(() => banner.isVisible(), "a banner");
-  assert.match(await banner.textContent(), /does not answer.+its picture of \d\d:\d\d:\d\d/);
+  assert.match(await banner.textContent(), /is not responding.+its state as of \d\d:\d\d:\d\d/);
   await nodes(page, 1);
   const second = await agent(here, "a", port);
   try {

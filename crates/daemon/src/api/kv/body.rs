@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 const MAX_BODY: usize = 8 << 20;
 /// The longest string in a batch: the largest value as base64.
 const MAX_STRING: usize = MAX_VALUE.div_ceil(3) * 4;
-/// How many bodies above the limit of other routes are received at once: 64 MiB. Further ones wait.
+/// The maximum number of bodies above the default size limit that are received concurrently, 64 MiB in total. Others wait.
 const MAX_LARGE_BODIES: usize = 8;
 
 static LARGE_BODIES: Semaphore = Semaphore::const_new(MAX_LARGE_BODIES);
@@ -27,7 +27,7 @@ pub(in crate::api) fn large<S: Clone + Send + Sync + 'static>(route: MethodRoute
     route.layer::<_, Infallible>(from_fn(receive)).layer(DefaultBodyLimit::max(MAX_BODY))
 }
 
-/// Receives the body and hands it over, so that the handler can free it before it waits for other nodes.
+/// Buffers the body and passes ownership on, so that the handler can free it before it waits for other nodes.
 async fn receive(request: Request, next: Next) -> Response {
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     let small = length.is_some_and(|length| length <= bruit_http::MAX_BODY);
@@ -98,7 +98,7 @@ impl<'de> Visitor<'de> for Limits<'_> {
         if text.len() <= MAX_STRING {
             return Ok(());
         }
-        let detail = format!("the write has a string of {} bytes, but a value has at most {MAX_VALUE}: split it", text.len());
+        let detail = format!("the write has a string of {} bytes, but values are limited to {MAX_VALUE}: split it", text.len());
         self.exceed(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", detail))
     }
 

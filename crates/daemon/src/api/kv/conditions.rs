@@ -26,7 +26,7 @@ pub(super) fn etag(version: Stamp) -> (HeaderName, String) {
 }
 
 impl Conditions {
-    /// For GET and HEAD. A malformed `If-None-Match` matches nothing, which only costs the client a full response.
+    /// Parses the preconditions of a GET or HEAD. A malformed `If-None-Match` matches nothing, which only costs a full response.
     pub(super) fn of_read(headers: &HeaderMap) -> Result<Conditions, Problem> {
         Ok(Conditions {
             if_match: versions(headers, &header::IF_MATCH, Comparison::Strong)?,
@@ -34,7 +34,7 @@ impl Conditions {
         })
     }
 
-    /// For PUT and DELETE. `If-Match: none` means the same as `--if none`.
+    /// Parses the preconditions of a PUT or DELETE. `If-Match: none` means the same as `--if none`.
     pub(super) fn of_write(headers: &HeaderMap) -> Result<Conditions, Problem> {
         let if_none_match = versions(headers, &header::IF_NONE_MATCH, Comparison::Weak)?;
         if matches!(elements(headers, &header::IF_MATCH)[..], [only] if only.eq_ignore_ascii_case(b"none")) {
@@ -53,7 +53,7 @@ impl Conditions {
         }
     }
 
-    /// Whether a read of a key with this version is answered with 304. `If-Match` is evaluated first, and fails with 412.
+    /// Returns whether a read of this version gets a 304 response. `If-Match` is evaluated first, and fails with 412.
     pub(super) fn is_not_modified(&self, key: &str, version: Stamp) -> Result<bool, Problem> {
         if self.if_match.as_ref().is_some_and(|versions| !versions.contains(version)) {
             return Err(CallError::from(Refused::Changed(key.into(), Some(version))).into());
@@ -61,7 +61,7 @@ impl Conditions {
         Ok(self.if_none_match.as_ref().is_some_and(|versions| versions.contains(version)))
     }
 
-    /// Attaches them to the last change of `write`, which evaluates them atomically with it.
+    /// Attaches the preconditions to the last change of `write`, so that they are evaluated atomically with that change.
     pub(super) fn attach(self, mut write: Write) -> Write {
         if let Some(versions) = self.if_match {
             write = write.if_match(versions);
@@ -73,7 +73,7 @@ impl Conditions {
     }
 }
 
-/// The non-empty list elements of all headers with this name. A comma inside quotes belongs to its entity tag.
+/// Returns the non-empty list elements of all headers with this name. A comma inside quotes belongs to its entity tag.
 fn elements<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Vec<&'a [u8]> {
     let lines = headers.get_all(name).into_iter().flat_map(|line| {
         let mut quoted = false;
@@ -85,7 +85,7 @@ fn elements<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Vec<&'a [u8]> {
     lines.map(<[u8]>::trim_ascii).filter(|element| !element.is_empty()).collect()
 }
 
-/// The versions that the headers with this name match, or `None` if there is no such header.
+/// Returns the versions that the headers with this name match, or `None` if there is no such header.
 fn versions(headers: &HeaderMap, name: &HeaderName, comparison: Comparison) -> Result<Option<Versions>, Problem> {
     if !headers.contains_key(name) {
         return Ok(None);

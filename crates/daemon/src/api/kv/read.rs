@@ -2,7 +2,7 @@
 
 use super::conditions::{Conditions, etag};
 use crate::agent::Agent;
-use crate::kv::said;
+use crate::kv::value_json;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -15,9 +15,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// An entry as JSON, with the first `cut` bytes of its value.
+/// Converts an entry to JSON, truncating its value to `cut` bytes.
 pub(super) fn entry_json(entry: &Entry, cut: usize, names: &Names) -> Value {
-    let mut fields = said(&entry.value, cut);
+    let mut fields = value_json(&entry.value, cut);
     let metadata = json!({
         "key": entry.key,
         "size": entry.value.len(),
@@ -41,11 +41,11 @@ pub(in crate::api) struct ListQuery {
     cut: Option<usize>,
 }
 
-/// One page of keys in byte order, and the key after which the next page begins.
+/// Returns one page of keys in byte order, and the key after which the next page begins.
 pub(in crate::api) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> Answer {
     let ListQuery { prefix, after, limit, cut } = query;
     let entries = agent.node.kv().list(&prefix, after.as_deref(), page_size(limit.unwrap_or(PAGE))?).await?;
-    let names = Names::of_all_times(&agent.node).await?;
+    let names = Names::with_history(&agent.node).await?;
     let keys: Vec<Value> = entries.iter().map(|entry| entry_json(entry, cut.unwrap_or(MAX_VALUE), &names)).collect();
     let next = entries.last().map(|last| &last.key);
     Ok(Json(json!({ "keys": keys, "next": next })))
@@ -62,7 +62,7 @@ pub(in crate::api) struct GetQuery {
     trace: Option<String>,
 }
 
-/// The raw value, or with `?trace` the entry as JSON.
+/// Returns the raw value of a key, or with `?trace` the entry and its metadata as JSON.
 pub(in crate::api) async fn get(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
@@ -75,7 +75,7 @@ pub(in crate::api) async fn get(
         return Ok((StatusCode::NOT_MODIFIED, [etag(entry.version)]).into_response());
     }
     if trace.is_some() {
-        return Ok(Json(entry_json(&entry, MAX_VALUE, &Names::of_all_times(&agent.node).await?)).into_response());
+        return Ok(Json(entry_json(&entry, MAX_VALUE, &Names::with_history(&agent.node).await?)).into_response());
     }
     // A browser must not render a stored value as a page of this agent.
     let opaque = [(header::CONTENT_TYPE, "application/octet-stream"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];

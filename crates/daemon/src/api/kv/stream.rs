@@ -39,7 +39,7 @@ pub(in crate::api) async fn watch(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     // A browser reconnects with its original URL, so the header is the more recent of the two.
     let last = headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-    let from = last.or(from).map(|place| place.parse::<Place>().map_err(|why| Problem::bad(format!("{place:?}: {why}"))));
+    let from = last.or(from).map(|cursor| cursor.parse::<Place>().map_err(|why| Problem::bad(format!("{cursor:?}: {why}"))));
     let from = from.transpose()?;
     let permit = bruit_observer::permit(&agent.observer)?;
     // Fails like any read if the node is not synced.
@@ -55,23 +55,23 @@ pub(in crate::api) async fn watch(
 
 impl Reader {
     async fn next(&mut self) -> Option<Event> {
-        let seen = self.watch.next().await?;
-        let place = self.watch.place().to_string();
-        let (kind, mut data) = self.describe(seen).await?;
-        bruit_observer::merge(&mut data, json!({ "kind": kind, "place": place }));
-        Some(Event::default().id(place).event(kind).data(data.to_string()))
+        let change = self.watch.next().await?;
+        let cursor = self.watch.place().to_string();
+        let (kind, mut data) = self.describe(change).await?;
+        bruit_observer::merge(&mut data, json!({ "kind": kind, "place": cursor }));
+        Some(Event::default().id(cursor).event(kind).data(data.to_string()))
     }
 
-    async fn describe(&mut self, seen: Seen) -> Option<(&'static str, Value)> {
-        let peers = match &seen {
+    async fn describe(&mut self, change: Seen) -> Option<(&'static str, Value)> {
+        let peers = match &change {
             Seen::Put(entry) => [Some(entry.version.by), entry.via],
             Seen::Gone { version, .. } => [Some(version.by), None],
             Seen::Gap | Seen::Caught => [None; 2],
         };
         for peer in peers.into_iter().flatten() {
-            self.names.learn(&self.agent.node, peer).await.ok()?;
+            self.names.resolve(&self.agent.node, peer).await.ok()?;
         }
-        Some(match seen {
+        Some(match change {
             Seen::Put(entry) => ("put", entry_json(&entry, self.cut, &self.names)),
             Seen::Gone { key, version } => {
                 ("gone", json!({ "key": key, "version": version.to_string(), "by": self.names.name(version.by) }))

@@ -5,7 +5,7 @@ use super::conditions::{Conditions, etag};
 use super::read::page_size;
 use crate::agent::Agent;
 use crate::kv::{self, Change};
-use crate::settings::span;
+use crate::settings::parse_duration;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -25,7 +25,7 @@ const MAX_WAIT: Duration = Duration::from_secs(50);
 const DELETE_DEADLINE: Duration = Duration::from_secs(58);
 
 fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
-    text.map(|text| span(&mut [text]).map_err(|why| Problem::bad(format!("{name}: {why}")))).transpose()
+    text.map(|text| parse_duration(&mut [text]).map_err(|why| Problem::bad(format!("{name}: {why}")))).transpose()
 }
 
 /// Checks the parameters `ack` and `wait`.
@@ -47,7 +47,7 @@ async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written
     agent.node.kv().write(write).await
 }
 
-/// The response to a write: `fields`, the new version, and where it is stored.
+/// Builds the response to a write from `fields`, the new version, and the number of replicas that stored it.
 fn respond(Written { version, safe }: Written, mut fields: Value) -> Response {
     bruit_observer::merge(&mut fields, json!({ "version": version.to_string(), "disks": safe.disks, "memories": safe.memories }));
     ([etag(version)], Json(fields)).into_response()
@@ -113,7 +113,7 @@ struct Batch {
     wait: Option<String>,
 }
 
-/// A parameter that may be given in the query, in the body, or identically in both.
+/// Resolves a parameter that may be given in the query, in the body, or identically in both.
 fn either<T: PartialEq + std::fmt::Debug>(name: &str, query: Option<T>, body: Option<T>) -> Result<Option<T>, Problem> {
     match (query, body) {
         (Some(query), Some(body)) if query != body => {
@@ -135,7 +135,7 @@ pub(in crate::api) async fn write(
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
     let (write, count) = (kv::write(&changes).map_err(Problem::bad)?, changes.len());
-    // Waiting for other nodes can take long.
+    // Free the batch before the potentially long wait for other nodes.
     drop(changes);
     Ok(respond(submit(&agent, write, ack).await?, json!({ "changes": count })))
 }

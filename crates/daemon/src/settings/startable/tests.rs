@@ -20,7 +20,7 @@ fn an_empty_variable_is_unset() {
     for (setting, variable) in variables().filter(|(_, variable)| variable != KEY_FILE) {
         let loaded = load(&[(&variable, "")]).unwrap_or_else(|faults| panic!("{faults}"));
         let origin = |loaded: &Loaded| loaded.value(setting).map(|value| value.origin.clone());
-        assert!(loaded.agrees(&unset, setting) && origin(&loaded) == origin(&unset), "{variable}");
+        assert!(loaded.same_value(&unset, setting) && origin(&loaded) == origin(&unset), "{variable}");
     }
 }
 
@@ -50,7 +50,7 @@ fn listeners_and_groups_must_not_collide() {
 
 /// Tries each setting with the words of its description and with extreme values, on top of several configurations.
 #[tokio::test]
-async fn an_agent_starts_with_whatever_is_valid() {
+async fn agent_starts_with_every_valid_configuration() {
     let scratch = std::env::temp_dir().join(format!("bruit-startable-{}", std::process::id()));
     std::fs::create_dir_all(&scratch).unwrap();
     std::fs::write(scratch.join("key"), bruit::KeyRing::generate([1; 32]).print().as_bytes()).unwrap();
