@@ -4,7 +4,7 @@ use crate::cli::Format;
 use crate::output;
 use anyhow::Result;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::settings::listing::{self, listed, written};
+use bruit_daemon::settings::listing::{self, to_json, to_toml};
 use bruit_daemon::settings::{self, AgentOptions, Faults, Loaded};
 use serde_json::json;
 use std::process::ExitCode;
@@ -51,8 +51,8 @@ pub(crate) fn show(options: &AgentOptions, origin: bool, format: Format) -> Resu
     };
     print_warnings(&loaded);
     match format {
-        Format::Json => output::json(&listed(&loaded, origin)),
-        Format::Text => print!("{}", written(&listed(&loaded, true), origin)),
+        Format::Json => output::json(&to_json(&loaded, origin)),
+        Format::Text => print!("{}", to_toml(&to_json(&loaded, true), origin)),
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -52,7 +52,7 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
 /// Plays the first scene, which starts all nodes without joining them.
 async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
-    let observer = Observer::of_many(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
+    let observer = Observer::for_demo(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
     let (now, shown) = watch::channel(CurrentScene::default());
     // All nodes run on one machine.
     let spread = options.spread.spread(Profile::Local, None);
@@ -61,7 +61,7 @@ async fn start(options: &DemoOptions) -> Result<(Stage, SceneResult, watch::Rece
     stage.cluster.start(options.nodes, options.port).await?;
     let seen = format!("{} nodes, the first on {}", options.nodes, stage.cluster.slots[0].at);
     let played = stage.end(Outcome::new(true, seen));
-    stage.cluster.observer.scene(json!(played));
+    stage.cluster.observer.record_scene(json!(played));
     Ok((stage, played, shown))
 }
 
@@ -69,7 +69,7 @@ async fn play(stage: &mut Stage, scene: &Scene) -> Result<SceneResult> {
     stage.begin(scene.step, scene.claim, scene.bound());
     let outcome = (scene.play)(stage).await?;
     let played = stage.end(outcome);
-    stage.cluster.observer.scene(json!(played));
+    stage.cluster.observer.record_scene(json!(played));
     Ok(played)
 }
 

@@ -37,7 +37,7 @@ pub(super) fn router(forward: Forward, upstream: String) -> Router {
         // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
         let headers = request.headers();
         if request.version() == Version::HTTP_11 && !headers.contains_key(HOST) && !headers.contains_key("ring-passed") {
-            return Err(Problem::bad("an HTTP/1.1 request must have a Host field"));
+            return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
         }
         append_caller(request.headers_mut(), caller);
         forward.proxy(&upstream, request).await.map_err(|error| {

@@ -1,10 +1,10 @@
 //! The implementation of `bruit agent`: runs one node in a process until an API request or a signal makes it leave.
 
 mod agent;
+pub mod aggregate_fn;
 mod api;
 mod cgroup;
 mod control;
-pub mod figure;
 mod forward;
 mod health;
 pub mod kv;

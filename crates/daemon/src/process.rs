@@ -34,14 +34,14 @@ pub fn resident_mib() -> Result<f64> {
     Ok(resident()? as f64 / f64::from(1 << 20))
 }
 
-/// Returns the peak resident set size of this process since [`forget_peak`], in bytes. Linux only.
+/// Returns the peak resident set size of this process since [`reset_peak`], in bytes. Linux only.
 pub fn peak() -> Result<u64> {
     let status = read_to_string("/proc/self/status").context("memory can only be measured on Linux")?;
     Ok(field(&status, "VmHWM:")? << 10)
 }
 
 /// Resets the value that [`peak`] returns. Linux only.
-pub fn forget_peak() -> Result<()> {
+pub fn reset_peak() -> Result<()> {
     // proc(5): 5 resets the peak resident set size.
     Ok(std::fs::write("/proc/self/clear_refs", "5")?)
 }

@@ -17,7 +17,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Path<T>, Problem> {
         let parsed = axum::extract::Path::from_request_parts(parts, state).await;
-        parsed.map(|axum::extract::Path(parsed)| Path(parsed)).map_err(|e| Problem::bad(e.body_text()))
+        parsed.map(|axum::extract::Path(parsed)| Path(parsed)).map_err(|e| Problem::bad_request(e.body_text()))
     }
 }
 
@@ -28,7 +28,9 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Query<T>, Problem> {
-        axum::extract::Query::try_from_uri(&parts.uri).map(|parsed| Query(parsed.0)).map_err(|e| Problem::bad(e.body_text()))
+        axum::extract::Query::try_from_uri(&parts.uri)
+            .map(|parsed| Query(parsed.0))
+            .map_err(|e| Problem::bad_request(e.body_text()))
     }
 }
 
@@ -38,13 +40,13 @@ pub type Body = Result<Bytes, BytesRejection>;
 /// Parses a request body as JSON.
 pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
     serde_json::from_slice(body_bytes(body)?)
-        .map_err(|e| Problem::bad(format!("invalid request body: {}", abridge(&e.to_string()))))
+        .map_err(|e| Problem::bad_request(format!("invalid request body: {}", abridge(&e.to_string()))))
 }
 
 /// Returns the raw bytes of a request body.
 pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
         StatusCode::PAYLOAD_TOO_LARGE => Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too-large", e.body_text()),
-        _ => Problem::bad(e.body_text()),
+        _ => Problem::bad_request(e.body_text()),
     })
 }

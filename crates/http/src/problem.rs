@@ -32,7 +32,7 @@ pub fn abridge(text: &str) -> Cow<'_, str> {
 }
 
 /// The result type of handlers that respond with JSON.
-pub type Answer = Result<axum::Json<Value>, Problem>;
+pub type JsonResult = Result<axum::Json<Value>, Problem>;
 
 /// An API error. Its type URI is `urn:bruit:problem:` followed by the code. The meaning of a code never changes.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Problem {
     }
 
     /// Creates a 400 problem for a malformed request.
-    pub fn bad(detail: impl Into<String>) -> Problem {
+    pub fn bad_request(detail: impl Into<String>) -> Problem {
         Problem::new(StatusCode::BAD_REQUEST, "bad-request", detail)
     }
 

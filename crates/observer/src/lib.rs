@@ -22,7 +22,7 @@ pub use page::file as page_file;
 pub use routes::routes;
 pub use stream::{StreamPermit, permit};
 pub use view::{MemberView, View};
-pub use watched::{Runs, Watched};
+pub use watched::{RunState, Watched};
 
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
@@ -79,7 +79,7 @@ impl Observer {
     }
 
     /// Creates an observer with no local node, for the demo. Add nodes with [`watch`](Observed::watch).
-    pub fn of_many(session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
+    pub fn for_demo(session: u64, membership: Membership, round: Duration, max_streams: usize) -> Observer {
         Observer::new(None, session, membership, round, max_streams)
     }
 
@@ -131,54 +131,57 @@ impl Observed {
     }
 
     /// Updates the run state of a watched node, and records the change in the journal.
-    pub fn turn(&self, name: &str, runs: Runs) {
+    pub fn set_run_state(&self, name: &str, run_state: RunState) {
         let mut all = lock(&self.watched);
-        let Some(watched) = all.get_mut(&watched::Name::of(name)).filter(|watched| watched.runs != runs) else { return };
-        watched.runs = runs;
-        if runs == Runs::Stopped {
+        let Some(watched) = all.get_mut(&watched::Name::of(name)).filter(|watched| watched.run_state != run_state) else {
+            return;
+        };
+        watched.run_state = run_state;
+        if run_state == RunState::Stopped {
             watched.node = None;
         }
         drop(all);
-        self.tell("runs", json!({ "at": name, "node": name, "runs": runs.word() }));
+        self.record("runs", json!({ "at": name, "node": name, "runs": run_state.as_str() }));
     }
 
     /// Records the packet loss that the demo injects from now on, in percent.
-    pub fn lose(&self, percent: u32) {
+    pub fn set_loss(&self, percent: u32) {
         self.loss.store(percent, Ordering::Relaxed);
-        self.tell("loss", json!({ "percent": percent }));
+        self.record("loss", json!({ "percent": percent }));
     }
 
     /// Returns all watched nodes, in the natural order of their names.
-    pub fn everyone(&self) -> Vec<Watched> {
+    pub fn watched_nodes(&self) -> Vec<Watched> {
         lock(&self.watched).values().cloned().collect()
     }
 
     /// Returns the watched node `name`, or the local node if `name` is `None`. Fails if it is unknown, paused or stopped.
     pub fn node(&self, name: Option<&str>) -> Result<Node, Problem> {
-        let name = name.or(self.local_name.as_deref()).ok_or_else(|| Problem::bad("no node specified: add ?at=NAME"))?;
+        let name = name.or(self.local_name.as_deref()).ok_or_else(|| Problem::bad_request("no node specified: add ?at=NAME"))?;
         let all = lock(&self.watched);
         let watched = all.get(&watched::Name::of(name)).ok_or_else(|| {
             Problem::new(StatusCode::NOT_FOUND, "unknown-node", format!("node {name:?} is not watched by this process"))
         })?;
-        let not_running = || Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", watched.runs.word()));
-        watched.asked().cloned().ok_or_else(not_running)
+        let not_running =
+            || Problem::new(StatusCode::CONFLICT, "not-running", format!("{name} is {}", watched.run_state.as_str()));
+        watched.queryable().cloned().ok_or_else(not_running)
     }
 
     /// Adds a journal entry that does not come from a node's event stream.
-    pub fn tell(&self, kind: &'static str, mut data: serde_json::Value) {
+    pub fn record(&self, kind: &'static str, mut data: serde_json::Value) {
         merge(&mut data, json!({ "kind": kind, "at_ms": unix_ms(SystemTime::now()) }));
         self.journal.add(kind, &data);
     }
 
     /// Returns how far the event with this id has spread among the watched nodes.
-    pub fn spread(&self, event: &str) -> Coverage {
+    pub fn coverage(&self, event: &str) -> Coverage {
         lock(&self.infections).coverage(event)
     }
 
     /// Records the result of a demo scene.
-    pub fn scene(&self, scene: serde_json::Value) {
+    pub fn record_scene(&self, scene: serde_json::Value) {
         lock(&self.scenes).push(scene.clone());
-        self.tell("scene", scene);
+        self.record("scene", scene);
     }
 
     /// Returns the results of the demo scenes played so far.

@@ -24,7 +24,7 @@ struct Estimate {
 
 /// Returns the standing queries that have a current average, each with the values at every node, as JSON.
 pub(super) async fn snapshot(nodes: &[Watched]) -> Value {
-    let available = nodes.iter().filter_map(|watched| Some((&watched.name, watched.asked()?)));
+    let available = nodes.iter().filter_map(|watched| Some((&watched.name, watched.queryable()?)));
     let responses = join_all(available.map(|(name, node)| async move { (name, fetch_estimates(node).await) })).await;
     let mut all: BTreeMap<(String, String), (bool, Map<String, Value>)> = BTreeMap::new();
     for (name, Estimate { key, own, average }) in

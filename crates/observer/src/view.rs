@@ -1,14 +1,14 @@
 //! Snapshots of the watched nodes' membership views and internal state.
 
 use super::json::{self, status, unix_ms};
-use super::{Observer, Runs, Watched, lock, packets};
+use super::{Observer, RunState, Watched, lock, packets};
 use crate::rounded;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::{Protocol, Time};
 use bruit::stacks::beside;
 use bruit::{Full, Node, PeerId, Record, Status};
-use bruit_http::{Answer, Path};
+use bruit_http::{JsonResult, Path};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Observer {
     /// Returns the view of each given node, or `None` for a node that is paused, stopped or unresponsive.
     pub async fn views(&self, nodes: &[Watched]) -> Vec<Option<View>> {
         join_all(nodes.iter().map(|watched| async {
-            match watched.asked() {
+            match watched.queryable() {
                 Some(node) => view(node).await,
                 None => None,
             }
@@ -71,10 +71,10 @@ impl Observer {
     }
 }
 
-pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
+pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult {
     // Read the journal position first, so that a client that resumes from it misses no change.
     let entry = observer.journal.id(observer.journal.newest());
-    let watched = observer.everyone();
+    let watched = observer.watched_nodes();
     let views = observer.views(&watched).await;
     let names = names(&views);
     let mut views_json = Map::new();
@@ -91,7 +91,7 @@ pub(super) async fn picture(State(observer): State<Observer>) -> Answer {
         "demo": observer.is_demo(),
         "me": observer.local_name,
         "membership": format!("{:?}", observer.membership).to_lowercase(),
-        "ring": watched.iter().filter_map(Watched::asked).any(|node| node.ring().shares().is_ok()),
+        "ring": watched.iter().filter_map(Watched::queryable).any(|node| node.ring().shares().is_ok()),
         "entry": entry,
         "now_ms": unix_ms(SystemTime::now()),
         "round_ms": observer.round.as_millis() as u64,
@@ -129,19 +129,19 @@ fn names(views: &[Option<View>]) -> BTreeMap<PeerId, String> {
 /// Lists the watched nodes in order, followed by the other members in their views.
 fn nodes(watched: &[Watched], views: &[Option<View>]) -> Vec<Value> {
     let own = watched.iter().map(
-        |node| json!({ "name": node.name, "address": node.address, "zone": node.zone, "watched": true, "runs": node.runs.word() }),
+        |node| json!({ "name": node.name, "address": node.address, "zone": node.zone, "watched": true, "runs": node.run_state.as_str() }),
     );
     let known: BTreeMap<&str, &MemberView> =
         views.iter().flatten().flatten().map(|(_, member)| (member.record.name(), member)).collect();
     let others = known.into_iter().filter(|x| !watched.iter().any(|node| node.name == x.0)).map(|(name, member)| {
         let (at, zone) = (member.record.addresses().first(), member.record.tags().get("zone"));
-        json!({ "name": name, "address": at, "zone": zone, "watched": false, "runs": Runs::Freely.word() })
+        json!({ "name": name, "address": at, "zone": zone, "watched": false, "runs": RunState::Running.as_str() })
     });
     own.chain(others).collect()
 }
 
 /// Returns the details of one watched node: its members, timers, store sizes and recent packets.
-pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> Answer {
+pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<String>) -> JsonResult {
     let node = observer.node(Some(&name))?;
     observer.lease(&name);
     let (members, now) = (node.members().await?, node.now());

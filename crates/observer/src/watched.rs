@@ -5,25 +5,25 @@ use std::net::SocketAddr;
 
 /// The run state of a watched node, which reflects the faults that the demo has injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Runs {
+pub enum RunState {
     /// The node is running normally.
-    Freely,
+    Running,
     /// The node is paused.
     Paused,
     /// The node is partitioned from some of the others.
-    Cut,
+    Partitioned,
     /// The node has stopped.
     Stopped,
 }
 
-impl Runs {
+impl RunState {
     /// Returns the name of this state in the API.
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
-            Runs::Freely => "runs",
-            Runs::Paused => "paused",
-            Runs::Cut => "cut",
-            Runs::Stopped => "stopped",
+            RunState::Running => "runs",
+            RunState::Paused => "paused",
+            RunState::Partitioned => "cut",
+            RunState::Stopped => "stopped",
         }
     }
 }
@@ -38,7 +38,7 @@ pub struct Watched {
     /// The value of the node's `zone` tag.
     pub(crate) zone: Option<String>,
     /// The node's run state.
-    pub runs: Runs,
+    pub run_state: RunState,
     pub(super) node: Option<Node>,
 }
 
@@ -50,14 +50,14 @@ impl Watched {
             name: node.name().into(),
             address: node.advertised().first().copied().unwrap_or_else(|| node.local_addr()),
             zone: record.tags().get("zone").map(str::to_owned),
-            runs: Runs::Freely,
+            run_state: RunState::Running,
             node: Some(node.clone()),
         }
     }
 
     /// Returns the node if it can be queried, which means that it is neither paused nor stopped.
-    pub fn asked(&self) -> Option<&Node> {
-        self.node.as_ref().filter(|_| self.runs != Runs::Paused)
+    pub fn queryable(&self) -> Option<&Node> {
+        self.node.as_ref().filter(|_| self.run_state != RunState::Paused)
     }
 
     pub(super) fn key(&self) -> Name {

@@ -1,6 +1,6 @@
 //! The arguments of `bruit agg`.
 
-use bruit_daemon::figure::Figure;
+use bruit_daemon::aggregate_fn::AggregateFn;
 use clap::{Args, Subcommand};
 use std::time::Duration;
 
@@ -51,7 +51,7 @@ pub(crate) enum AggregateCommand {
 pub(crate) struct QueryOptions {
     /// Print only this statistic: avg, sum, min, max, count, a percentile such as p95, or the largest values such as top:3.
     #[arg(long = "fn", value_name = "FIGURE")]
-    pub(crate) figure: Option<Figure>,
+    pub(crate) figure: Option<AggregateFn>,
     #[command(flatten)]
     pub(crate) filter: FilterOptions,
 }

@@ -37,7 +37,7 @@ pub(super) fn text(command: &Client, value: &Value) {
         Client::Reload => reload(value),
         Client::History => history(value),
         Client::Keys => keys(value),
-        Client::Config { origin } => print!("{}", listing::written(value, *origin)),
+        Client::Config { origin } => print!("{}", listing::to_toml(value, *origin)),
         Client::Log { .. } => println!("{}", as_text(&value["filter"])),
         Client::Why { .. } => why::text(value),
         Client::State(command) => state::text(command, value),

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail};
 use bruit::ring::Standing;
 use bruit::stacks::state::Detector;
 use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StartError, StateConfig};
-use bruit_observer::{Observer, Runs, Watched};
+use bruit_observer::{Observer, RunState, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,7 +134,7 @@ impl Cluster {
     /// Stops node `i` without a graceful leave.
     pub(super) async fn kill(&mut self, i: usize) {
         self.slots[i].stop().await;
-        self.observer.turn(&self.slots[i].name, Runs::Stopped);
+        self.observer.set_run_state(&self.slots[i].name, RunState::Stopped);
     }
 
     /// Restarts node `i` and joins it through other nodes. It gets a new port if the old one has been taken.
@@ -147,7 +147,7 @@ impl Cluster {
             }
             started => started?,
         }
-        self.observer.turn(&self.slots[i].name, Runs::Freely);
+        self.observer.set_run_state(&self.slots[i].name, RunState::Running);
         let others: Vec<String> =
             self.running().filter(|j| *j != i).map(|j| self.slots[j].at.to_string()).take(RESTART_SEEDS).collect();
         let node = self.node(i)?.clone();
@@ -187,7 +187,7 @@ impl Cluster {
     /// Drops `percent` percent of all datagrams.
     pub(super) async fn lose(&mut self, percent: u32) -> Result<()> {
         self.loss = percent;
-        self.observer.lose(percent);
+        self.observer.set_loss(percent);
         self.apply_faults().await
     }
 
@@ -207,12 +207,12 @@ impl Cluster {
     fn show(&self, i: usize) {
         let slot = &self.slots[i];
         let runs = match &slot.process {
-            None => Runs::Stopped,
-            Some(process) if process.paused.is_some() => Runs::Paused,
-            Some(_) if self.partitions.contains(i) => Runs::Cut,
-            Some(_) => Runs::Freely,
+            None => RunState::Stopped,
+            Some(process) if process.paused.is_some() => RunState::Paused,
+            Some(_) if self.partitions.contains(i) => RunState::Partitioned,
+            Some(_) => RunState::Running,
         };
-        self.observer.turn(&slot.name, runs);
+        self.observer.set_run_state(&slot.name, runs);
     }
 
     /// Makes node `i` leave gracefully, and stops it.

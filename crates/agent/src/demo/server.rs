@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use bruit_http::{Answer, Body, Problem, Query, Routes, Server, body_json, router};
+use bruit_http::{Body, JsonResult, Problem, Query, Routes, Server, body_json, router};
 use bruit_observer::Observer;
 use serde::Deserialize;
 use serde_json::json;
@@ -45,7 +45,7 @@ fn routes() -> Routes<AppState> {
 }
 
 /// Submits a command to the cluster and waits for its result.
-async fn submit(state: &AppState, command: Command) -> Answer {
+async fn submit(state: &AppState, command: Command) -> JsonResult {
     let stopped = || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "stopped", "the demo has stopped");
     let (reply, result) = oneshot::channel();
     state.commands.send((command, reply)).await.map_err(|_| stopped())?;
@@ -61,7 +61,7 @@ struct NodeRequest {
     node: String,
 }
 
-async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> Answer {
+async fn node_command(State(state): State<AppState>, body: Body, make_command: fn(String) -> Command) -> JsonResult {
     let NodeRequest { node } = body_json(&body)?;
     submit(&state, make_command(node)).await
 }
@@ -71,7 +71,7 @@ struct At {
     at: String,
 }
 
-async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> Answer {
+async fn leave(State(state): State<AppState>, Query(At { at }): Query<At>) -> JsonResult {
     submit(&state, Command::Leave(at)).await.map(|_| Json(json!({ "left": true })))
 }
 
@@ -83,12 +83,12 @@ struct Island {
     way: Direction,
 }
 
-async fn cut(State(state): State<AppState>, body: Body) -> Answer {
+async fn cut(State(state): State<AppState>, body: Body) -> JsonResult {
     let Island { nodes, way } = body_json(&body)?;
     submit(&state, Command::Cut(nodes, way)).await
 }
 
-async fn heal(State(state): State<AppState>) -> Answer {
+async fn heal(State(state): State<AppState>) -> JsonResult {
     submit(&state, Command::Heal).await
 }
 
@@ -98,13 +98,13 @@ struct Loss {
     percent: u32,
 }
 
-async fn loss(State(state): State<AppState>, body: Body) -> Answer {
+async fn loss(State(state): State<AppState>, body: Body) -> JsonResult {
     let Loss { percent } = body_json(&body)?;
     submit(&state, Command::Loss(percent)).await
 }
 
 /// Returns the results of the scenes played so far, in order.
-async fn scenes(State(state): State<AppState>) -> Answer {
+async fn scenes(State(state): State<AppState>) -> JsonResult {
     Ok(Json(state.observer.scenes()))
 }
 

@@ -141,7 +141,7 @@ impl Stage {
 
     /// Returns each node's membership view.
     pub(super) async fn views(&self) -> Views {
-        self.cluster.observer.views(&self.cluster.observer.everyone()).await
+        self.cluster.observer.views(&self.cluster.observer.watched_nodes()).await
     }
 
     /// Summarises how the other nodes see node `i`.

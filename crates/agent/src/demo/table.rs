@@ -5,7 +5,7 @@ use super::faults::Direction;
 use super::stage::CurrentScene;
 use super::status_counts::StatusCounts;
 use anyhow::Result;
-use bruit_observer::{Observer, Runs, Watched};
+use bruit_observer::{Observer, RunState, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -112,7 +112,7 @@ impl Table {
             KeyCode::Down => return self.selected = (self.selected + self.columns).min(last),
             KeyCode::Char('k') => Command::Kill(name),
             KeyCode::Char('r') => Command::Restart(name),
-            KeyCode::Char('p') if node.runs == Runs::Paused => Command::Resume(name),
+            KeyCode::Char('p') if node.run_state == RunState::Paused => Command::Resume(name),
             KeyCode::Char('p') => Command::Pause(name),
             KeyCode::Char('c') => Command::Cut(vec![name], Direction::Both),
             KeyCode::Char('h') => Command::Heal,
@@ -143,7 +143,7 @@ impl Table {
 
     /// Fetches every node's view, and logs status changes, finished scenes and failed commands.
     async fn refresh(&mut self) {
-        let watched = self.observer.everyone();
+        let watched = self.observer.watched_nodes();
         let views = self.observer.views(&watched).await;
         let (mut nodes, mut changed) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for (i, one) in watched.into_iter().enumerate() {
@@ -208,7 +208,7 @@ impl Table {
         if let Some((node, seen)) = self.nodes.get(self.selected).filter(|_| interactive) {
             let phi = seen.phi.map_or("-".into(), |phi| format!("{phi:.1}"));
             lines = vec![
-                Line::from(format!("{} at {}, {}", node.name, node.address, node.runs.word())),
+                Line::from(format!("{} at {}, {}", node.name, node.address, node.run_state.as_str())),
                 Line::from(format!("seen by others as {seen}, incarnation {}, max phi {phi}", seen.incarnation)),
             ];
         }
@@ -232,9 +232,9 @@ fn cell((node, seen): &(Watched, StatusCounts), selected: bool) -> Span<'static>
         StatusCounts { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
         _ => ('.', "unknown", seen.unknown, Color::Gray),
     };
-    let runs = match node.runs {
-        Runs::Freely => "",
-        other => other.word(),
+    let runs = match node.run_state {
+        RunState::Running => "",
+        other => other.as_str(),
     };
     let text = format!("{sign} {:<4}{word:<8}{:<6}{runs:<8}", node.name, format!("{by}/{}", seen.total()));
     let style = Style::new().fg(colour);

@@ -27,7 +27,7 @@ fn need(large: &[(&Setup, &Experiment)]) -> Option<(u64, u32)> {
     let before = process::resident().ok()?;
     let needs = large.iter().filter_map(|(setup, experiment)| {
         let small = Experiment { nodes: experiment.nodes / SCALE_DOWN, ..**experiment };
-        process::forget_peak().ok()?;
+        process::reset_peak().ok()?;
         Known::new(setup, &small).ok()?.watch(&small, |_| {});
         Some((process::peak().ok()?.saturating_sub(before) * u64::from(SCALE_DOWN), experiment.nodes))
     });

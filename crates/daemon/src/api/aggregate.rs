@@ -1,14 +1,14 @@
 //! Routes that set the local node's gauges and aggregate gauges across the cluster.
 
 use crate::agent::Agent;
-use crate::figure::{Figure, sample_json};
+use crate::aggregate_fn::{AggregateFn, sample_json};
 use crate::settings::normalize_number;
 use axum::Json;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::stacks::aggregate::Refused;
 use bruit::{CallError, Filter, Node, Question, Summary, Watch};
-use bruit_http::{Answer, Body, Path, Problem, Query, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
 use bruit_observer::StreamPermit;
 use futures_util::{Stream, stream};
 use serde::Deserialize;
@@ -31,7 +31,7 @@ const MAX_NAMED_MISSING: usize = 64;
 
 /// The query parameters of an aggregate request: the function, the member filter and the timeout.
 struct AggregateQuery {
-    function: Option<Figure>,
+    function: Option<AggregateFn>,
     group: Filter,
     wait: Duration,
 }
@@ -40,21 +40,22 @@ impl AggregateQuery {
     /// Parses the query parameters, accepting only those in `allowed`. Only `tag` may be repeated.
     fn read(Query(params): Params, allowed: &[&str]) -> Result<AggregateQuery, Problem> {
         if let Some((name, _)) = params.iter().find(|x| !allowed.contains(&x.0.as_str())) {
-            return Err(Problem::bad(format!("unknown field `{name}`, expected one of {}", allowed.join(", "))));
+            return Err(Problem::bad_request(format!("unknown field `{name}`, expected one of {}", allowed.join(", "))));
         }
         let all = |name| params.iter().filter(move |x| x.0 == name).map(|x| x.1.as_str());
         let one = |name| match all(name).nth(1) {
-            Some(_) => Err(Problem::bad(format!("`{name}` is specified more than once"))),
+            Some(_) => Err(Problem::bad_request(format!("`{name}` is specified more than once"))),
             None => Ok(all(name).next()),
         };
         let wait = one("wait_ms")?.map_or(Ok(DEFAULT_WAIT_MS), str::parse);
         let wait = wait.ok().filter(|wait| *wait <= MAX_WAIT_MS);
-        let wait = wait.ok_or_else(|| Problem::bad(format!("`wait_ms` must be an integer between 0 and {MAX_WAIT_MS}")))?;
-        let mut group = Filter::parse(all("tag")).map_err(|e| Problem::bad(e.to_string()))?;
+        let wait =
+            wait.ok_or_else(|| Problem::bad_request(format!("`wait_ms` must be an integer between 0 and {MAX_WAIT_MS}")))?;
+        let mut group = Filter::parse(all("tag")).map_err(|e| Problem::bad_request(e.to_string()))?;
         if let Some(glob) = one("node")? {
-            group = group.node(glob).map_err(|e| Problem::bad(e.to_string()))?;
+            group = group.node(glob).map_err(|e| Problem::bad_request(e.to_string()))?;
         }
-        let function = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad(why))?;
+        let function = one("fn")?.map(str::parse).transpose().map_err(|why: String| Problem::bad_request(why))?;
         Ok(AggregateQuery { function, group, wait: Duration::from_millis(wait) })
     }
 
@@ -76,7 +77,7 @@ fn coverage(summary: &Summary) -> Value {
     json!({ "answered": summary.answered, "of": summary.of(), "missing": named, "unnamed": unnamed })
 }
 
-fn summary_json(name: &str, function: Option<Figure>, summary: &Summary) -> Value {
+fn summary_json(name: &str, function: Option<AggregateFn>, summary: &Summary) -> Value {
     let mut body = json!({
         "name": name,
         "count": summary.count,
@@ -93,7 +94,7 @@ fn summary_json(name: &str, function: Option<Figure>, summary: &Summary) -> Valu
 }
 
 /// Lists the gauges in the cluster, each with the number of nodes that have it.
-pub(super) async fn all(State(agent): State<Arc<Agent>>, params: Params) -> Answer {
+pub(super) async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult {
     let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
     let summary = agent.node.aggregate().ask(Question::names().within(request.group), request.wait).await?;
     let gauges = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
@@ -105,7 +106,7 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>, params: Params) -> Answ
 const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 
 /// Aggregates a gauge over all members, or over those that match the filter.
-pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> Answer {
+pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> JsonResult {
     let request = AggregateQuery::read(params, &PARAMS)?;
     let summary = agent.node.aggregate().ask(request.query(&name)?, request.wait).await?;
     Ok(Json(summary_json(&name, request.function, &summary)))
@@ -118,7 +119,7 @@ struct NewValue {
 }
 
 /// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
-pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> Answer {
+pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String>, body: Body) -> JsonResult {
     let NewValue { value } = body_json(&body)?;
     let input = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let input = bruit_http::abridge(&input);
@@ -139,7 +140,7 @@ pub(super) async fn set(State(agent): State<Arc<Agent>>, Path(name): Path<String
 }
 
 /// Removes a gauge from the local node.
-pub(super) async fn remove(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
+pub(super) async fn remove(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
     agent.node.aggregate().remove(&name).await?;
     Ok(Json(json!({ "name": name, "node": agent.node.name() })))
 }
@@ -183,7 +184,7 @@ pub(super) async fn watch(
     let (query, permit) = (request.query(&name)?, bruit_observer::permit(&agent.observer)?);
     // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
     let first = Some(agent.node.aggregate().ask(query.clone(), request.wait).await?);
-    let source = if request.function.is_none_or(Figure::fits_standing_query) {
+    let source = if request.function.is_none_or(AggregateFn::fits_standing_query) {
         Source::Standing(agent.node.aggregate().watch(query).await?)
     } else {
         let mut ticker = interval(POLL_INTERVAL);

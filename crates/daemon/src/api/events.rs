@@ -5,7 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{EventId, Infection, Standing, Tree};
-use bruit_http::{Answer, Problem, Query};
+use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::unix_ms;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Lists the node's recent events, oldest first. Events that it is known to be missing come last and have no name.
-pub(super) async fn all(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn all(State(agent): State<Arc<Agent>>) -> JsonResult {
     let recent = agent.node.recent_events().await?;
     let members = agent.node.members().await?;
     let name = |peer| {
@@ -47,11 +47,11 @@ pub(super) struct TreeQuery {
 }
 
 /// Returns the infection tree of the event `id`, which defaults to the most recent event.
-pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> Answer {
+pub(super) async fn tree(State(agent): State<Arc<Agent>>, Query(query): Query<TreeQuery>) -> JsonResult {
     let unknown = |detail: String| Problem::new(StatusCode::NOT_FOUND, "unknown-event", detail);
     let recent = agent.node.recent_events().await?;
     let id: EventId = match query.id {
-        Some(id) => id.parse().map_err(|e| Problem::bad(format!("{id:?}: {e}")))?,
+        Some(id) => id.parse().map_err(|e| Problem::bad_request(format!("{id:?}: {e}")))?,
         None => recent
             .events
             .last()

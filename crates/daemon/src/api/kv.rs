@@ -16,7 +16,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::kv::{Stage, Status};
-use bruit_http::{Answer, Problem, Query};
+use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::Names;
 use serde::Deserialize;
 use serde_json::json;
@@ -28,7 +28,7 @@ use std::sync::Arc;
 pub(super) struct NoQuery {}
 
 /// Returns the replica's sync state and size, and the other members that hold the database.
-pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> Answer {
+pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
     let (status, names) = (agent.node.kv().status().await?, Names::of(&agent.node).await?);
     let named = |peers: &[bruit::PeerId]| {
         let mut names: Vec<String> = peers.iter().map(|peer| names.name(*peer)).collect();
@@ -63,7 +63,7 @@ pub(super) async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -
 }
 
 /// Merges this database with the independently created databases of other members, or accepts an incomplete copy as complete.
-pub(super) async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> Answer {
+pub(super) async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
     let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     if apart.is_empty() && stage == Stage::Whole {
         let why = "no member has an independently created database to merge with: join the other cluster first";

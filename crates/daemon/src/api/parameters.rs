@@ -45,11 +45,12 @@ async fn check(route: MatchedPath, mut request: Request, next: Next) -> Result<R
     let Some(declared) = DECLARED.get(&(method, route.as_str().replace("{*", "{"))) else { return Ok(next.run(request).await) };
     let kept: Vec<&str> = query.split('&').filter(|pair| pair.split('=').next() != Some(CACHE_BUSTER)).collect();
     *request.uri_mut() =
-        format!("{}?{}", request.uri().path(), kept.join("&")).parse().map_err(|_| Problem::bad("invalid query"))?;
-    let Query(given) = Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map_err(|e| Problem::bad(e.body_text()))?;
+        format!("{}?{}", request.uri().path(), kept.join("&")).parse().map_err(|_| Problem::bad_request("invalid query"))?;
+    let Query(given) =
+        Query::<Vec<(String, String)>>::try_from_uri(request.uri()).map_err(|e| Problem::bad_request(e.body_text()))?;
     if let Some((name, _)) = given.iter().find(|(name, _)| !declared.contains(name)) {
         let expected = if declared.is_empty() { "none".into() } else { format!("`{}`", declared.join("`, `")) };
-        return Err(Problem::bad(format!("unknown query parameter `{}`: this route takes {expected}", abridge(name))));
+        return Err(Problem::bad_request(format!("unknown query parameter `{}`: this route takes {expected}", abridge(name))));
     }
     Ok(next.run(request).await)
 }

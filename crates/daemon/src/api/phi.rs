@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{Detector, Disagreement, PeerId, Pulse, Status};
-use bruit_http::{Answer, Problem, Query};
+use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::{Names, rounded, unix_ms};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the phi of each remote node, sorted by name, and the recent disagreements between phi and SWIM.
-pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> Answer {
+pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult {
     let (node, only) = (&agent.node, query.node);
     let settings = agent.settings().state;
     if settings.detector == Detector::Swim {

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::CallError;
 use bruit::stacks::swim::{MAX_PINGS, Refused};
-use bruit_http::{Answer, Path, Problem};
+use bruit_http::{JsonResult, Path, Problem};
 use futures_util::{StreamExt, stream};
 use serde_json::json;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const PING_ATTEMPTS: u32 = 3;
 /// The maximum number of pings in flight for one request, which is half of the node's limit.
 const MAX_CONCURRENT_PINGS: usize = MAX_PINGS / 2;
 
-pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
+pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
     if name == agent.node.name() {
         return Err(Problem::new(
             StatusCode::UNPROCESSABLE_ENTITY,
@@ -32,7 +32,7 @@ pub(super) async fn ping(State(agent): State<Arc<Agent>>, Path(name): Path<Strin
 }
 
 /// Pings every live member and lists those that do not respond.
-pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn reachability(State(agent): State<Arc<Agent>>) -> JsonResult {
     let members = agent.node.members().await?;
     let live = members.iter().filter(|m| m.is_live()).map(|m| m.record.name().to_owned());
     let others: Vec<String> = live.filter(|name| name != agent.node.name()).collect();

@@ -9,14 +9,14 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use bruit::Entry;
-use bruit_http::{Answer, Path, Problem, Query};
+use bruit_http::{JsonResult, Path, Problem, Query};
 use bruit_observer::{census, status, unix_ms};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) async fn info(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn info(State(agent): State<Arc<Agent>>) -> JsonResult {
     let (node, settings) = (&agent.node, agent.settings());
     let members = node.members().await?;
     let tags = node.tags().await?;
@@ -47,11 +47,11 @@ pub(super) struct MembersQuery {
 }
 
 /// Lists the members, sorted by name so that responses can be compared.
-pub(super) async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> Answer {
+pub(super) async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> JsonResult {
     let mut members = agent.node.members().await?;
     if let Some(wanted) = &query.status {
         if !["alive", "suspect", "dead", "left"].contains(&wanted.as_str()) {
-            return Err(Problem::bad("`status` must be one of alive, suspect, dead, left"));
+            return Err(Problem::bad_request("`status` must be one of alive, suspect, dead, left"));
         }
         members.retain(|m| status(m.status) == wanted);
     }
@@ -60,12 +60,12 @@ pub(super) async fn members(State(agent): State<Arc<Agent>>, Query(query): Query
     Ok(Json(Value::Array(members.iter().map(|m| bruit_observer::member(m, now)).collect())))
 }
 
-pub(super) async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
+pub(super) async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
     let found = agent.node.member(&name).await?.ok_or_else(|| Problem::unknown_member(&name))?;
     Ok(Json(bruit_observer::member(&found, agent.node.now())))
 }
 
-pub(super) async fn health(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn health(State(agent): State<Arc<Agent>>) -> JsonResult {
     let report = Health::of(&agent).await?;
     Ok(Json(json!({
         "ok": report.is_ok(),
@@ -106,19 +106,19 @@ pub(super) async fn readyz(State(agent): State<Arc<Agent>>, Query(query): Query<
 }
 
 /// Returns the settings that are currently in effect, each with its origin.
-pub(super) async fn config(State(agent): State<Arc<Agent>>) -> Answer {
-    Ok(Json(listing::listed(&agent.loaded(), true)))
+pub(super) async fn config(State(agent): State<Arc<Agent>>) -> JsonResult {
+    Ok(Json(listing::to_json(&agent.loaded(), true)))
 }
 
 /// Returns the encryption mode and the ids of the encryption keys, primary key first.
-pub(super) async fn keys(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn keys(State(agent): State<Arc<Agent>>) -> JsonResult {
     let ids = agent.node.key_ids().await?;
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     Ok(Json(json!({ "encrypt": word(&ENCRYPT_MODES, &agent.settings().encrypt_mode()), "keys": ids })))
 }
 
 /// Returns the membership commands that operators have issued, oldest first.
-pub(super) async fn history(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn history(State(agent): State<Arc<Agent>>) -> JsonResult {
     let all = agent.node.history().await?;
     let entry = |e: &Arc<Entry>| {
         json!({
@@ -132,7 +132,7 @@ pub(super) async fn history(State(agent): State<Arc<Agent>>) -> Answer {
     Ok(Json(all.iter().map(entry).collect()))
 }
 
-pub(super) async fn log(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn log(State(agent): State<Arc<Agent>>) -> JsonResult {
     Ok(Json(json!({ "filter": agent.log.filter() })))
 }
 

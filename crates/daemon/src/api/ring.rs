@@ -5,7 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use bruit::PeerId;
 use bruit::ring::{Standing, slot};
-use bruit_http::{Answer, Body, Path, Problem, Query, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
 use bruit_observer::zone;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ pub(super) async fn owners(
     State(agent): State<Arc<Agent>>,
     Path(key): Path<String>,
     Query(OwnersQuery { n }): Query<OwnersQuery>,
-) -> Answer {
+) -> JsonResult {
     let snapshot = agent.node.ring().shares()?;
     let owners = snapshot.owners(&key, n.unwrap_or(1)).map_err(bruit::CallError::from)?;
     let owners: Vec<Value> = owners
@@ -48,11 +48,11 @@ struct StatusRequest {
 }
 
 /// Sets this agent's ring status.
-pub(super) async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+pub(super) async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let StatusRequest { standing } = body_json(&body)?;
     let standing: Standing = standing
         .parse()
-        .map_err(|_| Problem::bad(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
+        .map_err(|_| Problem::bad_request(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
     let (ring, name) = (agent.node.ring(), agent.node.name());
     ring.stand(standing).await?;
     let status = ring.shares()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
@@ -68,7 +68,7 @@ struct Drain {
 }
 
 /// Drains a member, which then gives up its slots. The member defaults to this agent.
-pub(super) async fn drain(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+pub(super) async fn drain(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let Drain { name, within_ms } = body_json(&body)?;
     let name = name.as_deref().unwrap_or(agent.node.name());
     let status = agent.node.ring().drain(name, Duration::from_millis(within_ms)).await?;

@@ -5,7 +5,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{Endpoint, Key, PeerId, Shared};
-use bruit_http::{Answer, Body, Path, Problem, Query, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
 use bruit_observer::Names;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub(super) struct NodeQuery {
 }
 
 /// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
-pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> Answer {
+pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult {
     let (node, only) = (&agent.node, query.node);
     let names = Names::with_history(node).await?;
     let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
@@ -54,7 +54,7 @@ fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<
 }
 
 /// Returns the value of a per-node key. The node defaults to the local node.
-pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> Answer {
+pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> JsonResult {
     let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
     if agent.node.state().of(&node).await?.is_none() {
@@ -66,7 +66,7 @@ pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>
 }
 
 /// Returns the latest value of a shared key, and the node that wrote it.
-pub(super) async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> Answer {
+pub(super) async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult {
     let key = Key::shared(&namespace, &key);
     let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("shared key \"{key}\" not found"));
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
@@ -75,7 +75,7 @@ pub(super) async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key
 }
 
 /// Returns the local number of keys in a namespace, and the number of writers whose values a rebuild has yet to fetch.
-pub(super) async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> Answer {
+pub(super) async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> JsonResult {
     let state = agent.node.state();
     let left = state.rebuilding().await?;
     let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
@@ -93,9 +93,9 @@ struct Reset {
 }
 
 /// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them again. A GET reports the progress.
-pub(super) async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> Answer {
+pub(super) async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> JsonResult {
     let Reset { from_peers: true } = body_json(&body)? else {
-        return Err(Problem::bad("`from_peers` must be true: a namespace can only be rebuilt from peers"));
+        return Err(Problem::bad_request("`from_peers` must be true: a namespace can only be rebuilt from peers"));
     };
     let keys = agent.node.state().shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
     let left = agent.node.state().reset(&namespace).await?;

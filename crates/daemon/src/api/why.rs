@@ -5,14 +5,14 @@ use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
 use bruit::{Case, Ended, Tried};
-use bruit_http::{Answer, Path, Problem};
+use bruit_http::{JsonResult, Path, Problem};
 use bruit_observer::{Names, rounded, unix_ms};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
-pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> Answer {
+pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
     let node = &agent.node;
     let (member, case) = (node.member(&name).await?, node.why(&name).await?);
     if member.is_none() && case.is_none() {

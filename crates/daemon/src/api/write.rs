@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use bruit::{CallError, Node, Status};
-use bruit_http::{Answer, Body, Caller, NOT_SAFE, Problem, Query, body_json};
+use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Problem, Query, body_json};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -27,13 +27,13 @@ struct Join {
     addresses: Vec<String>,
 }
 
-pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
     let Join { addresses } = body_json(&body)?;
     if addresses.is_empty() || addresses.len() > MAX_SEEDS {
-        return Err(Problem::bad(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
+        return Err(Problem::bad_request(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
     }
     let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
-    let seeds = seeds.map_err(|invalid| Problem::bad(invalid.to_string()))?;
+    let seeds = seeds.map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
     agent.node.asked_by(caller.identity()).join(&seeds).await?;
     let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
     Ok(Json(json!({ "joined": true, "live": live })))
@@ -56,7 +56,7 @@ pub(super) async fn leave(
     Extension(caller): Extension<Caller>,
     Query(LeaveQuery { at }): Query<LeaveQuery>,
     body: Body,
-) -> Answer {
+) -> JsonResult {
     if let Some(name) = at.filter(|name| name != agent.node.name()) {
         let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
         return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-node", detail));
@@ -114,7 +114,7 @@ async fn responds_to_ping(node: &Node, name: &str) -> Result<bool, Problem> {
     Ok(false)
 }
 
-pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> Answer {
+pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
     let ForceLeave { name, prune, force } = body_json(&body)?;
     if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
         let remedy =
@@ -126,18 +126,18 @@ pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(calle
 }
 
 /// Replaces all tags.
-pub(super) async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+pub(super) async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let tags: BTreeMap<String, String> = body_json(&body)?;
     tags_answer(agent.tags.replace(tags).await)
 }
 
 /// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and other tags are unchanged.
-pub(super) async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+pub(super) async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let patch: BTreeMap<String, Option<String>> = body_json(&body)?;
     tags_answer(agent.tags.patch(patch).await)
 }
 
-fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> Answer {
+fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResult {
     match outcome {
         Ok(tags) => Ok(Json(json!(tags))),
         Err(TagError::Refused(error)) => Err(error.into()),
@@ -151,7 +151,7 @@ fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> Answer {
     }
 }
 
-pub(super) async fn reload(State(agent): State<Arc<Agent>>) -> Answer {
+pub(super) async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult {
     match crate::reload::reload(&agent).await {
         Ok(outcome) => Ok(Json(json!(outcome))),
         Err(Refused::Settings(faults)) => Err(Problem::bad_settings(faults.to_string(), listing::faults(&faults))),
@@ -166,9 +166,9 @@ struct Filter {
 }
 
 /// Changes the log filter until the `log` setting changes or the agent restarts.
-pub(super) async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> Answer {
+pub(super) async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let Filter { filter } = body_json(&body)?;
-    let filter = log_filter(&filter).map_err(|invalid| Problem::bad(invalid.to_string()))?;
+    let filter = log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
     agent.log.set(filter.clone());
     info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
     Ok(Json(json!({ "filter": agent.log.filter() })))

@@ -12,7 +12,7 @@ pub fn faults(faults: &Faults) -> Value {
 }
 
 /// Converts all settings to JSON. With `origin`, each one becomes an object with its value and its origin.
-pub fn listed(loaded: &Loaded, origin: bool) -> Value {
+pub fn to_json(loaded: &Loaded, origin: bool) -> Value {
     let with_origin =
         |entry: Value, from: &Origin| if origin { json!({ "value": entry, "origin": from.to_string() }) } else { entry };
     let (mut all, mut tables) = (Map::new(), BTreeMap::<&str, Map<String, Value>>::new());
@@ -54,7 +54,7 @@ fn number(texts: &[String]) -> Value {
     text.parse::<i64>().map_or_else(|_| json!(text.parse::<f64>().ok()), Value::from)
 }
 
-/// Strips the origins from the output of [`listed`].
+/// Strips the origins from the output of [`to_json`].
 pub fn without_origins(listed: &Value) -> Value {
     let Value::Object(all) = listed else { return listed.clone() };
     let plain = || all.iter().map(|(name, entry)| (name.clone(), without_origins(entry))).collect();
@@ -65,8 +65,8 @@ pub fn without_origins(listed: &Value) -> Value {
         .unwrap_or_else(|| Value::Object(plain()))
 }
 
-/// Renders the output of [`listed`], which must include origins, as TOML. With `origin`, the origins are added as comments.
-pub fn written(listed: &Value, origin: bool) -> String {
+/// Renders the output of [`to_json`], which must include origins, as TOML. With `origin`, the origins are added as comments.
+pub fn to_toml(listed: &Value, origin: bool) -> String {
     let table = |key: &Setting| key.name.split_once('.').map(|x| x.0);
     let each = |key: &Setting| {
         let name = key.name.split_once('.').map_or(key.name, |x| x.1);

@@ -51,7 +51,7 @@ impl Sampler {
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticker.tick().await;
-            let nodes = self.observer.everyone();
+            let nodes = self.observer.watched_nodes();
             let (base_rate, leased) = self.demand(nodes.len());
             let idle = base_rate == 0 && leased.is_empty();
             let rate =
@@ -93,7 +93,7 @@ impl Sampler {
 
     /// Sets each node's sampling rate and collects its new samples, which are broadcast if `publish` is set.
     async fn poll_nodes(&mut self, nodes: &[Watched], rates: &[u32], publish: bool) {
-        let available = nodes.iter().zip(rates).filter_map(|(watched, rate)| Some((watched, watched.asked()?, *rate)));
+        let available = nodes.iter().zip(rates).filter_map(|(watched, rate)| Some((watched, watched.queryable()?, *rate)));
         let polls = available.map(|(watched, node, rate)| {
             let session = node.handle().record().session();
             let current = self.taps.get(&watched.name).copied().filter(|tap| tap.session == session);
@@ -147,9 +147,9 @@ impl Sampler {
 
     /// Publishes the latest exchange of one node if it has changed. Each call picks the next node, round robin.
     async fn publish_exchange(&mut self, nodes: &[Watched]) {
-        let available: Vec<&Watched> = nodes.iter().filter(|watched| watched.asked().is_some()).collect();
+        let available: Vec<&Watched> = nodes.iter().filter(|watched| watched.queryable().is_some()).collect();
         let Some(watched) = available.get((self.ticks / TICKS_PER_SECOND) as usize % available.len().max(1)) else { return };
-        let Some(node) = watched.asked() else { return };
+        let Some(node) = watched.queryable() else { return };
         let Ok(Ok(mut trace)) = timeout(QUERY_TIMEOUT, last_exchange(node)).await else { return };
         if self.exchanges.insert(watched.name.clone(), trace.clone()) != Some(trace.clone()) {
             merge(&mut trace, json!({ "at": watched.name, "at_ms": unix_ms(SystemTime::now()) }));

@@ -5,7 +5,7 @@ use axum::Json;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bruit::{Filter, Share, Waited};
-use bruit_http::{Answer, Body, Problem, body_json};
+use bruit_http::{Body, JsonResult, Problem, body_json};
 use serde::Deserialize;
 use serde_json::json;
 use std::time::Duration;
@@ -30,28 +30,28 @@ struct NewEvent {
     timeout_ms: Option<u64>,
 }
 
-pub(crate) async fn broadcast(At(node): At, body: Body) -> Answer {
+pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult {
     let request: NewEvent = body_json(&body)?;
     let payload = match (request.payload, request.payload_base64) {
-        (Some(_), Some(_)) => return Err(Problem::bad("`payload` and `payload_base64` are mutually exclusive")),
+        (Some(_), Some(_)) => return Err(Problem::bad_request("`payload` and `payload_base64` are mutually exclusive")),
         (text, None) => text.unwrap_or_default().into_bytes(),
-        (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(|e| Problem::bad(format!("payload_base64: {e}")))?,
+        (None, Some(text)) => BASE64_STANDARD.decode(text).map_err(|e| Problem::bad_request(format!("payload_base64: {e}")))?,
     };
-    let mut group = Filter::parse(request.to.iter().map(String::as_str)).map_err(|e| Problem::bad(e.to_string()))?;
+    let mut group = Filter::parse(request.to.iter().map(String::as_str)).map_err(|e| Problem::bad_request(e.to_string()))?;
     if let Some(glob) = &request.node {
-        group = group.node(glob).map_err(|e| Problem::bad(e.to_string()))?;
+        group = group.node(glob).map_err(|e| Problem::bad_request(e.to_string()))?;
     }
     let Some(share) = request.wait else {
         if request.timeout_ms.is_some() {
-            return Err(Problem::bad("`timeout_ms` requires `wait`"));
+            return Err(Problem::bad_request("`timeout_ms` requires `wait`"));
         }
         let id = node.event_to(group, &request.name, payload).await?;
         return Ok(Json(json!({ "name": request.name, "id": id.to_string() })));
     };
-    let share: Share = share.parse().map_err(|e| Problem::bad(format!("wait: {e}")))?;
+    let share: Share = share.parse().map_err(|e| Problem::bad_request(format!("wait: {e}")))?;
     let timeout = request.timeout_ms.unwrap_or(DEFAULT_WAIT_MS);
     if timeout > MAX_WAIT_MS {
-        return Err(Problem::bad(format!("`timeout_ms` is {timeout}, but must be at most {MAX_WAIT_MS} ms")));
+        return Err(Problem::bad_request(format!("`timeout_ms` is {timeout}, but must be at most {MAX_WAIT_MS} ms")));
     }
     let waited = node.event_wait(group, &request.name, payload, share, Duration::from_millis(timeout)).await?;
     let Waited { id, addressed, covered, missing, took, met } = waited;

@@ -5,7 +5,7 @@ use crate::zone;
 use axum::Json;
 use bruit::ring::{Move, SLOTS, Sharer};
 use bruit::{PeerId, Stopped};
-use bruit_http::{Answer, Problem, Query};
+use bruit_http::{JsonResult, Problem, Query};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ pub(crate) struct Compare {
 }
 
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
-pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>) -> Answer {
+pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>) -> JsonResult {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
     let snapshot = node.ring().shares()?;
     let owned = snapshot.ring().map(|ring| ring.shares()).unwrap_or_default();
@@ -54,10 +54,10 @@ pub(crate) struct Plan {
 }
 
 /// Returns the planned slot moves, and those of the last ring change.
-pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> Answer {
+pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> JsonResult {
     let owners = n.unwrap_or(1);
     if !(1..=MAX_OWNERS).contains(&owners) {
-        return Err(Problem::bad(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
+        return Err(Problem::bad_request(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
     }
     let (snapshot, members) = (node.ring().shares()?, node.members().await?);
     // With many owners per slot, the computation would block the runtime for longer than a probe timeout.

@@ -5,7 +5,7 @@ use crate::at::At;
 use axum::Json;
 use axum::http::StatusCode;
 use bruit::{CallError, Exchange, Key, Node, NotRemoved, Value as StateValue};
-use bruit_http::{Answer, Body, Path, Problem, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, body_json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -15,27 +15,27 @@ struct NewValue {
     value: String,
 }
 
-pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> Answer {
+pub(crate) async fn set(At(node): At, Path(key): Path<String>, body: Body) -> JsonResult {
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set(&key, &value).await?;
     Ok(Json(crate::state_value(node.name(), &Key::own(&key), &StateValue { value: value.into(), version, stamp: None })))
 }
 
-pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> Answer {
+pub(crate) async fn set_in(At(node): At, Path((namespace, key)): Path<(String, String)>, body: Body) -> JsonResult {
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set_in(&namespace, &key, &value).await?;
     let value = StateValue { value: value.into(), version, stamp: None };
     Ok(Json(crate::state_value(node.name(), &Key::shared(&namespace, &key), &value)))
 }
 
-pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> Answer {
+pub(crate) async fn remove(At(node): At, Path(key): Path<String>) -> JsonResult {
     node.state().remove(&key).await?;
     Ok(Json(removal_json(node.name(), &Key::own(&key))))
 }
 
 /// Removes a shared key. Without the key-value store, this retracts only the local node's write. A later write by another node
 /// remains in effect and is included in the response.
-pub(crate) async fn remove_in(At(node): At, Path((namespace, key)): Path<(String, String)>) -> Answer {
+pub(crate) async fn remove_in(At(node): At, Path((namespace, key)): Path<(String, String)>) -> JsonResult {
     let key = Key::shared(&namespace, &key);
     if let Err(error) = node.state().remove_in(&namespace, &key.name).await {
         return Err(removal_problem(&node, error).await);
@@ -78,7 +78,7 @@ async fn removal_problem(node: &Node, error: CallError) -> Problem {
 }
 
 /// Returns the last exchange that the node initiated, in `node:generation:version` notation.
-pub(crate) async fn trace(At(node): At) -> Answer {
+pub(crate) async fn trace(At(node): At) -> JsonResult {
     last_exchange(&node).await.map(Json)
 }
 

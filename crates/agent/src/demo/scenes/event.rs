@@ -10,7 +10,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let mut curve = Vec::new();
     Ok(stage
         .until(move |stage, _| {
-            let (spread, total) = (stage.cluster.observer.spread(&id), stage.cluster.running().count());
+            let (spread, total) = (stage.cluster.observer.coverage(&id), stage.cluster.running().count());
             let received = spread.infective + spread.removed;
             curve.push(received);
             let drawn: String = curve.iter().take(COLUMNS).map(|received| level(*received, total)).collect();

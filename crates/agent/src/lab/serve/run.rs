@@ -25,7 +25,7 @@ pub(super) async fn run(State(permits): State<Permits>, Query(query): Query<RunQ
         let _permit = permit;
         simulate(&scenario, &lines);
     });
-    let head = receiver.recv().await.ok_or_else(broken)?.map_err(Problem::bad)?;
+    let head = receiver.recv().await.ok_or_else(broken)?.map_err(Problem::bad_request)?;
     let rest = stream::unfold((Some(head), receiver), |(head, mut receiver)| async {
         // Only the first message can be an error.
         let line = match head {

@@ -71,7 +71,7 @@ impl RunQuery {
 }
 
 fn invalid(setting: &str, why: impl Display) -> Problem {
-    Problem::bad(format!("{setting}: {why}"))
+    Problem::bad_request(format!("{setting}: {why}"))
 }
 
 fn read<T: FromStr<Err: Display>>(setting: &str, text: &Option<String>) -> Result<Option<T>, Problem> {

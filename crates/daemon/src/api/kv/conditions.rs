@@ -46,7 +46,7 @@ impl Conditions {
     /// Refuses preconditions on a write of many keys, which has no entity tag.
     pub(super) fn refuse(headers: &HeaderMap) -> Result<(), Problem> {
         match [header::IF_MATCH, header::IF_NONE_MATCH].into_iter().find(|name| headers.contains_key(name)) {
-            Some(name) => Err(Problem::bad(format!(
+            Some(name) => Err(Problem::bad_request(format!(
                 "the header {name} applies to a single key: use /v1/kv/{{key}}, or `if` in each change of a batch"
             ))),
             None => Ok(()),
@@ -107,7 +107,9 @@ fn versions(headers: &HeaderMap, name: &HeaderName, comparison: Comparison) -> R
             // A version without its quotes, as the command line prints it.
             _ => versions.push(stamp(element).ok_or_else(|| {
                 let element = String::from_utf8_lossy(element);
-                Problem::bad(format!("{name}: `{element}` is not an entity tag: give `*` alone, or a list of ETag values"))
+                Problem::bad_request(format!(
+                    "{name}: `{element}` is not an entity tag: give `*` alone, or a list of ETag values"
+                ))
             })?),
         }
     }

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::CallError;
 use bruit::kv::{Entry, MAX_VALUE, PAGE, Refused};
-use bruit_http::{Answer, Path, Problem, Query};
+use bruit_http::{JsonResult, Path, Problem, Query};
 use bruit_observer::Names;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -42,7 +42,7 @@ pub(in crate::api) struct ListQuery {
 }
 
 /// Returns one page of keys in byte order, and the key after which the next page begins.
-pub(in crate::api) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> Answer {
+pub(in crate::api) async fn list(State(agent): State<Arc<Agent>>, Query(query): Query<ListQuery>) -> JsonResult {
     let ListQuery { prefix, after, limit, cut } = query;
     let entries = agent.node.kv().list(&prefix, after.as_deref(), page_size(limit.unwrap_or(PAGE))?).await?;
     let names = Names::with_history(&agent.node).await?;
@@ -53,7 +53,11 @@ pub(in crate::api) async fn list(State(agent): State<Arc<Agent>>, Query(query): 
 
 /// Checks a `limit` parameter.
 pub(super) fn page_size(limit: usize) -> Result<usize, Problem> {
-    if (1..=PAGE).contains(&limit) { Ok(limit) } else { Err(Problem::bad(format!("`limit` is {limit}: give 1 to {PAGE}"))) }
+    if (1..=PAGE).contains(&limit) {
+        Ok(limit)
+    } else {
+        Err(Problem::bad_request(format!("`limit` is {limit}: give 1 to {PAGE}")))
+    }
 }
 
 #[derive(Deserialize)]

@@ -39,7 +39,8 @@ pub(in crate::api) async fn watch(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     // A browser reconnects with its original URL, so the header is the more recent of the two.
     let last = headers.get("last-event-id").map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
-    let from = last.or(from).map(|cursor| cursor.parse::<Place>().map_err(|why| Problem::bad(format!("{cursor:?}: {why}"))));
+    let from =
+        last.or(from).map(|cursor| cursor.parse::<Place>().map_err(|why| Problem::bad_request(format!("{cursor:?}: {why}"))));
     let from = from.transpose()?;
     let permit = bruit_observer::permit(&agent.observer)?;
     // Fails like any read if the node is not synced.

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bruit::CallError;
 use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
-use bruit_http::{Answer, Body, Path, Problem, Query, body_bytes};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, body_bytes};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -25,16 +25,16 @@ const MAX_WAIT: Duration = Duration::from_secs(50);
 const DELETE_DEADLINE: Duration = Duration::from_secs(58);
 
 fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
-    text.map(|text| parse_duration(&mut [text]).map_err(|why| Problem::bad(format!("{name}: {why}")))).transpose()
+    text.map(|text| parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))).transpose()
 }
 
 /// Checks the parameters `ack` and `wait`.
 fn ack_of(nodes: Option<u32>, wait: Option<Duration>) -> Result<Option<Ack>, Problem> {
     match (nodes, wait) {
         (None, None) => Ok(None),
-        (None, Some(_)) => Err(Problem::bad("`wait` has no effect without `ack`: give both, or neither")),
-        (Some(0), _) => Err(Problem::bad("`ack` is 0, but it includes this node: give 1 or more")),
-        (_, Some(wait)) if wait > MAX_WAIT => Err(Problem::bad(format!("`wait` is {wait:?}: give at most {MAX_WAIT:?}"))),
+        (None, Some(_)) => Err(Problem::bad_request("`wait` has no effect without `ack`: give both, or neither")),
+        (Some(0), _) => Err(Problem::bad_request("`ack` is 0, but it includes this node: give 1 or more")),
+        (_, Some(wait)) if wait > MAX_WAIT => Err(Problem::bad_request(format!("`wait` is {wait:?}: give at most {MAX_WAIT:?}"))),
         (Some(nodes), wait) => Ok(Some(Ack { nodes, within: wait.unwrap_or(DEFAULT_WAIT) })),
     }
 }
@@ -117,7 +117,7 @@ struct Batch {
 fn either<T: PartialEq + std::fmt::Debug>(name: &str, query: Option<T>, body: Option<T>) -> Result<Option<T>, Problem> {
     match (query, body) {
         (Some(query), Some(body)) if query != body => {
-            Err(Problem::bad(format!("`{name}` is {query:?} in the query and {body:?} in the body: give it once")))
+            Err(Problem::bad_request(format!("`{name}` is {query:?} in the query and {body:?} in the body: give it once")))
         }
         (query, body) => Ok(query.or(body)),
     }
@@ -134,7 +134,7 @@ pub(in crate::api) async fn write(
     let Batch { changes, ack, wait } = body::batch(body)?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
-    let (write, count) = (kv::write(&changes).map_err(Problem::bad)?, changes.len());
+    let (write, count) = (kv::write(&changes).map_err(Problem::bad_request)?, changes.len());
     // Free the batch before the potentially long wait for other nodes.
     drop(changes);
     Ok(respond(submit(&agent, write, ack).await?, json!({ "changes": count })))
@@ -158,14 +158,16 @@ pub(in crate::api) async fn remove_prefix(
     State(agent): State<Arc<Agent>>,
     Query(query): Query<DeleteQuery>,
     headers: HeaderMap,
-) -> Answer {
+) -> JsonResult {
     Conditions::refuse(&headers)?;
     let DeleteQuery { prefix, all, mut after, limit, ack, wait } = query;
     let mut batch = match (prefix.is_empty(), all) {
         (false, false) => DeletePrefix::new(prefix),
         (true, true) => DeletePrefix::all(),
-        (true, false) => return Err(Problem::bad("`prefix` is missing or empty: give one, or `all=true` to delete every key")),
-        (false, true) => return Err(Problem::bad("`all=true` contradicts `prefix`: give only one of them")),
+        (true, false) => {
+            return Err(Problem::bad_request("`prefix` is missing or empty: give one, or `all=true` to delete every key"));
+        }
+        (false, true) => return Err(Problem::bad_request("`all=true` contradicts `prefix`: give only one of them")),
     };
     batch = batch.limit(limit.map_or(Ok(MAX_CHANGES), page_size)?);
     let mut batch_time = DEFAULT_WAIT;

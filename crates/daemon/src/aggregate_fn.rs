@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 /// An aggregate function over the values of a gauge on many nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Figure {
+pub enum AggregateFn {
     /// The arithmetic mean, written `avg`.
     Average,
     /// The sum, written `sum`.
@@ -25,20 +25,25 @@ pub enum Figure {
     Top(usize),
 }
 
-const NAMES: [(&str, Figure); 5] =
-    [("avg", Figure::Average), ("sum", Figure::Sum), ("min", Figure::Min), ("max", Figure::Max), ("count", Figure::Count)];
+const NAMES: [(&str, AggregateFn); 5] = [
+    ("avg", AggregateFn::Average),
+    ("sum", AggregateFn::Sum),
+    ("min", AggregateFn::Min),
+    ("max", AggregateFn::Max),
+    ("count", AggregateFn::Count),
+];
 
-impl FromStr for Figure {
+impl FromStr for AggregateFn {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Figure, String> {
+    fn from_str(text: &str) -> Result<AggregateFn, String> {
         let name = text.trim().to_lowercase();
         let word = || NAMES.iter().find(|x| x.0 == name).map(|x| x.1);
-        let percent = || name.strip_prefix('p')?.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(Figure::Percentile);
-        let top = || name.strip_prefix("top:")?.parse().ok().filter(|n| (1..=MAX_TOP).contains(n)).map(Figure::Top);
+        let percent = || name.strip_prefix('p')?.parse().ok().filter(|p| (0.0..=100.0).contains(p)).map(AggregateFn::Percentile);
+        let top = || name.strip_prefix("top:")?.parse().ok().filter(|n| (1..=MAX_TOP).contains(n)).map(AggregateFn::Top);
         let alias = || match name.as_str() {
-            "average" | "mean" => Some(Figure::Average),
-            "median" => Some(Figure::Percentile(50.0)),
+            "average" | "mean" => Some(AggregateFn::Average),
+            "median" => Some(AggregateFn::Percentile(50.0)),
             _ => None,
         };
         word().or_else(percent).or_else(top).or_else(alias).ok_or_else(|| {
@@ -50,47 +55,47 @@ impl FromStr for Figure {
     }
 }
 
-impl fmt::Display for Figure {
+impl fmt::Display for AggregateFn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Figure::Percentile(percent) => write!(f, "p{percent}"),
-            Figure::Top(n) => write!(f, "top:{n}"),
+            AggregateFn::Percentile(percent) => write!(f, "p{percent}"),
+            AggregateFn::Top(n) => write!(f, "top:{n}"),
             word => f.write_str(NAMES.iter().find(|x| x.1 == *word).map_or("", |x| x.0)),
         }
     }
 }
 
-impl Figure {
+impl AggregateFn {
     /// Extends `query` with the data that this function needs beyond the basic totals.
     pub(crate) fn extend_query(self, query: Question) -> Result<Question, Refused> {
         match self {
-            Figure::Percentile(_) => Ok(query.with_quantiles()),
-            Figure::Top(n) => query.with_top(n),
+            AggregateFn::Percentile(_) => Ok(query.with_quantiles()),
+            AggregateFn::Top(n) => query.with_top(n),
             _ => Ok(query),
         }
     }
 
     /// Returns whether a standing query can compute this function. Percentile and top-k results are too large to broadcast.
     pub(crate) fn fits_standing_query(self) -> bool {
-        !matches!(self, Figure::Percentile(_) | Figure::Top(_))
+        !matches!(self, AggregateFn::Percentile(_) | AggregateFn::Top(_))
     }
 
     /// Returns the function's value for `summary`. The average, extremes and percentiles are null if no node has the gauge.
     pub(crate) fn value(self, summary: &Summary) -> Value {
         let value = |sample: &Option<Owned>| json!(sample.as_ref().map(|sample| sample.value));
         match self {
-            Figure::Average => json!(summary.average),
-            Figure::Sum => json!(summary.sum),
-            Figure::Min => value(&summary.min),
-            Figure::Max => value(&summary.max),
-            Figure::Count => json!(summary.count),
-            Figure::Percentile(percent) => {
+            AggregateFn::Average => json!(summary.average),
+            AggregateFn::Sum => json!(summary.sum),
+            AggregateFn::Min => value(&summary.min),
+            AggregateFn::Max => value(&summary.max),
+            AggregateFn::Count => json!(summary.count),
+            AggregateFn::Percentile(percent) => {
                 // The sketch is accurate to 1 %, so its estimate may lie outside the exact minimum and maximum.
                 let bounds = summary.min.as_ref().zip(summary.max.as_ref());
                 let found = summary.sketch.quantile(percent / 100.0).zip(bounds);
                 json!(found.map(|(found, (min, max))| found.clamp(min.value, max.value)))
             }
-            Figure::Top(_) => summary.top.iter().map(sample_json).collect(),
+            AggregateFn::Top(_) => summary.top.iter().map(sample_json).collect(),
         }
     }
 }
@@ -115,10 +120,10 @@ mod tests {
             ("P95", "p95"),
             ("top:3", "top:3"),
         ] {
-            assert_eq!(text.parse::<Figure>().expect(text).to_string(), expected);
+            assert_eq!(text.parse::<AggregateFn>().expect(text).to_string(), expected);
         }
         for text in ["", "p", "p101", "p-1", "pnan", "top", "top:0", "top:101", "most"] {
-            let why = text.parse::<Figure>().expect_err(text);
+            let why = text.parse::<AggregateFn>().expect_err(text);
             assert!(why.contains("p95") && why.contains("top:3"), "{why}");
         }
     }
