@@ -1,104 +1,105 @@
 use crate::config::{Compare, Config};
-use crate::fetch::Fetching;
-use crate::message::{Flow, How, Message};
+use crate::fetch::FetchState;
+use crate::message::{Flow, Message, NextMethod};
 use crate::pace::Pace;
 use crate::session::Session;
-use crate::sketching::{Gathered, all};
-use crate::turn::{To, Turn};
+use crate::sketching::{PartialSketch, total_checksum};
+use crate::turn::{Destination, Turn};
 use bruit_kit::{Invalid, Ledger, Mark, Taken};
 use bruit_proto::{Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamId, StreamNews, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The names of its timers.
+/// The timers of [`AntiEntropy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A cycle begins.
+    /// Starts the next cycle.
     Cycle,
-    /// Streams on which all is said are closed.
+    /// Closes the streams whose sessions have finished.
     Close,
-    /// Somebody is asked for everything again.
+    /// Resumes or retries a full transfer.
     Fetch,
 }
 
-/// What it tells.
+/// An event reported to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Item> {
-    /// This item was lacking here, and a peer gave it. Or a death certificate that slept here has become news again.
+    /// A new item was received from a peer, or a dormant death certificate was reactivated.
     News(Item),
-    /// This node [fetches](AntiEntropy::fetch) everything: so much came.
+    /// A [full transfer](AntiEntropy::fetch) has made progress.
     Progress {
-        /// Items that came, news or not.
+        /// The number of items received so far, including duplicates.
         items: u64,
-        /// How much of the places they cover, in thousandths: it grows evenly, for places are random.
+        /// The share of the key space covered, in thousandths. It grows evenly, because key hashes are uniformly distributed.
         permille: u16,
     },
-    /// This node fetched everything: what a donor held all the while is here. What was written meanwhile comes as ever.
+    /// A full transfer is complete: every item that the donor held throughout is now stored locally. Items written during the
+    /// transfer arrive through normal anti-entropy.
     Whole,
 }
 
-/// What it did.
+/// The cumulative counters of anti-entropy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Exchanges begun.
+    /// Exchanges started.
     pub begun: u64,
-    /// Comparisons of all, or of all that is older than something, that came out equal.
+    /// Checksum comparisons that matched, over all items or over all items older than some time.
     pub equal: u64,
-    /// Full exchanges begun because sums differed.
+    /// Full exchanges started because checksums differed.
     pub full: u64,
-    /// Items given.
+    /// Items sent.
     pub given: u64,
-    /// Items taken that were news.
+    /// Items received that were new.
     pub news: u64,
-    /// Items taken in vain: they were here already, or obsolete.
+    /// Items received that were duplicates or obsolete.
     pub vain: u64,
-    /// Death certificates awakened.
+    /// Dormant death certificates that were reactivated.
     pub awakened: u64,
-    /// Messages said, of any kind.
+    /// Messages sent in datagrams.
     pub messages: u64,
-    /// Bytes said: layouts of messages, without envelopes.
+    /// Bytes sent in datagrams, excluding envelopes.
     pub bytes: u64,
-    /// The longest message said, in bytes.
+    /// The size of the largest message sent in a datagram, in bytes.
     pub longest: u64,
-    /// Turns that had no room in the cycle.
+    /// Turns that were cut short by the per-cycle budget, [`Config::most`].
     pub cut: u64,
-    /// Items not given because they are longer than [`Config::item`].
+    /// Items not sent because they are larger than [`Config::item`].
     pub too_long: u64,
-    /// Sketches of others that told what differs, of those that took more than the first word.
+    /// Successful attempts to decode a peer's sketch that needed more than the opening message.
     pub told: u64,
-    /// Sketches that did not, or not yet.
+    /// Failed attempts to decode such a sketch.
     pub untold: u64,
-    /// Items taken that came in pieces.
+    /// Items received in several pieces.
     pub long: u64,
-    /// Bytes said by stream.
+    /// Bytes sent on streams.
     pub streamed: u64,
-    /// Streams opened.
+    /// Outbound streams opened.
     pub opened: u64,
-    /// Streams of others that were answered.
+    /// Inbound streams accepted.
     pub answered: u64,
-    /// Streams of others that were refused for want of room.
+    /// Inbound streams refused at the stream limit, and transfer requests refused while this node was itself fetching.
     pub refused: u64,
-    /// Pieces of all that were fetched from here.
+    /// Requests for a full transfer, or for a range of one, that were served.
     pub served: u64,
-    /// How often everything was fetched.
+    /// Full transfers completed.
     pub whole: u64,
-    /// Items and words for which no stream had room; they differ the next time.
+    /// Items and messages dropped because no stream had room. A later exchange finds the difference again.
     pub crowded: u64,
 }
 
-const STREAMS: &str = "a word of streams in a packet";
+const STREAM_ONLY: &str = "a word of streams in a packet";
 
 /// Anti-entropy over the items of `L`.
 #[derive(Debug)]
 pub struct AntiEntropy<L: Ledger> {
     pub(crate) config: Arc<Config>,
     pub(crate) ledger: L,
-    /// Bytes said in this cycle.
-    said: u64,
+    /// The bytes sent in datagrams during this cycle.
+    cycle_bytes: u64,
     pub(crate) pace: Pace,
-    pub(crate) gathered: Vec<Gathered>,
+    pub(crate) partial_sketches: Vec<PartialSketch>,
     pub(crate) sessions: Vec<Session<L>>,
-    pub(crate) fetching: Option<Fetching>,
+    pub(crate) fetching: Option<FetchState>,
     pub(crate) counters: Counters,
 }
 
@@ -107,76 +108,77 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// One node, with what it has.
+    /// Creates the protocol for a node whose data is `ledger`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// Returns [`Invalid`] if a setting in `config` is out of range.
     pub fn new(config: Arc<Config>, ledger: L) -> Result<Self, Invalid> {
         config.check()?;
-        let (gathered, sessions, fetching, counters) = (Vec::new(), Vec::new(), None, Counters::default());
-        Ok(AntiEntropy { config, ledger, said: 0, pace: Pace::default(), gathered, sessions, fetching, counters })
+        let (partial_sketches, sessions, fetching, counters) = (Vec::new(), Vec::new(), None, Counters::default());
+        Ok(AntiEntropy { config, ledger, cycle_bytes: 0, pace: Pace::default(), partial_sketches, sessions, fetching, counters })
     }
 
-    /// What it has.
+    /// Returns the local data.
     pub fn ledger(&self) -> &L {
         &self.ledger
     }
 
-    /// What it has, to be written to: peers find what is new there in their cycles.
+    /// Returns the local data for writing. Peers discover the changes in later exchanges.
     pub fn ledger_mut(&mut self) -> &mut L {
         &mut self.ledger
     }
 
-    /// What it did so far.
+    /// Returns the protocol's counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// How many words and items wait to be said on streams: at most some 16,000 for each of [`Config::streams`], both ways.
-    pub fn waiting(&self) -> usize {
-        self.sessions.iter().map(Session::waiting).sum()
+    /// Returns the number of messages and items queued on streams: at most about 16,000 for each of the [`Config::streams`] in
+    /// each direction.
+    pub fn queued(&self) -> usize {
+        self.sessions.iter().map(Session::queued).sum()
     }
 
-    /// Begins an exchange with a peer now, out of turn.
+    /// Starts an exchange with a peer immediately, outside the regular cycle.
     pub fn begin(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.turn(cx, To::Peer(peer), |this, turn| match this.config.compare {
+        self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
             Compare::Full => this.list_all(turn, flow),
             Compare::Recent { .. } => this.list_recent(turn, flow, Mark::EDGE),
-            Compare::Sketch => this.say_sketch(turn, flow),
-            compare => this.check(turn, flow, How::of(compare), Mark::EDGE),
+            Compare::Sketch => this.send_sketch(turn, flow),
+            compare => this.check(turn, flow, NextMethod::of(compare), Mark::EDGE),
         });
     }
 
-    /// As [`begin`](AntiEntropy::begin). Where exchanges are frequent and seldom find something, the sum of all goes first.
+    /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a checksum precedes the larger sketch.
     fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.config.rest == 1 || self.config.compare != Compare::Sketch {
             return self.begin(cx, peer);
         }
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.turn(cx, To::Peer(peer), |this, turn| this.check(turn, flow, How::Sketch, Mark::EDGE));
+        self.turn(cx, Destination::Peer(peer), |this, turn| this.check(turn, flow, NextMethod::Sketch, Mark::EDGE));
     }
 
-    /// What is said in it is counted, and is within the bounds of a turn and of the cycle.
-    fn turn(&mut self, cx: &mut Context<'_, Self>, to: To, f: impl FnOnce(&mut Self, &mut Turn<'_, '_, L>)) {
-        let left = usize::try_from(self.config.most - self.said).unwrap_or(usize::MAX);
+    /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues the remainder on a stream.
+    fn turn(&mut self, cx: &mut Context<'_, Self>, to: Destination, f: impl FnOnce(&mut Self, &mut Turn<'_, '_, L>)) {
+        let left = usize::try_from(self.config.most - self.cycle_bytes).unwrap_or(usize::MAX);
         let mut turn = Turn::new(cx, to, left.min(self.config.burst));
         f(self, &mut turn);
         self.counters.cut += u64::from(!turn.fits(self.config.packet) && left < self.config.burst);
         self.counters.messages += u64::from(turn.messages);
         self.counters.bytes += turn.bytes;
         self.counters.longest = self.counters.longest.max(turn.longest as u64);
-        self.said += turn.bytes;
-        let (rest, lacks_most) = (turn.rest, turn.lacks_most);
-        self.leave(cx, to, rest);
-        if let (true, None, To::Peer(peer) | To::Path(_, Some(peer))) = (lacks_most, self.fetching, to) {
+        self.cycle_bytes += turn.bytes;
+        let (output, lacks_most) = (turn.output, turn.lacks_most);
+        self.queue_on_stream(cx, to, output);
+        if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) = (lacks_most, self.fetching, to) {
             self.fetch(cx, peer);
         }
     }
 
-    pub(crate) fn on_give(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
+    pub(crate) fn on_item(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
         match self.ledger.take(item.clone(), cx.wall) {
             Taken::News => {
                 self.counters.news += 1;
@@ -196,31 +198,31 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// A message of those that stand alone.
+    /// Handles a self-contained message, which may arrive in a datagram or on a stream.
     pub(crate) fn on_packet(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message<L::Key, L::Item>) {
-        let to = from.path.stream().map_or(To::Path(from.path, from.peer), To::Stream);
+        let to = from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
         self.turn(cx, to, |this, turn| match message {
             Message::Want(version) => {
                 if let Some(item) = this.ledger.get(version) {
-                    this.give(turn, item);
+                    this.send_item(turn, item);
                 }
             }
             Message::List { flow, order, span, versions, then } => {
                 this.on_list(turn, flow, order, span, versions);
-                this.on_then(turn, flow, order, span, then);
+                this.on_next_step(turn, flow, order, span, then);
             }
-            Message::More { flow, order, span } => this.list_on(turn, flow.turned(), order, span),
+            Message::More { flow, order, span } => this.list_span(turn, flow.reversed(), order, span),
             Message::Check { flow, how, upto, sum } => this.on_check(turn, flow, how, upto, sum),
-            Message::Heard { flow, since } => this.list_recent(turn, flow.turned(), since),
-            Message::Sums { flow, part, sums } => this.on_sums(turn, flow, part, &sums),
+            Message::Heard { flow, since } => this.list_recent(turn, flow.reversed(), since),
+            Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
             Message::Sketch { flow, sum, counts, cells } => this.on_sketch(turn, flow, sum, &counts, &cells),
             Message::Cells { flow, sum, first, upto, cells } => {
                 this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
             }
             Message::Further { flow, sum, first, upto } => this.on_further(turn, flow, sum, (first, upto)),
             Message::Places(places) => this.on_places(turn, &places),
-            Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => turn.cx.reject(from, STREAMS),
-            Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAMS),
+            Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => turn.cx.reject(from, STREAM_ONLY),
+            Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
         });
     }
 }
@@ -234,7 +236,7 @@ where
     type Timer = Timer;
     type Event = Event<L::Item>;
 
-    /// Nodes that start together do not all begin at once.
+    /// Staggers the first cycle, so that nodes that start together do not all begin an exchange at once.
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let first = cx.rng.between(Duration::ZERO, self.config.every);
         cx.set(Timer::Cycle, first);
@@ -242,8 +244,8 @@ where
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         match (message, from.path.stream()) {
-            (Message::Give(item), _) => self.on_give(cx, item),
-            (message, Some(stream)) => self.on_word(cx, from, stream, message),
+            (Message::Give(item), _) => self.on_item(cx, item),
+            (message, Some(stream)) => self.on_stream_message(cx, from, stream, message),
             (message, None) => self.on_packet(cx, from, message),
         }
     }
@@ -252,12 +254,12 @@ where
         match timer {
             Timer::Cycle => {}
             Timer::Close => return self.close_done(cx),
-            Timer::Fetch => return self.fetch_on(cx),
+            Timer::Fetch => return self.resume_fetch(cx),
         }
-        self.said = 0;
+        self.cycle_bytes = 0;
         self.ledger.expire(cx.wall);
         cx.set(Timer::Cycle, self.config.every);
-        if !self.pace.next(all(&self.ledger).prints, self.config.rest) {
+        if !self.pace.next(total_checksum(&self.ledger).prints, self.config.rest) {
             return;
         }
         let mut peers = Vec::new();
@@ -271,15 +273,15 @@ where
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        match what {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+        match event {
             StreamNews::Opened => {
                 self.sessions.iter_mut().filter(|session| session.stream == stream).for_each(Session::opened);
                 cx.wake(stream);
             }
             StreamNews::Closed(_) => {
                 self.sessions.retain(|session| session.stream != stream);
-                self.donor_is_gone(cx, stream);
+                self.on_transfer_interrupted(cx, stream);
             }
         }
     }

@@ -1,69 +1,75 @@
 use bruit_kit::Invalid;
 use std::time::Duration;
 
-/// Which way items go when two nodes reconcile.
+/// The direction in which items flow when two nodes reconcile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
-    /// Who begins gives what the other lacks.
+    /// The initiator sends the items that its peer lacks.
     Push,
-    /// Who begins is given what it lacks.
+    /// The initiator receives the items that it lacks.
     Pull,
-    /// Both.
+    /// Items flow in both directions.
     PushPull,
 }
 
-/// How two nodes find out what differs. One that answers goes by what it is asked, whatever its own setting.
+/// The method by which two nodes find their differences. A responder follows the initiator's method, whatever its own setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compare {
-    /// All versions are listed, each time: bytes grow with the data, whatever differs.
+    /// Lists all versions in every exchange. The cost grows with the data, however little differs.
     Full,
-    /// Versions younger than this are listed, then checksums of the others compared; only if they differ all is listed. For
-    /// an age well above the time in which news reaches all, the last seldom happens.
+    /// Lists recent versions and compares a checksum of the older ones, falling back to a full list if that differs. The fallback
+    /// is rare if the window is well above the time that an update takes to reach all nodes.
     Recent {
-        /// The age.
+        /// The maximum age of a recent version.
         within: Duration,
     },
-    /// Checksums; if they differ, versions are listed from the newest back, until checksums of what is older agree.
+    /// Compares checksums. If they differ, lists versions from the newest backwards until the checksums of the older ones match.
     PeelBack,
-    /// Checksums; if they differ, those of sixteen parts, and so on where they differ, down to short lists: a Merkle tree
-    /// whose sums are made when they are asked for.
+    /// Compares checksums. If they differ, recursively compares those of sixteen subranges, down to short lists of versions. This
+    /// is a Merkle tree whose checksums are computed on demand.
     Merkle,
-    /// Checksums with the beginning of a rateless sketch (Yang et al. 2024), which tells a few differences at once, and how many
-    /// cells of it tell more: bytes grow with what differs alone. What no sketch tells goes by Merkle, or, where one side
-    /// lacks most, it is given everything. For a [`Ledger`](bruit_kit::Ledger) that keeps one; with others it is as `Merkle`.
+    /// Sends a checksum with the first cells of a rateless sketch (Yang et al. 2024). These decode a small difference directly,
+    /// and give an estimate of the cells needed for a larger one, so the cost depends only on the size of the difference.
+    ///
+    /// If the sketch cannot be decoded, the exchange falls back to `Merkle`, or to a full transfer if one side lacks most items.
+    /// With a [`Ledger`](bruit_kit::Ledger) that keeps no sketch, this behaves like `Merkle`.
     Sketch,
 }
 
-/// The rules of reconciliation.
+/// The settings of anti-entropy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The length of a cycle; in each a node reconciles with one peer.
+    /// The length of a cycle. In each cycle a node reconciles with one peer.
     pub every: Duration,
-    /// While nothing changes and all agree, only one cycle in so many has an exchange: 1, for each of them, unless set.
+    /// The number of cycles between exchanges while the data is unchanged and matches a peer's. Defaults to 1: every cycle.
     pub rest: u32,
-    /// Which way items go.
+    /// The direction in which items flow.
     pub exchange: Exchange,
-    /// How differences are found.
+    /// The method for finding differences.
     pub compare: Compare,
-    /// The longest that a message is, in bytes: as much as a datagram holds beside its envelope.
+    /// The maximum size of a message, in bytes: the capacity of a datagram minus its envelope.
     pub packet: usize,
-    /// What one turn says at most, in bytes: what receivers have buffers for. What is not said is asked for when it is heard.
+    /// The maximum bytes sent in one turn, sized to fit the receiver's socket buffer. The receiver then requests the rest.
     pub burst: usize,
-    /// What a node says at most in a cycle, in bytes, answers included. What is not said still differs in the next one.
+    /// The maximum bytes sent in datagrams per cycle, including replies. Remaining differences are found in the next cycle.
     pub most: u64,
-    /// Of a part that differs and holds no more than so many items the versions are listed; larger ones are divided.
+    /// The Merkle leaf size. A differing range with at most this many items is listed, and a larger one is subdivided.
     pub leaf: u32,
-    /// The longest item, in bytes as it is written. What is longer than a packet goes by stream, and is put together in memory:
-    /// one at a time of each stream.
+    /// The maximum encoded size of an item, in bytes. Items larger than a packet are streamed and reassembled in memory, one at a
+    /// time per stream.
     pub item: usize,
-    /// How many streams of others are served at once, and how many are opened at once; more are refused.
+    /// The maximum number of concurrent streams in each direction. Further ones are refused.
     pub streams: usize,
 }
 
 impl Default for Config {
-    /// A Merkle tree each ten seconds, both ways; packets of 1,200 bytes less an envelope of 40; bursts of 64 KiB, which an
-    /// unchanged socket's buffer holds; 32 MiB a cycle. A list of 8 versions of 17 bytes is as long as the sixteen sums. Items of
-    /// 1 MiB, with 2 KiB for name and stamps; four streams each way, for which 8 MiB suffice if all put such an item together.
+    /// Returns settings for a push-pull Merkle exchange every ten seconds, with these limits:
+    ///
+    /// * Packets of 1,200 bytes minus a 40-byte envelope, and 32 MiB per cycle.
+    /// * Bursts of 64 KiB, which fit a default socket buffer.
+    /// * Leaves of 8 items, because 8 versions of 17 bytes are about as large as sixteen checksums.
+    /// * Items of 1 MiB, plus 2 KiB for the key and timestamps.
+    /// * Four streams in each direction, which need 8 MiB if each is reassembling such an item.
     fn default() -> Self {
         Config {
             every: Duration::from_secs(10),
@@ -81,18 +87,20 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns [`Invalid`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         let bound = Invalid::unless;
-        bound(!self.every.is_zero(), "a cycle must take some time")?;
-        bound((1..=1000).contains(&self.rest), "one cycle in 1 to 1,000 has an exchange")?;
-        bound((256..=65_000).contains(&self.packet), "a message is at most 256 to 65,000 bytes long")?;
-        bound(self.burst >= 4 * self.packet, "a turn must hold four messages")?;
-        bound(self.burst <= 8 << 20, "a turn says at most 8 MiB")?;
-        bound(self.most >= self.burst as u64, "a cycle must hold a turn")?;
-        bound((1..=32).contains(&self.leaf), "a list of a part holds 1 to 32 items")?;
-        bound((self.packet..=64 << 20).contains(&self.item), "an item is at most a packet to 64 MiB long")?;
-        bound((1..=64).contains(&self.streams), "1 to 64 streams are served at once")
+        bound(!self.every.is_zero(), "the anti-entropy interval must be greater than zero")?;
+        bound((1..=1000).contains(&self.rest), "the idle interval of anti-entropy must be between 1 and 1,000 cycles")?;
+        bound((256..=65_000).contains(&self.packet), "the anti-entropy message size must be between 256 and 65,000 bytes")?;
+        bound(self.burst >= 4 * self.packet, "the anti-entropy burst size must be at least four times the message size")?;
+        bound(self.burst <= 8 << 20, "the anti-entropy burst size must be at most 8 MiB")?;
+        bound(self.most >= self.burst as u64, "the anti-entropy budget per cycle must be at least the burst size")?;
+        bound((1..=32).contains(&self.leaf), "the Merkle leaf size must be between 1 and 32 items")?;
+        bound((self.packet..=64 << 20).contains(&self.item), "the item size limit must be between the message size and 64 MiB")?;
+        bound((1..=64).contains(&self.streams), "the number of anti-entropy streams must be between 1 and 64")
     }
 }

@@ -4,82 +4,86 @@ use bruit_proto::{Duration, PeerId, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-/// How much a [`Database`] keeps, and for how long it keeps what is deleted.
+/// The capacity of a [`Database`] and the retention periods of its death certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// The most items, certificates included; of more, what is new is refused and counted.
+    /// The maximum number of items, including death certificates. Further new keys are refused and counted.
     pub items: usize,
-    /// How long a death certificate is kept by all: tau1 of Demers et al. 1987, section 2.1. Well above the time in which
-    /// news reaches all, which grows with the logarithm of their number: who holds the item for longer brings it back.
-    pub awake: Duration,
-    /// How long after that its retention sites keep it asleep: tau2.
-    pub asleep: Duration,
-    /// Whether it keeps a sketch, for [`Compare::Sketch`](crate::Compare::Sketch): 256 KiB, and 0.4 us for each item written.
+    /// How long all nodes keep a death certificate: tau1 in Demers et al. 1987, section 2.1.
+    ///
+    /// This must be well above the propagation time, which grows with the logarithm of the cluster size. A node that still holds
+    /// the item afterwards resurrects it.
+    pub active: Duration,
+    /// How much longer the retention sites keep a certificate dormant: tau2 in the paper.
+    pub dormant: Duration,
+    /// Whether to maintain a sketch for [`Compare::Sketch`](crate::Compare::Sketch). It costs 256 KiB, and 0.4 us per write.
     pub sketch: bool,
 }
 
 impl Default for Keep {
-    /// Four million items; certificates for 30 days, then for a year at retention sites: the paper's example. No sketch.
+    /// Returns a limit of four million items, no sketch, and the paper's example periods: 30 days active and one year dormant.
     fn default() -> Self {
         let day = Duration::from_secs(24 * 3600);
-        Keep { items: 4 << 20, awake: 30 * day, asleep: 365 * day, sketch: false }
+        Keep { items: 4 << 20, active: 30 * day, dormant: 365 * day, sketch: false }
     }
 }
 
-/// Items in memory, by place and by time, a million and more: 100 bytes each beside their values.
+/// An in-memory [`Ledger`], indexed by key hash and by time. It scales to millions of items, at 100 bytes each plus their values.
 ///
-/// Death certificates live here. One that is awake is an item as any other: it makes what is older obsolete and travels. When
-/// it has been for [`Keep::awake`] it is forgotten, and at its retention sites put to sleep: it has no part in sums and lists.
-/// If an obsolete item meets one asleep, that is news from now on, with the stamp under which it was written (Demers et al.
-/// 1987, section 2.2: the activation timestamp is another one), so what was written since the deletion stays.
+/// A delete leaves a death certificate. An *active* certificate is an ordinary item: it supersedes older versions and is
+/// replicated. After [`Keep::active`] it is discarded, except at its retention sites. There it becomes *dormant* and is excluded
+/// from checksums and lists.
+///
+/// An obsolete item reactivates a dormant certificate. The certificate gets a new activation timestamp but keeps its original
+/// timestamp (Demers et al. 1987, section 2.2), so it does not remove values written after the delete.
 #[derive(Clone, Debug)]
 pub struct Database<K: Ord, V> {
     me: PeerId,
-    keep: Keep,
+    retention: Keep,
     items: Sums<Entry<K, V>>,
     times: Sums<K>,
     sketch: Option<Sketch>,
-    asleep: BTreeMap<K, Entry<K, V>>,
-    /// When each certificate goes to sleep or is forgotten, in milliseconds on the wall.
+    dormant: BTreeMap<K, Entry<K, V>>,
+    /// When each certificate becomes dormant or is discarded, in wall-clock milliseconds.
     due: BTreeSet<(u64, K)>,
     now: Wall,
     refused: u64,
 }
 
 impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
-    /// An empty one, of this node.
-    pub fn new(me: PeerId, keep: Keep) -> Self {
-        let (items, times, asleep, due) = (Sums::default(), Sums::default(), BTreeMap::new(), BTreeSet::new());
-        let sketch = keep.sketch.then(Sketch::default);
-        Database { me, keep, items, times, sketch, asleep, due, now: Wall(0), refused: 0 }
+    /// Creates an empty database for the node `me`.
+    pub fn new(me: PeerId, retention: Keep) -> Self {
+        let (items, times, dormant, due) = (Sums::default(), Sums::default(), BTreeMap::new(), BTreeSet::new());
+        let sketch = retention.sketch.then(Sketch::default);
+        Database { me, retention, items, times, sketch, dormant, due, now: Wall(0), refused: 0 }
     }
 
-    /// How many items there are, certificates that are awake included.
+    /// Returns the number of items, including active death certificates.
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no items.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }
 
-    /// How many certificates sleep here.
-    pub fn asleep(&self) -> usize {
-        self.asleep.len()
+    /// Returns the number of dormant death certificates.
+    pub fn dormant(&self) -> usize {
+        self.dormant.len()
     }
 
-    /// Items that were refused for want of room.
+    /// Returns the number of items refused because the database was full.
     pub fn refused(&self) -> u64 {
         self.refused
     }
 
-    /// What is held under a key: its value, or its certificate if that is awake.
+    /// Returns a key's value or active death certificate.
     pub fn entry(&self, key: K) -> Option<&Entry<K, V>> {
         self.items.at(Mark(key.place(), 0)).find(|entry| entry.version.key == key)
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn value(&self, key: K) -> Option<&V> {
         match &self.entry(key)?.body {
             Body::Value(value) => Some(value),
@@ -87,35 +91,35 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         }
     }
 
-    /// All items, by place.
+    /// Returns all items in key hash order.
     pub fn iter(&self) -> impl Iterator<Item = &Entry<K, V>> {
         self.items.iter(Span::ALL).map(|(_, entry)| entry)
     }
 
     fn put(&mut self, entry: Entry<K, V>) -> Taken<Entry<K, V>> {
         let Version { key, .. } = entry.version;
-        if self.entry(key).is_some_and(|held| !entry.version.supersedes(&held.version)) {
+        if self.entry(key).is_some_and(|stored| !entry.version.supersedes(&stored.version)) {
             return Taken::Known;
         }
-        if let Some(certificate) = self.asleep.get(&key) {
+        if let Some(certificate) = self.dormant.get(&key) {
             let written = |version: &Version<K>| (version.at, version.by);
             if written(&certificate.version) != written(&entry.version) && certificate.version.supersedes(&entry.version) {
-                return self.awaken(key);
+                return self.reactivate(key);
             }
             if !entry.version.supersedes(&certificate.version) {
                 return Taken::Known;
             }
         }
-        let known = self.entry(key).is_some() || self.asleep.contains_key(&key);
-        if !known && self.items.len() + self.asleep.len() >= self.keep.items {
+        let known = self.entry(key).is_some() || self.dormant.contains_key(&key);
+        if !known && self.items.len() + self.dormant.len() >= self.retention.items {
             self.refused += 1;
             return Taken::Known;
         }
-        if entry.is_deleted() && self.changes(&entry, true) <= self.now.0 {
-            // Nobody passes it on any more; but it still deletes, and who has to keep it does.
-            let held = self.remove(key).is_some();
-            self.lay_down(entry);
-            return if held { Taken::News } else { Taken::Known };
+        if entry.is_deleted() && self.period_end(&entry, true) <= self.now.0 {
+            // The certificate is too old to replicate, but it still deletes the item and is kept at its retention sites.
+            let was_present = self.remove(key).is_some();
+            self.retire(entry);
+            return if was_present { Taken::News } else { Taken::Known };
         }
         self.store(entry);
         Taken::News
@@ -124,9 +128,9 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     fn store(&mut self, entry: Entry<K, V>) {
         let Version { key, active, .. } = entry.version;
         self.remove(key);
-        self.forget(key);
+        self.remove_dormant(key);
         if entry.is_deleted() {
-            self.due.insert((self.changes(&entry, true), key));
+            self.due.insert((self.period_end(&entry, true), key));
         }
         let print = entry.version.print(key.place());
         if let Some(sketch) = &mut self.sketch {
@@ -139,45 +143,45 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     fn remove(&mut self, key: K) -> Option<Entry<K, V>> {
         let place = key.place();
         let entry = self.items.remove(Mark(place, 0), |_, entry| entry.version.key == key)?;
-        self.times.remove(Mark(entry.version.active.0, place), |_, held| *held == key);
+        self.times.remove(Mark(entry.version.active.0, place), |_, stored| *stored == key);
         if let Some(sketch) = &mut self.sketch {
             sketch.remove(Symbol::new(place, entry.version.print(place)));
         }
         if entry.is_deleted() {
-            self.due.remove(&(self.changes(&entry, true), key));
+            self.due.remove(&(self.period_end(&entry, true), key));
         }
         Some(entry)
     }
 
-    /// A certificate sleeps no more.
-    fn forget(&mut self, key: K) -> Option<Entry<K, V>> {
-        let certificate = self.asleep.remove(&key)?;
-        self.due.remove(&(self.changes(&certificate, false), key));
+    /// Removes and returns a key's dormant certificate.
+    fn remove_dormant(&mut self, key: K) -> Option<Entry<K, V>> {
+        let certificate = self.dormant.remove(&key)?;
+        self.due.remove(&(self.period_end(&certificate, false), key));
         Some(certificate)
     }
 
-    /// A certificate is news again, later than it ever was.
-    fn awaken(&mut self, key: K) -> Taken<Entry<K, V>> {
-        let Some(mut certificate) = self.forget(key) else { return Taken::Known };
+    /// Reactivates a dormant certificate with an activation timestamp above its previous one.
+    fn reactivate(&mut self, key: K) -> Taken<Entry<K, V>> {
+        let Some(mut certificate) = self.remove_dormant(key) else { return Taken::Known };
         let active = certificate.version.active.0.saturating_add(1).max(Hlc::at(self.now).0);
         certificate.version.active = Hlc(active);
         self.store(certificate.clone());
         Taken::Awake(certificate)
     }
 
-    /// A certificate that all have had is forgotten, but for its retention sites.
-    fn lay_down(&mut self, certificate: Entry<K, V>) {
-        let until = self.changes(&certificate, false);
+    /// Retires a certificate whose active period has ended: it becomes dormant at a retention site and is discarded elsewhere.
+    fn retire(&mut self, certificate: Entry<K, V>) {
+        let until = self.period_end(&certificate, false);
         let Body::Deleted(sites) = &certificate.body else { return };
         if sites.contains(&self.me) && until > self.now.0 {
             self.due.insert((until, certificate.version.key));
-            self.asleep.insert(certificate.version.key, certificate);
+            self.dormant.insert(certificate.version.key, certificate);
         }
     }
 
-    /// When a certificate goes to sleep if it is awake, and is forgotten if it is not.
-    fn changes(&self, certificate: &Entry<K, V>, awake: bool) -> u64 {
-        let span = if awake { self.keep.awake } else { self.keep.awake.saturating_add(self.keep.asleep) };
+    /// Returns the end of a certificate's active period if `active` is set, and otherwise the end of its dormant period.
+    fn period_end(&self, certificate: &Entry<K, V>, active: bool) -> u64 {
+        let span = if active { self.retention.active } else { self.retention.active.saturating_add(self.retention.dormant) };
         let millis = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
         certificate.version.active.wall().0.saturating_add(millis)
     }
@@ -191,14 +195,14 @@ impl<K: Key, V: Clone + Debug + Wire> Set for Database<K, V> {
         item.version
     }
 
-    /// What a certificate that sleeps makes obsolete counts as lacking: met, it awakens that.
+    /// Reports a version that a dormant certificate supersedes as missing, so that it is fetched and reactivates the certificate.
     fn has(&self, id: Version<K>) -> bool {
-        self.entry(id.key).is_some_and(|held| !id.supersedes(&held.version))
-            || self.asleep.get(&id.key).is_some_and(|certificate| certificate.version == id)
+        self.entry(id.key).is_some_and(|stored| !id.supersedes(&stored.version))
+            || self.dormant.get(&id.key).is_some_and(|certificate| certificate.version == id)
     }
 
     fn get(&self, id: Version<K>) -> Option<Entry<K, V>> {
-        self.entry(id.key).filter(|held| held.version == id).cloned()
+        self.entry(id.key).filter(|stored| stored.version == id).cloned()
     }
 
     fn insert(&mut self, item: Entry<K, V>) -> bool {
@@ -240,8 +244,10 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
         self.now = self.now.max(wall);
         while self.due.first().is_some_and(|(at, _)| *at <= self.now.0) {
             let Some((_, key)) = self.due.pop_first() else { return };
-            if self.forget(key).is_none() {
-                self.remove(key).into_iter().for_each(|certificate| self.lay_down(certificate));
+            if self.remove_dormant(key).is_none()
+                && let Some(certificate) = self.remove(key)
+            {
+                self.retire(certificate);
             }
         }
     }

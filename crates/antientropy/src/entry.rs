@@ -3,47 +3,48 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_varint, varint_size};
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// Names an item of a [`Database`](crate::Database): short enough that a list of some fits a packet.
+/// The key of an item in a [`Database`](crate::Database). It must be short enough for several to fit in a packet.
 pub trait Key: Copy + Ord + Debug + Wire {
-    /// Its place among all: 64 random bits, the same at all nodes. [`bruit_proto::mix`] of a hash will do.
+    /// Returns a uniformly distributed 64-bit hash that is the same on all nodes. [`bruit_proto::mix`] of any hash is suitable.
     fn place(self) -> u64;
 }
 
-/// What an item is.
+/// The content of an item.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body<V> {
     /// A value.
     Value(V),
-    /// A death certificate: the item is deleted (Demers et al. 1987, section 2). These nodes keep it when others forget it.
+    /// A death certificate (Demers et al. 1987, section 2), with the retention sites that keep it after other nodes discard it.
     Deleted(Arc<[PeerId]>),
 }
 
 /// An item of a [`Database`](crate::Database).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<K, V> {
-    /// Which item, and when it was written.
+    /// The item's key and timestamp.
     pub version: Version<K>,
-    /// What it is.
+    /// The value or death certificate.
     pub body: Body<V>,
 }
 
 impl<K, V> Entry<K, V> {
-    /// The most retention sites of a certificate; more than a dozen make it no safer.
+    /// The maximum number of retention sites of a certificate. More than about a dozen add no safety.
     pub const SITES: usize = 16;
 
-    /// A value written at this time.
+    /// Creates a value with the timestamp `at`.
     pub fn value(key: K, at: Hlc, value: V) -> Self {
         Entry { version: Version::new(key, at), body: Body::Value(value) }
     }
 
-    /// A death certificate written at this time. The first [`SITES`](Entry::SITES) of these nodes are its retention sites: a
-    /// few chosen at random, of which all must be lost for the item to come back.
+    /// Creates a death certificate with the timestamp `at`. The first [`SITES`](Entry::SITES) of `sites` are its retention sites.
+    ///
+    /// Choose a few at random. The item can be resurrected only if all of them are lost.
     pub fn deleted(key: K, at: Hlc, sites: &[PeerId]) -> Self {
         let sites = &sites[..sites.len().min(Entry::<K, V>::SITES)];
         Entry { version: Version::new(key, at), body: Body::Deleted(sites.into()) }
     }
 
-    /// Whether it is a death certificate.
+    /// Returns `true` if this is a death certificate.
     pub fn is_deleted(&self) -> bool {
         matches!(self.body, Body::Deleted(_))
     }
@@ -51,7 +52,7 @@ impl<K, V> Entry<K, V> {
 
 const VALUE: u8 = 0;
 
-/// The version; then zero and the value, or one more than the number of retention sites and eight bytes for each.
+/// Layout: the version, then either zero and the value, or the number of retention sites plus one and eight bytes for each site.
 impl<K: Wire, V: Wire> Wire for Entry<K, V> {
     fn encode(&self, out: &mut Vec<u8>) {
         self.version.encode(out);

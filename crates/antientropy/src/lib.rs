@@ -1,30 +1,31 @@
 //! Anti-entropy, after Demers et al. 1987 ("Epidemic algorithms for replicated database maintenance", sections 1.3 and 2).
 //!
-//! Once a cycle each node reconciles its data with a peer chosen at random: they find what differs, and each gives what the
-//! other lacks. To an item a node is *susceptible* (lacks it) or *infective* (has it) and never removed, so every item
-//! reaches all: the residue is zero. The price is that nodes ask each other for ever. The literature's choices are
-//! [`Config`]'s fields:
+//! Once per cycle each node reconciles its data with a random peer: they find their differences, and each sends the items that
+//! the other lacks. For any item a node is *susceptible* (lacks it) or *infective* (has it) and never removed, so every item
+//! reaches every node: the residue is zero. The price is that the exchanges never stop. [`Config`] selects among the variants in
+//! the literature:
 //!
-//! | | |
+//! | variant | setting |
 //! |---|---|
 //! | direction | [`Exchange`]: push, pull, push-pull |
-//! | full exchange | [`Compare::Full`]: all versions are listed |
-//! | checksum with recent-update list | [`Compare::Recent`]: what is young is listed, the checksums of the rest compared; then all, if they differ |
-//! | peel-back | [`Compare::PeelBack`]: checksums, then lists from the newest back until checksums agree |
-//! | Merkle tree | [`Compare::Merkle`]: checksums of parts of parts, down to lists of a few |
-//! | rateless sketch | [`Compare::Sketch`]: of Yang et al. 2024; cells that add up to what differs, as many as that takes |
+//! | full exchange | [`Compare::Full`]: lists all versions |
+//! | checksum with recent-update list | [`Compare::Recent`]: lists recent versions, and all if a checksum of the rest differs |
+//! | peel-back | [`Compare::PeelBack`]: lists versions from the newest backwards until the checksums match |
+//! | Merkle tree | [`Compare::Merkle`]: compares checksums of ever smaller ranges, down to short lists |
+//! | rateless sketch | [`Compare::Sketch`]: sends as many cells as are needed to decode the difference (Yang et al. 2024) |
 //!
-//! Lists hold versions, not items: only what a side lacks is sent whole.
+//! Lists contain versions, not items. Only the items that a side lacks are sent in full.
 //!
-//! Data is a [`Ledger`](bruit_kit::Ledger) of whoever uses it; [`Database`] is one in memory, with death certificates.
+//! The application supplies the data as a [`Ledger`](bruit_kit::Ledger). [`Database`] is an in-memory ledger with death
+//! certificates. A key's *place* is its 64-bit hash, by which items are ordered and divided into ranges.
 //!
-//! **Messages stand alone.** Each fits a packet and says which piece of the data it is about, so who answers remembers
-//! nothing, a message may be lost, doubled or late, and both sides may ask at once. What is lost still differs in the next
-//! cycle, a full exchange begins somewhere else each time, and so all is found. What a turn cannot say is asked for when it
-//! has been heard. Only a sketch is put together from several packets, by who asked for it.
+//! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers. The responder therefore keeps
+//! no state, messages may be lost, duplicated or delayed, and both sides may start an exchange at once. A difference that is
+//! missed is found in a later cycle, and each full exchange starts at a random position. If a *turn*, the handling of one input,
+//! exhausts its send budget, the receiver requests the rest. Only a sketch is reassembled from several packets, by its requester.
 //!
-//! **Streams** carry what packets do not: items longer than one, in pieces; the larger differences that a sketch tells; and
-//! everything, for a node that lacks most: [`AntiEntropy::fetch`].
+//! **Streams** carry the data that does not suit packets: items larger than a packet, large differences found by a sketch, and
+//! full transfers to a node that lacks most items ([`AntiEntropy::fetch`]).
 
 mod antientropy;
 mod config;
@@ -46,5 +47,5 @@ pub use bruit_kit::Invalid;
 pub use config::{Compare, Config, Exchange};
 pub use database::{Database, Keep};
 pub use entry::{Body, Entry, Key};
-pub use message::{Flow, How, Message, Then};
+pub use message::{Flow, Message, NextMethod, NextStep};
 pub use part::Part;

@@ -2,181 +2,182 @@ use crate::config::{Compare, Exchange};
 use crate::part::{FANOUT, Part};
 use bruit_kit::{Mark, Order, Sketch, Span, Sum, Version};
 
-/// Which way items go, as the sender of a message sees it.
+/// The directions in which items flow, from the point of view of a message's sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
-    /// It gives what the other lacks.
+    /// Whether the sender supplies the items that the receiver lacks.
     pub gives: bool,
-    /// It takes what it lacks.
+    /// Whether the sender accepts the items that it lacks.
     pub takes: bool,
 }
 
 impl Flow {
-    /// As who begins sees it.
+    /// Returns the flow from the initiator's point of view.
     pub(crate) fn of(exchange: Exchange) -> Flow {
         Flow { gives: exchange != Exchange::Pull, takes: exchange != Exchange::Push }
     }
 
-    /// As the other side sees it.
-    pub(crate) fn turned(self) -> Flow {
+    /// Returns the flow from the other side's point of view.
+    pub(crate) fn reversed(self) -> Flow {
         Flow { gives: self.takes, takes: self.gives }
     }
 }
 
-/// What to do if sums differ.
+/// The method to continue with if the checksums differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum How {
-    /// List everything.
+pub enum NextMethod {
+    /// List all versions.
     Full,
-    /// List from the newest back.
+    /// List versions from the newest backwards.
     PeelBack,
-    /// Compare parts.
+    /// Compare the checksums of subranges.
     Merkle,
     /// Compare sketches.
     Sketch,
 }
 
-impl How {
-    pub(crate) fn of(compare: Compare) -> How {
+impl NextMethod {
+    pub(crate) fn of(compare: Compare) -> NextMethod {
         match compare {
-            Compare::Full | Compare::Recent { .. } => How::Full,
-            Compare::PeelBack => How::PeelBack,
-            Compare::Merkle | Compare::Sketch => How::Merkle,
+            Compare::Full | Compare::Recent { .. } => NextMethod::Full,
+            Compare::PeelBack => NextMethod::PeelBack,
+            Compare::Merkle | Compare::Sketch => NextMethod::Merkle,
         }
     }
 }
 
-/// What follows after a list.
+/// The step that the receiver of a list takes after processing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Then {
-    /// Nothing.
+pub enum NextStep {
+    /// No further step.
     Stop,
-    /// Ask for the rest: from the list's end up to here, going round at the edge.
+    /// Request the range from the end of the list up to this position, wrapping around at the end of the order.
     Next(Mark),
-    /// Say when you are through with it, and we compare what is older.
+    /// Acknowledge the list with [`Message::Heard`], so that the sender continues with older versions.
     Heard,
-    /// What is older than the list has this sum with me; if it has another with you, list on: twice as much as last time,
-    /// after so many doublings.
+    /// Compare this checksum of the versions older than the list. If it differs, list twice as many as in the previous step. The
+    /// second field is the number of doublings so far.
     Peel(u64, u8),
 }
 
-/// What copies of [`AntiEntropy`](crate::AntiEntropy) say to each other. Those of packets stand alone: who answers needs to
-/// remember nothing, and what is lost still differs the next time. The last five are for streams, where all others may
-/// travel, too.
+/// An anti-entropy message.
+///
+/// Messages sent in datagrams are self-contained: the responder keeps no state, and the next exchange recovers from a loss. The
+/// last five variants are valid only on streams, which may carry all others too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<K, Item> {
-    /// An item that you lack.
+    /// An item that the receiver lacks.
     Give(Item),
-    /// Give me this version.
+    /// A request for the item with this version.
     Want(Version<K>),
-    /// What I hold of this piece of an order: exactly these.
+    /// The complete list of the sender's versions in a range.
     List {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// Which order.
+        /// The order that the range refers to.
         order: Order,
-        /// Which piece.
+        /// The range that the list covers.
         span: Span,
-        /// All that I hold there.
+        /// All of the sender's versions in the range.
         versions: Vec<Version<K>>,
-        /// What comes after it.
-        then: Then,
+        /// The receiver's next step.
+        then: NextStep,
     },
-    /// List what you hold of this piece, going round at the edge: I would say more of it.
+    /// A request to list a range, in order to continue an exchange that was cut short. The range may wrap around.
     More {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// Which order.
+        /// The order that the range refers to.
         order: Order,
-        /// Which piece.
+        /// The range to list.
         span: Span,
     },
-    /// What I hold of what is older than this has this sum; if yours differs, go on.
+    /// The checksum of the sender's versions older than `upto`. The receiver continues the exchange if its own differs.
     Check {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// How to go on.
-        how: How,
-        /// A mark in time; the edge for all there is.
+        /// The method to continue with.
+        how: NextMethod,
+        /// A position in time order, or [`Mark::EDGE`] to cover all versions.
         upto: Mark,
-        /// The sum of the prints.
+        /// The sum of the versions' fingerprints.
         sum: u64,
     },
-    /// I am through with your list, which went back to here.
+    /// Acknowledges a list of recent versions.
     Heard {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// A mark in time.
+        /// The position in time order that the list reached back to.
         since: Mark,
     },
-    /// Sums of the prints of what I hold of each of the sixteen parts of this one.
+    /// The sender's checksums of the sixteen children of a Merkle tree node.
     Sums {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// Which part.
+        /// The parent node.
         part: Part,
-        /// Its parts' sums, in order.
+        /// The checksums of its children, in order.
         sums: [u64; FANOUT],
     },
-    /// The sum of all that I hold, and the beginning of my sketch. If our sums differ: even out what this tells you; if it does
-    /// not tell, say as many cells of yours as it takes.
+    /// The sender's total checksum and the first cells of its sketch. If the checksums differ, the receiver reconciles the
+    /// decoded difference, or replies with as many of its own cells as decoding should take.
     Sketch {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// The sum of everything.
+        /// The checksum of all the sender's versions.
         sum: Sum,
-        /// How many symbols fell into each of the first cells, modulo 256.
+        /// The number of symbols in each of the first cells, modulo 256.
         counts: Box<[u8; Sketch::COUNTED]>,
         /// The first cells.
         cells: Vec<u128>,
     },
-    /// A piece of my sketch.
+    /// A run of cells from the sender's sketch.
     Cells {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// The sum of everything: pieces belong together if theirs are equal.
+        /// The checksum of all the sender's versions. Runs with equal checksums belong to the same sketch.
         sum: Sum,
-        /// The first of these cells.
+        /// The index of the first cell in this message.
         first: u16,
-        /// Where what I say of the sketch ends.
+        /// The exclusive end index of the whole batch that this message belongs to.
         upto: u16,
         /// The cells.
         cells: Vec<u128>,
     },
-    /// Your cells do not tell yet: say further ones.
+    /// A request for more cells, because those received could not be decoded.
     Further {
-        /// Which way items go.
+        /// The directions in which items flow.
         flow: Flow,
-        /// The sum that came with them. If it is another one by now, begin again.
+        /// The checksum that came with the earlier cells. If the receiver's has changed since, it restarts from the first cell.
         sum: Sum,
-        /// The first that I lack.
+        /// The index of the first requested cell.
         first: u16,
-        /// Where to end.
+        /// The exclusive end index of the requested cells.
         upto: u16,
     },
-    /// Give me what you hold at these places.
+    /// A request for the items with these key hashes.
     Places(Vec<u64>),
-    /// Items that you lack.
+    /// A batch of items that the receiver lacks.
     Items(Vec<Item>),
-    /// A piece of an item that you lack and that is too long for one message.
+    /// A fragment of an item that is too large for one message.
     Piece {
-        /// Where in the item it begins, in bytes.
+        /// The offset of the fragment in the encoded item, in bytes.
         at: u32,
-        /// How long the item is.
+        /// The total size of the encoded item, in bytes.
         size: u32,
-        /// The piece.
+        /// The content of the fragment.
         bytes: Vec<u8>,
     },
-    /// Give me all that you hold of this piece of the order of places, in order.
+    /// A request for all items in a range of key hashes, in order.
     Fetch(Span),
-    /// That was all that I hold up to here, of what you fetch.
+    /// Reports the progress of a full transfer.
     Upto {
-        /// A mark in the order of places.
+        /// The position in key hash order before which all requested items have been sent.
         upto: Mark,
-        /// At the end of the requested range, the checksum of everything that the donor holds. Before it, the checksum of all items
-        /// sent on this stream so far; older releases send zero.
+        /// At the end of the requested range, the checksum of everything that the donor holds. Before it, the checksum of all
+        /// items sent on this stream so far; older releases send zero.
         sum: u64,
     },
-    /// That was all for now: you speak. If I said nothing else since you did, I speak no more.
+    /// Ends the sender's turn on a stream. `false` means that it sent nothing in this turn and will send nothing more.
     Over(bool),
 }

@@ -1,35 +1,36 @@
-/// So many cycles after a change exchanges go on: a node that has missed it is met by others, once a cycle on average, and less
-/// than once in a hundred times by nobody.
-const AWAKE: u32 = 5;
+/// The number of cycles after a change during which exchanges run at the full rate. A node that missed the change is contacted
+/// once per cycle on average, so the chance that no peer contacts it in this time is below 1%.
+const ACTIVE_CYCLES: u32 = 5;
 
-/// How often exchanges are worth it: seldom while nothing changes.
+/// Reduces the rate of exchanges while the data is unchanged and in sync.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Pace {
-    /// The sum of everything at the last cycle, and how many it has been that.
+    /// The total checksum in the last cycle.
     sum: u64,
+    /// The number of cycles for which the checksum has not changed.
     steady: u32,
-    /// The last that a peer had, too.
+    /// The last total checksum that matched a peer's.
     agreed: Option<u64>,
 }
 
 impl Pace {
-    /// A peer has the same; `all`: of everything, not of a part.
+    /// Records a checksum that matched a peer's. `all` is whether it covered all items; a partial match is ignored.
     pub(crate) fn agreed(&mut self, all: bool, sum: u64) {
         if all {
             self.agreed = Some(sum);
         }
     }
 
-    /// Somebody may know something else.
+    /// Returns to the full rate, because a peer with different data may have appeared.
     pub(crate) fn wake(&mut self) {
         (self.steady, self.agreed) = (0, None);
     }
 
-    /// A cycle begins; whether it has an exchange.
+    /// Starts a cycle, and returns `true` if it should have an exchange.
     pub(crate) fn next(&mut self, sum: u64, rest: u32) -> bool {
         self.steady = if self.sum == sum { self.steady.saturating_add(1) } else { 0 };
         self.sum = sum;
-        self.agreed != Some(sum) || self.steady < AWAKE || self.steady.is_multiple_of(rest)
+        self.agreed != Some(sum) || self.steady < ACTIVE_CYCLES || self.steady.is_multiple_of(rest)
     }
 }
 
@@ -38,15 +39,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_agrees_rests_until_something_changes() {
+    fn exchanges_slow_down_while_in_sync_and_unchanged() {
         let mut pace = Pace::default();
         let count = |pace: &mut Pace, sum| (0..60).filter(|_| pace.next(sum, 30)).count();
-        assert_eq!(count(&mut pace, 7), 60, "nobody has said that it is the same");
+        assert_eq!(count(&mut pace, 7), 60, "no peer has confirmed the checksum");
         pace.agreed(true, 7);
         assert_eq!(count(&mut pace, 7), 2);
         assert_eq!(count(&mut pace, 8), 60);
         pace.agreed(false, 8);
-        assert_eq!(count(&mut pace, 8), 60, "a part says nothing of all");
+        assert_eq!(count(&mut pace, 8), 60, "a partial match does not count");
         pace.agreed(true, 8);
         pace.wake();
         assert_eq!(count(&mut pace, 8), 60);

@@ -1,43 +1,43 @@
 use bruit_kit::{Mark, Span};
 use bruit_proto::{Malformed, Reader, Wire};
 
-/// Into how many parts one is divided.
+/// The number of children of a Merkle tree node.
 pub(crate) const FANOUT: usize = 16;
-/// Divided so often, a part is a single place.
-const DEEPEST: u8 = 16;
+/// The depth at which a node covers a single key hash.
+const MAX_DEPTH: u8 = 16;
 
-/// A part of the places: all whose first `4 x depth` bits are these. A node of the Merkle tree.
+/// A node of the Merkle tree: the range of key hashes that share a prefix of `4 * depth` bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Part {
     depth: u8,
-    /// The place at which it begins.
+    /// The first key hash in the range.
     first: u64,
 }
 
 impl Part {
-    /// All places.
+    /// The root, which covers all key hashes.
     pub const ALL: Part = Part { depth: 0, first: 0 };
 
-    /// The sixteen that it is divided into, in order; none if it is a single place.
+    /// Returns the sixteen children in order, or none if this node covers a single key hash.
     pub fn parts(self) -> impl Iterator<Item = Part> {
-        let depth = (self.depth + 1).min(DEEPEST);
+        let depth = (self.depth + 1).min(MAX_DEPTH);
         let parts = if self.is_single() { 0 } else { FANOUT as u64 };
         (0..parts).map(move |i| Part { depth, first: self.first | i << (64 - 4 * u32::from(depth)) })
     }
 
-    /// Whether it cannot be divided.
+    /// Returns `true` if this node covers a single key hash and cannot be subdivided.
     pub fn is_single(self) -> bool {
-        self.depth == DEEPEST
+        self.depth == MAX_DEPTH
     }
 
-    /// The piece of the order of places that it is.
+    /// Returns the range that this node covers in key hash order.
     pub fn span(self) -> Span {
         let width = 1u64.checked_shl(64 - 4 * u32::from(self.depth)).unwrap_or(0);
-        // The end of the last one is that of all places, which is the edge.
+        // The end of the last range wraps to zero, which is `Mark::EDGE` and stands for the end of the order.
         Span { from: Mark(self.first, 0), upto: Mark(self.first.wrapping_add(width), 0) }
     }
 
-    /// The bytes that its first place begins with.
+    /// Returns the number of bytes needed to encode a prefix of this depth.
     fn bytes(depth: u8) -> usize {
         usize::from(depth).div_ceil(2)
     }
@@ -51,7 +51,7 @@ impl Wire for Part {
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         let depth = input.u8()?;
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return Err(Malformed("a part of a place"));
         }
         let mut first = [0; 8];
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_lie_side_by_side_and_fill_the_whole() {
+    fn children_are_contiguous_and_cover_their_parent() {
         let mut part = Part::ALL;
         assert_eq!(part.span(), Span::ALL);
         for depth in 0..16usize {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_is_none_is_refused() {
+    fn invalid_depth_or_prefix_is_rejected() {
         assert!(Part::decode(&mut Reader::new(&[17, 0, 0, 0, 0, 0, 0, 0, 0])).is_err());
         assert!(Part::decode(&mut Reader::new(&[1, 0x11])).is_err());
         assert!(Part::decode(&mut Reader::new(&[1, 0x10])).is_ok());

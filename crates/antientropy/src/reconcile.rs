@@ -1,35 +1,37 @@
-//! Four ways to find what differs. Each step is an answer to one message and needs nothing but it and the data.
+//! Reconciliation by full exchange, recent-update list, peel-back and Merkle tree.
+//!
+//! Each step responds to one message and depends only on that message and the local data.
 
 use crate::antientropy::AntiEntropy;
 use crate::config::Compare;
-use crate::message::{Flow, How, Message, Then};
+use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use crate::turn::Turn;
-use crate::wire::FRAME;
+use crate::wire::LIST_OVERHEAD;
 use bruit_kit::{Hlc, Ledger, Mark, Order, Span, Version};
 use bruit_proto::{Duration, Wall, Wire};
 
-/// More doublings than any bound of a turn allows.
-const DOUBLINGS: u8 = 20;
+/// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
+const MAX_DOUBLINGS: u8 = 20;
 
 impl<L: Ledger> AntiEntropy<L>
 where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Gives one item; by stream, if no packet holds it.
-    pub(crate) fn give(&mut self, turn: &mut Turn<'_, '_, L>, item: L::Item) {
+    /// Sends one item, by stream if it does not fit in a packet.
+    pub(crate) fn send_item(&mut self, turn: &mut Turn<'_, '_, L>, item: L::Item) {
         let size = item.size();
         if size > self.config.item {
             self.counters.too_long += 1;
         } else if size >= self.config.packet || turn.is_by_stream() {
-            turn.rest.items.push(L::id(&item));
+            turn.output.items.push(L::id(&item));
         } else {
-            self.counters.given += u64::from(turn.say(Message::Give(item)));
+            self.counters.given += u64::from(turn.send(Message::Give(item)));
         }
     }
 
-    /// What the other listed: each side gets what it lacks of it.
+    /// Handles a peer's list: requests the listed versions that are missing locally, and sends the items that the peer lacks.
     pub(crate) fn on_list(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -40,85 +42,89 @@ where
     ) {
         if flow.gives {
             for version in listed.iter().filter(|version| !self.ledger.has(**version)) {
-                turn.say(Message::Want(*version));
+                turn.send(Message::Want(*version));
             }
         }
         if !flow.takes {
             return;
         }
         listed.sort_unstable_by_key(|version| version.key);
-        let mine: Vec<_> = self.ledger.versions(order, span).filter(|mine| lacks(&listed, mine)).take(GIVEN).collect();
+        let mine: Vec<_> =
+            self.ledger.versions(order, span).filter(|mine| lacks(&listed, mine)).take(MAX_ITEMS_PER_TURN).collect();
         for version in mine {
             let Some(item) = self.ledger.get(version) else { continue };
             if !turn.fits(self.config.packet) {
                 let span = Span { from: L::mark(order, &version), ..span };
-                turn.say(Message::More { flow: flow.turned(), order, span });
+                turn.send(Message::More { flow: flow.reversed(), order, span });
                 return;
             }
-            self.give(turn, item);
+            self.send_item(turn, item);
         }
     }
 
-    /// What comes after a list.
-    pub(crate) fn on_then(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, span: Span, then: Then) {
-        let mine = flow.turned();
+    /// Performs the step that a peer's list requested.
+    pub(crate) fn on_next_step(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, span: Span, then: NextStep) {
+        let mine = flow.reversed();
         match then {
-            Then::Stop => {}
-            Then::Next(stop) => {
-                turn.say(Message::More { flow: mine, order, span: Span { from: span.upto, upto: stop } });
+            NextStep::Stop => {}
+            NextStep::Next(stop) => {
+                turn.send(Message::More { flow: mine, order, span: Span { from: span.upto, upto: stop } });
             }
-            Then::Heard => {
-                turn.say(Message::Heard { flow: mine, since: span.from });
+            NextStep::Heard => {
+                turn.send(Message::Heard { flow: mine, since: span.from });
             }
-            Then::Peel(sum, _) if older(&self.ledger, span.from) == sum => self.counters.equal += 1,
-            Then::Peel(_, step) => self.peel(turn, mine, span.from, step.saturating_add(1)),
+            NextStep::Peel(sum, _) if checksum_before(&self.ledger, span.from) == sum => self.counters.equal += 1,
+            NextStep::Peel(_, step) => self.peel(turn, mine, span.from, step.saturating_add(1)),
         }
     }
 
-    /// Says the sum of what is older than a mark.
-    pub(crate) fn check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: How, upto: Mark) {
-        turn.say(Message::Check { flow, how, upto, sum: older(&self.ledger, upto) });
+    /// Sends the checksum of the versions older than `upto`.
+    pub(crate) fn check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Mark) {
+        turn.send(Message::Check { flow, how, upto, sum: checksum_before(&self.ledger, upto) });
     }
 
-    pub(crate) fn on_check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: How, upto: Mark, sum: u64) {
-        if older(&self.ledger, upto) == sum {
+    pub(crate) fn on_check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Mark, sum: u64) {
+        if checksum_before(&self.ledger, upto) == sum {
             self.counters.equal += 1;
             self.pace.agreed(upto == Mark::EDGE, sum);
             return;
         }
-        let mine = flow.turned();
+        let mine = flow.reversed();
         match how {
-            How::Full => {
+            NextMethod::Full => {
                 self.counters.full += 1;
                 self.list_all(turn, mine);
             }
-            How::PeelBack => self.peel(turn, mine, upto, 0),
-            How::Merkle => self.say_sums(turn, mine, Part::ALL),
-            How::Sketch => self.say_sketch(turn, mine),
+            NextMethod::PeelBack => self.peel(turn, mine, upto, 0),
+            NextMethod::Merkle => self.send_checksums(turn, mine, Part::ALL),
+            NextMethod::Sketch => self.send_sketch(turn, mine),
         }
     }
 
-    /// Full exchange. It begins anywhere, so that one which does not come to its end serves all places alike.
+    /// Starts a full exchange at a random position, so that exchanges that are cut short still cover all keys evenly.
     pub(crate) fn list_all(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
         let begin = Mark(turn.cx.rng.bits(), 0);
-        self.list_on(turn, flow, Order::Place, Span { from: begin, upto: begin });
+        self.list_span(turn, flow, Order::Place, Span { from: begin, upto: begin });
     }
 
-    /// Lists a span, going round at the edge if it ends where or before it begins; as much of it as a turn may say.
-    pub(crate) fn list_on(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, Span { from, upto: stop }: Span) {
-        let rounds = stop != Mark::EDGE && stop <= from;
-        let first = Span { from, upto: if rounds { Mark::EDGE } else { stop } };
-        let second = rounds.then_some(Span { from: Mark::EDGE, upto: stop });
-        for whole in std::iter::once(first).chain(second) {
-            let mut rest = whole;
+    /// Lists as much of a span as the turn's budget allows. The span wraps around if its end is not after its start.
+    pub(crate) fn list_span(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, Span { from, upto: stop }: Span) {
+        let wraps = stop != Mark::EDGE && stop <= from;
+        let first = Span { from, upto: if wraps { Mark::EDGE } else { stop } };
+        let second = wraps.then_some(Span { from: Mark::EDGE, upto: stop });
+        for range in std::iter::once(first).chain(second) {
+            let mut rest = range;
             loop {
-                let (versions, upto) = self.fitting(order, rest);
-                let ends = upto == whole.upto;
+                let (versions, upto) = self.first_batch(order, rest);
+                let ends = upto == range.upto;
                 let span = Span { upto, ..rest };
-                let then =
-                    if (ends && upto == stop) || turn.fits(2 * self.config.packet) { Then::Stop } else { Then::Next(stop) };
-                turn.say(Message::List { flow, order, span, versions, then });
-                if let Then::Next(_) = then {
+                let then = if (ends && upto == stop) || turn.fits(2 * self.config.packet) {
+                    NextStep::Stop
+                } else {
+                    NextStep::Next(stop)
+                };
+                turn.send(Message::List { flow, order, span, versions, then });
+                if let NextStep::Next(_) = then {
                     return;
                 }
                 if ends {
@@ -129,9 +135,9 @@ where
         }
     }
 
-    /// The first versions of a span, as many as fit into a message, and where they end. Of equal marks all or none.
-    fn fitting(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Mark) {
-        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - FRAME, span.from);
+    /// Returns the first versions of a span that fit in one message, and their end. Versions at one position are never split.
+    fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Mark) {
+        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.from);
         for version in self.ledger.versions(order, span) {
             let (size, mark) = (version.size(), L::mark(order, &version));
             if size > room && mark != last && !versions.is_empty() {
@@ -143,42 +149,49 @@ where
         (versions, span.upto)
     }
 
-    /// Lists what is young and older than `upto`, from the newest back; when that was heard, more, and in the end the sum of
-    /// what is not young.
+    /// Lists the recent versions older than `upto`, newest first. Each acknowledgement continues the listing, and the last step
+    /// sends the checksum of the versions that are not recent.
     pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Mark) {
         let from = match self.config.compare {
-            Compare::Recent { within } => young(turn.cx.wall, within),
+            Compare::Recent { within } => recent_start(turn.cx.wall, within),
             _ => upto,
         };
         if upto == Mark::EDGE || from < upto {
             self.list_back(turn, flow, Span { from, upto }, self.config.burst, |_, from| match from {
-                // All was young: nothing is left to compare.
-                Mark::EDGE => Then::Stop,
-                _ => Then::Heard,
+                // All versions were recent, so nothing is left to compare.
+                Mark::EDGE => NextStep::Stop,
+                _ => NextStep::Heard,
             });
         } else {
-            self.check(turn, flow, How::Full, upto);
+            self.check(turn, flow, NextMethod::Full, upto);
         }
     }
 
-    /// Lists on, from the newest older than `upto` back: twice as much at each step.
+    /// Performs a peel-back step: lists the versions older than `upto`, newest first, doubling the amount at each step.
     pub(crate) fn peel(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Mark, step: u8) {
-        let bytes = (self.config.packet << step.min(DOUBLINGS)).min(self.config.burst);
+        let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
         self.list_back(turn, flow, before(upto), bytes, |ledger, from| match from {
-            Mark::EDGE => Then::Stop,
-            from => Then::Peel(older(ledger, from), step),
+            Mark::EDGE => NextStep::Stop,
+            from => NextStep::Peel(checksum_before(ledger, from), step),
         });
     }
 
-    /// Lists a span of time from its end back, in so many bytes at most; `then` says what follows where it came to.
-    fn list_back(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, whole: Span, bytes: usize, then: impl Fn(&L, Mark) -> Then) {
-        let (order, mut upto, mut left) = (Order::Time, whole.upto, bytes);
+    /// Lists a time span backwards from its end, in at most `bytes`. `then` chooses the next step from the position reached.
+    fn list_back(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        range: Span,
+        bytes: usize,
+        then: impl Fn(&L, Mark) -> NextStep,
+    ) {
+        let (order, mut upto, mut left) = (Order::Time, range.upto, bytes);
         loop {
-            let (versions, from) = self.fitting_back(Span { upto, ..whole });
+            let (versions, from) = self.last_batch(Span { upto, ..range });
             left = left.saturating_sub(self.config.packet);
-            let ends = from == whole.from || left < self.config.packet || !turn.fits(2 * self.config.packet);
-            let then = if ends { then(&self.ledger, from) } else { Then::Stop };
-            turn.say(Message::List { flow, order, span: Span { from, upto }, versions, then });
+            let ends = from == range.from || left < self.config.packet || !turn.fits(2 * self.config.packet);
+            let then = if ends { then(&self.ledger, from) } else { NextStep::Stop };
+            turn.send(Message::List { flow, order, span: Span { from, upto }, versions, then });
             if ends {
                 return;
             }
@@ -186,9 +199,9 @@ where
         }
     }
 
-    /// The last versions of a span of time, as many as fit into a message, and where they begin.
-    fn fitting_back(&self, span: Span) -> (Vec<Version<L::Key>>, Mark) {
-        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - FRAME, span.upto);
+    /// Returns the last versions of a time span that fit in one message, and the position at which they start.
+    fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Mark) {
+        let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.upto);
         for version in self.ledger.versions(Order::Time, span).rev() {
             let (size, mark) = (version.size(), L::mark(Order::Time, &version));
             if size > room && mark != last && !versions.is_empty() {
@@ -200,51 +213,51 @@ where
         (versions, span.from)
     }
 
-    pub(crate) fn say_sums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part) {
+    pub(crate) fn send_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part) {
         let mut sums = [0; FANOUT];
         sums.iter_mut().zip(part.parts()).for_each(|(sum, part)| *sum = self.ledger.sum(Order::Place, part.span()).prints);
-        turn.say(Message::Sums { flow, part, sums });
+        turn.send(Message::Sums { flow, part, sums });
     }
 
-    /// Parts with equal sums cost nothing; the others are divided until they are short enough to be listed.
-    pub(crate) fn on_sums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part, theirs: &[u64; FANOUT]) {
+    /// Handles a peer's Merkle checksums. Matching ranges are skipped, and the others are subdivided until small enough to list.
+    pub(crate) fn on_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part, theirs: &[u64; FANOUT]) {
         for (part, theirs) in part.parts().zip(theirs) {
             let (span, order) = (part.span(), Order::Place);
             let mine = self.ledger.sum(order, span);
             if mine.prints == *theirs {
             } else if *theirs == 0 {
-                // The sum of nothing: as if an empty list had come.
+                // Zero is the checksum of an empty range, so this is equivalent to an empty list.
                 self.on_list(turn, flow, order, span, Vec::new());
             } else if mine.count <= u64::from(self.config.leaf) || part.is_single() {
-                self.list_on(turn, flow.turned(), order, span);
+                self.list_span(turn, flow.reversed(), order, span);
             } else {
-                self.say_sums(turn, flow.turned(), part);
+                self.send_checksums(turn, flow.reversed(), part);
             }
         }
     }
 }
 
-/// More than a turn can give.
-const GIVEN: usize = bruit_proto::MAX_PER_TURN as usize;
+/// An upper bound on the items that one turn can send.
+const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
 
-/// Whether who listed these, sorted by key, neither has this version nor one that makes it obsolete.
+/// Returns `true` if the peer's list, sorted by key, contains neither this version nor one that supersedes it.
 fn lacks<K: Copy + Ord>(listed: &[Version<K>], mine: &Version<K>) -> bool {
     let at = listed.partition_point(|theirs| theirs.key < mine.key);
     !listed[at..].iter().take_while(|theirs| theirs.key == mine.key).any(|theirs| theirs == mine || theirs.supersedes(mine))
 }
 
-/// The first mark in time of what is younger than this.
-fn young(wall: Wall, within: Duration) -> Mark {
+/// Returns the position in time order at which the versions younger than `within` start.
+fn recent_start(wall: Wall, within: Duration) -> Mark {
     let age = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
     Mark(Hlc::at(Wall(wall.0.saturating_sub(age))).0, 0)
 }
 
-/// Of time, what is older than a mark; all, if that is the edge.
+/// Returns the time span before `upto`, or all of time if `upto` is [`Mark::EDGE`].
 fn before(upto: Mark) -> Span {
     Span { from: Mark::EDGE, upto }
 }
 
-/// The sum of the prints of what is older than a mark.
-fn older<L: Ledger>(ledger: &L, upto: Mark) -> u64 {
+/// Returns the checksum of the versions older than `upto`.
+fn checksum_before<L: Ledger>(ledger: &L, upto: Mark) -> u64 {
     ledger.sum(Order::Time, before(upto)).prints
 }

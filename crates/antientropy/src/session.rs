@@ -1,63 +1,65 @@
 use crate::config::Config;
 use crate::message::Message;
-use crate::turn::{Rest, STREAMED};
+use crate::turn::{MAX_STREAM_BYTES, StreamOutput};
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
 use bruit_kit::{Ledger, Mark, Order, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
 use std::collections::VecDeque;
 
-/// Items that wait on one stream: as many as a sketch may tell, 48 bytes each, 768 KiB. What is more differs the next time.
-const ITEMS: usize = bruit_kit::Sketch::CELLS;
+/// The maximum number of items queued on a stream: as many as a sketch can decode, or 768 KiB at 48 bytes each. A later exchange
+/// finds any excess.
+const MAX_QUEUED_ITEMS: usize = bruit_kit::Sketch::CELLS;
 
-/// How far a stream is, on my side.
+/// The local state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The other side has not answered the dial.
-    Dialled,
-    /// I speak.
-    Mine,
-    /// The other side does.
-    Theirs,
-    /// I have nothing more to say.
+    /// The outbound stream is not established yet.
+    Connecting,
+    /// It is the local node's turn to send.
+    Sending,
+    /// It is the peer's turn to send.
+    Receiving,
+    /// The local node has nothing more to send.
     Done,
-    /// My side is closed.
-    Shut,
+    /// The local side of the stream is closed.
+    Closed,
 }
 
-/// One stream, on which two sides speak by turns until one has nothing to say.
+/// A sync session on one stream. The two sides take turns sending until one has nothing left to send.
 ///
 /// ```text
-///   opener                                       other
-///   what it has to say; over -->
-///                                           <--  what it has to say to that; over
-///   over, and nothing was said; closes -->
-///                                                closes
+///   initiator                          responder
+///   messages, Over(true)   -->
+///                                <--   replies, Over(true)
+///   Over(false), close     -->
+///                                      close
 /// ```
 ///
-/// Short words go first, then items, then a piece of a long one, then what is fetched: a huge item holds up no small one.
+/// Control messages are sent first, then small items, then fragments of large items, then the items of a full transfer. A large
+/// item therefore never delays a small one.
 pub(crate) struct Session<L: Ledger> {
     pub(crate) stream: StreamId,
     pub(crate) peer: Option<PeerId>,
-    pub(crate) begun: Time,
-    pub(crate) ours: bool,
+    pub(crate) started: Time,
+    pub(crate) is_outbound: bool,
     stage: Stage,
-    /// Something was said since the other side spoke.
-    spoke: bool,
-    /// The other side speaks no more.
-    alone: bool,
-    /// What found no room last time.
-    held: Option<Message<L::Key, L::Item>>,
-    words: VecDeque<Message<L::Key, L::Item>>,
-    /// The bytes of these.
-    waiting: usize,
+    /// Whether anything has been sent in the current turn.
+    has_sent: bool,
+    /// Whether the peer has finished sending for the rest of the session.
+    peer_finished: bool,
+    /// A message that did not fit in the stream's buffer and must be sent next.
+    pending: Option<Message<L::Key, L::Item>>,
+    messages: VecDeque<Message<L::Key, L::Item>>,
+    /// The total size of `messages`, in bytes.
+    queued_bytes: usize,
     items: VecDeque<Version<L::Key>>,
-    /// Those of them that take several messages.
-    long: VecDeque<Version<L::Key>>,
-    /// The one of these that is being said, its bytes, and how many of them were.
+    /// The queued items that need several messages.
+    large_items: VecDeque<Version<L::Key>>,
+    /// The large item being sent: its version, its encoding, and the number of bytes already sent.
     piece: Option<(Version<L::Key>, Vec<u8>, usize)>,
-    fetched: Option<Fetched>,
-    /// The long item that the other side says.
-    coming: Vec<u8>,
+    donation: Option<Donation>,
+    /// The reassembly buffer for the large item being received.
+    reassembly: Vec<u8>,
     /// Checksums of all items that were sent and received on this stream.
     sent: u64,
     received: u64,
@@ -65,28 +67,28 @@ pub(crate) struct Session<L: Ledger> {
 
 impl<L: Ledger> std::fmt::Debug for Session<L> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:?} with {:?}: {:?}, {} items to give", self.stream, self.peer, self.stage, self.items.len())
+        write!(f, "{:?} with {:?}: {:?}, {} items to send", self.stream, self.peer, self.stage, self.items.len())
     }
 }
 
-/// What is to be given of the order of places.
+/// The donor's state of a full transfer.
 #[derive(Clone, Copy, Debug)]
-struct Fetched {
-    /// What was not given yet, if there is any.
+struct Donation {
+    /// The range that remains to be sent, if any.
     rest: Option<Span>,
-    /// What was, and the other side does not know it yet.
+    /// The position reached, if it has not been reported to the peer yet.
     reached: Option<Mark>,
     upto: Mark,
 }
 
-/// What a session did with its room.
+/// The statistics of one call to [`Session::fill`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Filled {
-    /// Items given, long ones included.
-    pub(crate) given: u64,
-    /// Bytes said.
+pub(crate) struct FillStats {
+    /// Items sent, including large ones.
+    pub(crate) items: u64,
+    /// Bytes sent.
     pub(crate) bytes: u64,
-    /// Items longer than one may be.
+    /// Items skipped because they exceed the size limit.
     pub(crate) too_long: u64,
 }
 
@@ -95,171 +97,181 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// One of ours, if it has a peer to dial; else one that somebody opened.
-    pub(crate) fn new(stream: StreamId, peer: Option<PeerId>, ours: bool, begun: Time) -> Self {
-        let stage = if ours { Stage::Dialled } else { Stage::Theirs };
+    /// Creates a session. `is_outbound` is whether the local node opened the stream.
+    pub(crate) fn new(stream: StreamId, peer: Option<PeerId>, is_outbound: bool, started: Time) -> Self {
+        let stage = if is_outbound { Stage::Connecting } else { Stage::Receiving };
         Session {
             stream,
             peer,
-            begun,
-            ours,
+            started,
+            is_outbound,
             stage,
-            spoke: false,
-            alone: false,
-            held: None,
-            words: VecDeque::new(),
-            waiting: 0,
+            has_sent: false,
+            peer_finished: false,
+            pending: None,
+            messages: VecDeque::new(),
+            queued_bytes: 0,
             items: VecDeque::new(),
-            long: VecDeque::new(),
+            large_items: VecDeque::new(),
             piece: None,
-            fetched: None,
-            coming: Vec::new(),
+            donation: None,
+            reassembly: Vec::new(),
             sent: 0,
             received: 0,
         }
     }
 
-    /// Whether what is added now will be said without waiting for the other side.
-    pub(crate) fn speaks(&self) -> bool {
-        matches!(self.stage, Stage::Dialled | Stage::Mine) && !self.alone
+    /// Returns `true` if data queued now will be sent without waiting for the peer.
+    pub(crate) fn can_send(&self) -> bool {
+        matches!(self.stage, Stage::Connecting | Stage::Sending) && !self.peer_finished
     }
 
-    /// The dial was answered.
+    /// Records that the outbound stream is established.
     pub(crate) fn opened(&mut self) {
-        if self.stage == Stage::Dialled {
-            self.stage = Stage::Mine;
+        if self.stage == Stage::Connecting {
+            self.stage = Stage::Sending;
         }
     }
 
-    /// Says this, too; how many words and items find no room.
-    pub(crate) fn add(&mut self, rest: Rest<L>) -> u64 {
-        let mut lost = 0;
-        for word in rest.words {
-            let size = word.size();
-            if self.waiting + size > STREAMED {
-                lost += 1;
+    /// Queues messages and items. Returns how many were dropped because the queues are full.
+    pub(crate) fn add(&mut self, output: StreamOutput<L>) -> u64 {
+        let mut dropped = 0;
+        for message in output.messages {
+            let size = message.size();
+            if self.queued_bytes + size > MAX_STREAM_BYTES {
+                dropped += 1;
                 continue;
             }
-            self.waiting += size;
-            self.words.push_back(word);
+            self.queued_bytes += size;
+            self.messages.push_back(message);
         }
-        let room = ITEMS.saturating_sub(self.items.len() + self.long.len());
-        lost += rest.items.len().saturating_sub(room) as u64;
-        self.items.extend(rest.items.into_iter().take(room));
-        lost
+        let room = MAX_QUEUED_ITEMS.saturating_sub(self.items.len() + self.large_items.len());
+        dropped += output.items.len().saturating_sub(room) as u64;
+        self.items.extend(output.items.into_iter().take(room));
+        dropped
     }
 
-    /// Gives all of a piece of the order of places.
-    pub(crate) fn give_all(&mut self, span: Span) {
-        self.fetched = Some(Fetched { rest: Some(span), reached: None, upto: span.upto });
+    /// Starts a transfer of all items in a range of key hashes.
+    pub(crate) fn start_transfer(&mut self, span: Span) {
+        self.donation = Some(Donation { rest: Some(span), reached: None, upto: span.upto });
     }
 
-    /// The other side said all for now; whether anything. If it speaks no more before I am through, it refused: what waits differs
-    /// the next time.
-    pub(crate) fn over(&mut self, spoke: bool) {
+    /// Handles the end of the peer's turn; `has_sent` is whether it sent anything. A peer that finishes during the local turn has
+    /// refused the session, so the queued data is dropped and left to a later exchange.
+    pub(crate) fn on_turn_end(&mut self, has_sent: bool) {
         match self.stage {
-            Stage::Theirs => (self.stage, self.alone, self.spoke) = (Stage::Mine, !spoke, false),
-            Stage::Dialled | Stage::Mine if !spoke => {
-                *self =
-                    Session { alone: true, stage: Stage::Mine, ..Session::new(self.stream, self.peer, self.ours, self.begun) };
+            Stage::Receiving => (self.stage, self.peer_finished, self.has_sent) = (Stage::Sending, !has_sent, false),
+            Stage::Connecting | Stage::Sending if !has_sent => {
+                *self = Session {
+                    peer_finished: true,
+                    stage: Stage::Sending,
+                    ..Session::new(self.stream, self.peer, self.is_outbound, self.started)
+                };
             }
             _ => {}
         }
     }
 
-    /// Whether all is said, and my side is to be closed.
+    /// Returns `true` if everything has been sent and the local side should be closed.
     pub(crate) fn is_done(&self) -> bool {
-        self.stage == Stage::Done && self.held.is_none()
+        self.stage == Stage::Done && self.pending.is_none()
     }
 
-    /// My side is closed.
-    pub(crate) fn shut(&mut self) {
-        self.stage = Stage::Shut;
+    /// Records that the local side is closed.
+    pub(crate) fn on_closed(&mut self) {
+        self.stage = Stage::Closed;
     }
 
     pub(crate) fn on_received(&mut self, item: &L::Item) {
         self.received = self.received.wrapping_add(checksum::<L>(item));
     }
 
-    /// The checksum of the items received so far, to compare with the sender's.
+    /// Returns the checksum of the items received so far, to compare with the sender's.
     pub(crate) fn received(&self) -> u64 {
         self.received
     }
 
-    /// How many words and items wait.
-    pub(crate) fn waiting(&self) -> usize {
-        self.words.len() + self.items.len() + self.long.len()
+    /// Returns the number of queued messages and items.
+    pub(crate) fn queued(&self) -> usize {
+        self.messages.len() + self.items.len() + self.large_items.len()
     }
 
-    /// A piece of a long item; the item, if it is whole.
-    pub(crate) fn on_piece(&mut self, most: usize, at: u32, size: u32, bytes: &[u8]) -> Result<Option<L::Item>, &'static str> {
+    /// Adds a fragment of a large item, and returns the item once it is complete.
+    pub(crate) fn on_piece(
+        &mut self,
+        max_size: usize,
+        at: u32,
+        size: u32,
+        bytes: &[u8],
+    ) -> Result<Option<L::Item>, &'static str> {
         if at == 0 {
-            self.coming.clear();
+            self.reassembly.clear();
         }
         let end = at as usize + bytes.len();
-        if size as usize > most || at as usize != self.coming.len() || end > size as usize || bytes.is_empty() {
-            self.coming = Vec::new();
+        if size as usize > max_size || at as usize != self.reassembly.len() || end > size as usize || bytes.is_empty() {
+            self.reassembly = Vec::new();
             return Err("a piece that does not fit");
         }
-        self.coming.extend_from_slice(bytes);
+        self.reassembly.extend_from_slice(bytes);
         if end < size as usize {
             return Ok(None);
         }
-        let whole = std::mem::take(&mut self.coming);
-        let mut input = Reader::new(&whole);
+        let encoded = std::mem::take(&mut self.reassembly);
+        let mut input = Reader::new(&encoded);
         let item = L::Item::decode(&mut input).map_err(|malformed| malformed.0)?;
         if input.is_empty() { Ok(Some(item)) } else { Err("an item with something behind it") }
     }
 
-    /// Says what waits, as far as there is room.
-    pub(crate) fn fill(&mut self, ledger: &L, config: &Config, room: &mut Room<'_, Message<L::Key, L::Item>>) -> Filled {
-        let mut filled = Filled::default();
-        while let Some(message) = self.held.take().or_else(|| self.next(ledger, config, &mut filled)) {
-            let (size, items) = (message.size() as u64, given(&message));
+    /// Writes queued data to the stream until `room` is full.
+    pub(crate) fn fill(&mut self, ledger: &L, config: &Config, room: &mut Room<'_, Message<L::Key, L::Item>>) -> FillStats {
+        let mut stats = FillStats::default();
+        while let Some(message) = self.pending.take().or_else(|| self.next(ledger, config, &mut stats)) {
+            let (size, items) = (message.size() as u64, item_count(&message));
             if let Err(message) = room.offer(message) {
-                self.held = Some(message);
+                self.pending = Some(message);
                 break;
             }
-            filled.bytes += size;
-            filled.given += items;
+            stats.bytes += size;
+            stats.items += items;
         }
-        filled
+        stats
     }
 
-    fn next(&mut self, ledger: &L, config: &Config, filled: &mut Filled) -> Option<Message<L::Key, L::Item>> {
-        if self.stage != Stage::Mine {
+    fn next(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
+        if self.stage != Stage::Sending {
             return None;
         }
-        let word = self.words.pop_front();
-        self.waiting -= word.as_ref().map_or(0, Wire::size);
-        let next = word.or_else(|| self.next_items(ledger, config, filled)).or_else(|| self.next_piece(ledger));
-        let next = next.or_else(|| self.next_fetched(ledger, config, filled));
+        let message = self.messages.pop_front();
+        self.queued_bytes -= message.as_ref().map_or(0, Wire::size);
+        let next = message.or_else(|| self.next_items(ledger, config, stats)).or_else(|| self.next_piece(ledger));
+        let next = next.or_else(|| self.next_transfer_message(ledger, config, stats));
         if let Some(Message::Items(items)) = &next {
             self.sent = items.iter().map(checksum::<L>).fold(self.sent, u64::wrapping_add);
         }
         if next.is_some() {
-            self.spoke = true;
+            self.has_sent = true;
             return next;
         }
-        self.stage = if self.spoke && !self.alone { Stage::Theirs } else { Stage::Done };
-        (!self.alone).then_some(Message::Over(self.spoke))
+        self.stage = if self.has_sent && !self.peer_finished { Stage::Receiving } else { Stage::Done };
+        (!self.peer_finished).then_some(Message::Over(self.has_sent))
     }
 
-    fn next_items(&mut self, ledger: &L, config: &Config, filled: &mut Filled) -> Option<Message<L::Key, L::Item>> {
+    fn next_items(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
         let mut batch = Batch::default();
         while let Some(version) = self.items.pop_front() {
-            // What is obsolete by now is given by whoever made it so.
+            // A version that has been superseded is skipped; the source of its successor sends that.
             let Some(item) = ledger.get(version) else { continue };
             match batch.take(item, config) {
-                Put::In => {}
-                Put::Full => {
+                BatchResult::Added => {}
+                BatchResult::Full => {
                     self.items.push_front(version);
                     break;
                 }
-                // It is asked for again in each cycle that it takes.
-                Put::Long if self.long.contains(&version) || self.piece.as_ref().is_some_and(|piece| piece.0 == version) => {}
-                Put::Long => self.long.push_back(version),
-                Put::TooLong => filled.too_long += 1,
+                // The peer requests a large item again in every cycle until it has arrived.
+                BatchResult::Large
+                    if self.large_items.contains(&version) || self.piece.as_ref().is_some_and(|piece| piece.0 == version) => {}
+                BatchResult::Large => self.large_items.push_back(version),
+                BatchResult::TooLarge => stats.too_long += 1,
             }
         }
         batch.message()
@@ -267,7 +279,7 @@ where
 
     fn next_piece(&mut self, ledger: &L) -> Option<Message<L::Key, L::Item>> {
         while self.piece.is_none() {
-            let version = self.long.pop_front()?;
+            let version = self.large_items.pop_front()?;
             self.piece = ledger.get(version).map(|item| {
                 let mut bytes = Vec::with_capacity(item.size());
                 item.encode(&mut bytes);
@@ -285,11 +297,11 @@ where
         Some(message)
     }
 
-    /// Items in the order of places; after each message of them how far that was.
-    fn next_fetched(&mut self, ledger: &L, config: &Config, filled: &mut Filled) -> Option<Message<L::Key, L::Item>> {
-        let Fetched { rest, reached, upto } = self.fetched.as_mut()?;
+    /// Returns the next message of a full transfer: items in key hash order, with a progress report after each batch.
+    fn next_transfer_message(&mut self, ledger: &L, config: &Config, stats: &mut FillStats) -> Option<Message<L::Key, L::Item>> {
+        let Donation { rest, reached, upto } = self.donation.as_mut()?;
         if let Some(reached) = reached.take() {
-            // The end of the range is reserved for the final mark, which carries another checksum.
+            // The end of the range is reserved for the final report, which carries a different checksum.
             let upto = if reached == *upto { Mark(reached.0.wrapping_sub(1), 0) } else { reached };
             return Some(Message::Upto { upto, sum: self.sent });
         }
@@ -297,24 +309,24 @@ where
         for version in rest.iter().flat_map(|span| ledger.versions(Order::Place, *span)) {
             let Some(item) = ledger.get(version) else { continue };
             match batch.take(item, config) {
-                Put::In => {}
-                Put::Long if batch.items.is_empty() => self.long.push_back(version),
-                Put::Full | Put::Long => break,
-                Put::TooLong => filled.too_long += 1,
+                BatchResult::Added => {}
+                BatchResult::Large if batch.items.is_empty() => self.large_items.push_back(version),
+                BatchResult::Full | BatchResult::Large => break,
+                BatchResult::TooLarge => stats.too_long += 1,
             }
-            // Two keys at one place are too rare to be told apart here: a comparison finds the other.
+            // Hash collisions are too rare to handle here. A later comparison finds the other key.
             *reached = Some(Span::place(L::place(version.key)).upto);
-            if !self.long.is_empty() {
+            if !self.large_items.is_empty() {
                 break;
             }
         }
-        let (all, end) = (reached.is_none(), *upto);
+        let (is_finished, end) = (reached.is_none(), *upto);
         *rest = rest.zip(*reached).map(|(span, from)| Span { from, ..span }).filter(|span| span.from != Mark::EDGE);
-        if all {
-            self.fetched = None;
-            return Some(Message::Upto { upto: end, sum: crate::sketching::all(ledger).prints });
+        if is_finished {
+            self.donation = None;
+            return Some(Message::Upto { upto: end, sum: crate::sketching::total_checksum(ledger).prints });
         }
-        batch.message().or_else(|| self.next_piece(ledger)).or_else(|| self.next_fetched(ledger, config, filled))
+        batch.message().or_else(|| self.next_piece(ledger)).or_else(|| self.next_transfer_message(ledger, config, stats))
     }
 }
 
@@ -323,8 +335,8 @@ fn checksum<L: Ledger>(item: &L::Item) -> u64 {
     version.print(L::place(version.key))
 }
 
-/// Items that a message gives, a long one with its last piece.
-fn given<K, Item>(message: &Message<K, Item>) -> u64 {
+/// Returns the number of items that a message delivers. A large item counts with its last fragment.
+fn item_count<K, Item>(message: &Message<K, Item>) -> u64 {
     match message {
         Message::Give(_) => 1,
         Message::Items(items) => items.len() as u64,
@@ -333,7 +345,7 @@ fn given<K, Item>(message: &Message<K, Item>) -> u64 {
     }
 }
 
-/// Items for one message.
+/// The items collected for one message.
 struct Batch<Item> {
     items: Vec<Item>,
     size: usize,
@@ -345,32 +357,32 @@ impl<Item> Default for Batch<Item> {
     }
 }
 
-/// What became of an item that was put into a batch.
-enum Put {
-    In,
-    /// It belongs into the next one.
+/// The result of adding an item to a batch.
+enum BatchResult {
+    Added,
+    /// The batch is full, and the item belongs in the next one.
     Full,
-    /// It is longer than a message.
-    Long,
-    /// It is longer than an item may be.
-    TooLong,
+    /// The item is larger than a message and must be fragmented.
+    Large,
+    /// The item exceeds the size limit.
+    TooLarge,
 }
 
 impl<Item: Wire> Batch<Item> {
-    fn take(&mut self, item: Item, config: &Config) -> Put {
+    fn take(&mut self, item: Item, config: &Config) -> BatchResult {
         let size = item.size();
         if size > config.item {
-            return Put::TooLong;
+            return BatchResult::TooLarge;
         }
         if size > PIECE_SIZE {
-            return Put::Long;
+            return BatchResult::Large;
         }
         if self.size + size > PIECE_SIZE || self.items.len() == MAX_ITEMS {
-            return Put::Full;
+            return BatchResult::Full;
         }
         self.size += size;
         self.items.push(item);
-        Put::In
+        BatchResult::Added
     }
 
     fn message<K>(self) -> Option<Message<K, Item>> {

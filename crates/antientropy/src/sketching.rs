@@ -1,39 +1,42 @@
-//! The fifth way to find what differs: a rateless sketch. One side says the beginning of its own, the other what that tells, or
-//! as many cells as it takes; then the first one knows, and each is given what it lacks.
+//! Reconciliation by rateless sketch.
+//!
+//! The initiator sends the first cells of its sketch. The responder either decodes the difference from them, or replies with
+//! enough of its own cells for the initiator to decode it. Each side is then sent the items that it lacks.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, How, Message, Then};
+use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::Part;
 use crate::turn::Turn;
-use crate::wire::{CELLS_FRAME, PIECE_SIZE, SKETCH_FRAME};
+use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
 use bruit_kit::{Ledger, Mark, Order, Sketch, Span, Sum, Version};
 use bruit_proto::{PeerId, Wire};
 
-/// Cells in the first word: they tell 10 differences 19 times in 20 (measured), and with sum and counts take half a packet.
-const FIRST: usize = 24;
-/// Sketches of others that are put together at once: one for each peer, and more than a node begins exchanges with in the time
-/// that one takes. 512 KiB each.
-const GATHERED: usize = 4;
+/// The number of cells in the opening message. They decode 10 differences 95% of the time (measured), and fill half a packet
+/// together with the checksum and the counts.
+const INITIAL_CELLS: usize = 24;
+/// The maximum number of sketches being reassembled, one per peer, at 512 KiB each. A node starts fewer exchanges than this in
+/// the time that one takes.
+const MAX_PARTIAL_SKETCHES: usize = 4;
 
-/// What came of a peer's sketch so far.
+/// The cells received so far of a peer's sketch.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct PartialSketch {
     peer: PeerId,
-    /// The sum of everything, when that was said.
+    /// The peer's total checksum when it sent the cells.
     sum: Sum,
     cells: Vec<Option<u128>>,
-    /// How many were known when they were tried last.
+    /// The number of cells that were available at the last attempt to decode.
     tried: usize,
 }
 
-/// What differs between two ledgers, as one of them knows it.
+/// The difference between two ledgers, from the local node's point of view.
 struct Difference<K> {
-    /// Places of what is lacking here.
-    lacking: Vec<u64>,
-    /// What is lacking there.
-    lacked: Vec<Version<K>>,
-    /// Places of which both have something, and not the same.
-    both: Vec<u64>,
+    /// The key hashes of the items that are missing locally.
+    missing_here: Vec<u64>,
+    /// The versions that the peer lacks.
+    missing_there: Vec<Version<K>>,
+    /// The key hashes for which the two sides have different versions.
+    conflicting: Vec<u64>,
 }
 
 impl<L: Ledger> AntiEntropy<L>
@@ -41,15 +44,15 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Begins; without a sketch by sums.
-    pub(crate) fn say_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let Some(sketch) = self.ledger.sketch() else { return self.check(turn, flow, How::Merkle, Mark::EDGE) };
-        let cells = FIRST.min((self.config.packet - SKETCH_FRAME) / 16);
+    /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger keeps no sketch.
+    pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
+        let Some(sketch) = self.ledger.sketch() else { return self.check(turn, flow, NextMethod::Merkle, Mark::EDGE) };
+        let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let (counts, cells) = (Box::new(*sketch.counts()), sketch.cells()[..cells].to_vec());
-        turn.say(Message::Sketch { flow, sum: all(&self.ledger), counts, cells });
+        turn.send(Message::Sketch { flow, sum: total_checksum(&self.ledger), counts, cells });
     }
 
-    /// The beginning of a peer's sketch.
+    /// Handles the opening message of a peer's sketch.
     pub(crate) fn on_sketch(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -58,55 +61,55 @@ where
         counts: &[u8; Sketch::COUNTED],
         cells: &[u128],
     ) {
-        let mine = all(&self.ledger);
+        let mine = total_checksum(&self.ledger);
         if mine == theirs {
             self.counters.equal += 1;
             self.pace.agreed(true, theirs.prints);
             return;
         }
-        let Some(sketch) = self.ledger.sketch() else { return self.say_sums(turn, flow.turned(), Part::ALL) };
-        let said: Vec<_> = cells.iter().copied().map(Some).collect();
-        if let Some(difference) = self.tell(theirs, &said) {
-            return self.even_out(turn, flow, difference);
+        let Some(sketch) = self.ledger.sketch() else { return self.send_checksums(turn, flow.reversed(), Part::ALL) };
+        let received: Vec<_> = cells.iter().copied().map(Some).collect();
+        if let Some(difference) = self.decode_difference(theirs, &received) {
+            return self.reconcile_difference(turn, flow, difference);
         }
         let enough = Sketch::enough(sketch.estimate(mine.count, counts, theirs.count)).max(2 * cells.len());
         if mine.count < theirs.count / 2 && flow.gives {
             turn.lacks_most = true;
         } else if theirs.count < mine.count / 2 && flow.takes {
-            // Who lacks most sees so by the sums.
-            self.say_sketch(turn, flow.turned());
+            // The peer will see from the item counts that it lacks most items, and start a full transfer.
+            self.send_sketch(turn, flow.reversed());
         } else if enough > Sketch::CELLS + Sketch::CELLS / 8 {
-            // An estimate is off by an eighth: of what is near the end it is worth to try all.
-            self.say_sums(turn, flow.turned(), Part::ALL);
+            // The estimate can be off by an eighth, so all cells are tried unless it exceeds the sketch by more than that.
+            self.send_checksums(turn, flow.reversed(), Part::ALL);
         } else {
-            self.say_cells(turn, flow.turned(), 0, enough);
+            self.send_cells(turn, flow.reversed(), 0, enough);
         }
     }
 
-    /// Says a piece of the sketch, in packets if that is a quarter of a burst at most: of so many seldom one is lost. Else by
-    /// stream, and a quarter more, for there another round takes longer than more bytes.
-    fn say_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
+    /// Sends a range of sketch cells. Up to a quarter of a burst goes in datagrams, few enough that loss is rare. More goes by
+    /// stream with 25% extra cells, because another round trip costs more there than the extra bytes.
+    fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.sketch() else { return };
-        let (mut upto, mut each) = (upto.min(Sketch::CELLS), (self.config.packet - CELLS_FRAME) / 16);
+        let (mut upto, mut per_message) = (upto.min(Sketch::CELLS), (self.config.packet - CELLS_OVERHEAD) / 16);
         if turn.is_by_stream() || 16 * (upto - first) > self.config.burst / 4 {
             turn.by_stream();
-            (upto, each) = ((upto + upto / 4).min(Sketch::CELLS), PIECE_SIZE / 16);
+            (upto, per_message) = ((upto + upto / 4).min(Sketch::CELLS), PIECE_SIZE / 16);
         }
-        let sum = all(&self.ledger);
-        for (cells, at) in sketch.cells()[first..upto].chunks(each).zip((first..).step_by(each)) {
-            turn.say(Message::Cells { flow, sum, first: at as u16, upto: upto as u16, cells: cells.to_vec() });
+        let sum = total_checksum(&self.ledger);
+        for (cells, at) in sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message)) {
+            turn.send(Message::Cells { flow, sum, first: at as u16, upto: upto as u16, cells: cells.to_vec() });
         }
     }
 
-    /// Further cells of the sketch; from the beginning if it is another one by now.
+    /// Handles a request for more cells, restarting from the first cell if the sketch has changed.
     pub(crate) fn on_further(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, sum: Sum, (first, upto): (u16, u16)) {
-        let first = if sum == all(&self.ledger) { usize::from(first) } else { 0 };
+        let first = if sum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
         if first < usize::from(upto) && usize::from(upto) <= Sketch::CELLS {
-            self.say_cells(turn, flow.turned(), first, upto.into());
+            self.send_cells(turn, flow.reversed(), first, upto.into());
         }
     }
 
-    /// A piece of a peer's sketch. The last one says that there are no more: time to see what they tell.
+    /// Stores cells of a peer's sketch, and tries to decode it when the last message of the batch arrives.
     pub(crate) fn on_cells(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
@@ -118,104 +121,104 @@ where
         let (first, upto) = (usize::from(first), usize::from(upto));
         let end = first + cells.len();
         let Some(peer) = from.filter(|_| !cells.is_empty() && end <= upto && upto <= Sketch::CELLS) else { return };
-        if all(&self.ledger) == sum {
+        if total_checksum(&self.ledger) == sum {
             return;
         }
-        let at = self.gathered.iter().position(|gathered| gathered.peer == peer);
-        let mut gathered = at.map(|at| self.gathered.remove(at)).filter(|gathered| gathered.sum == sum);
-        let known = gathered.get_or_insert_with(|| Gathered { peer, sum, cells: Vec::new(), tried: 0 });
+        let at = self.partial_sketches.iter().position(|partial| partial.peer == peer);
+        let mut partial = at.map(|at| self.partial_sketches.remove(at)).filter(|partial| partial.sum == sum);
+        let known = partial.get_or_insert_with(|| PartialSketch { peer, sum, cells: Vec::new(), tried: 0 });
         known.cells.resize(known.cells.len().max(end), None);
         known.cells[first..end].iter_mut().zip(cells).for_each(|(known, cell)| *known = Some(*cell));
         let cells = known.cells.iter().flatten().count();
-        // An eighth more each time, so that all tries together cost what the cells do, whoever sends them.
+        // Require an eighth more cells for each attempt, so that the total work is linear in the cells whatever a peer sends.
         if end == upto && cells > known.tried + known.tried / 8 {
             known.tried = cells;
-            if let Some(difference) = self.tell(sum, &known.cells) {
+            if let Some(difference) = self.decode_difference(sum, &known.cells) {
                 self.counters.told += 1;
-                return self.even_out(turn, flow, difference);
+                return self.reconcile_difference(turn, flow, difference);
             }
             self.counters.untold += 1;
             if upto == Sketch::CELLS {
-                return self.say_sums(turn, flow.turned(), Part::ALL);
+                return self.send_checksums(turn, flow.reversed(), Part::ALL);
             }
-            let more = (upto + (upto / 4).max(FIRST)).min(Sketch::CELLS);
-            turn.say(Message::Further { flow: flow.turned(), sum, first: upto as u16, upto: more as u16 });
+            let more = (upto + (upto / 4).max(INITIAL_CELLS)).min(Sketch::CELLS);
+            turn.send(Message::Further { flow: flow.reversed(), sum, first: upto as u16, upto: more as u16 });
         }
-        self.gathered.truncate(GATHERED - 1);
-        self.gathered.splice(0..0, gathered);
+        self.partial_sketches.truncate(MAX_PARTIAL_SKETCHES - 1);
+        self.partial_sketches.splice(0..0, partial);
     }
 
-    /// What differs, if the cells tell and the sums of both sides confirm it.
-    fn tell(&self, theirs: Sum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
+    /// Decodes the difference from a peer's cells. Returns `None` if decoding fails or the checksums do not confirm the result.
+    fn decode_difference(&self, theirs: Sum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
         let mut symbols = self.ledger.sketch()?.difference(cells)?;
         symbols.sort_unstable();
-        let mut difference = Difference { lacking: Vec::new(), lacked: Vec::new(), both: Vec::new() };
-        let mut sum = all(&self.ledger);
+        let mut difference = Difference { missing_here: Vec::new(), missing_there: Vec::new(), conflicting: Vec::new() };
+        let mut sum = total_checksum(&self.ledger);
         for here in symbols.chunk_by(|one, other| one.place == other.place) {
             let place = here[0].place;
             let versions = self.ledger.versions(Order::Place, Span::place(place));
             let mine: Vec<_> = versions.filter(|version| here.contains(&L::symbol(version))).take(here.len()).collect();
             for symbol in here {
-                let held = mine.iter().any(|version| L::symbol(version) == *symbol);
+                let stored = mine.iter().any(|version| L::symbol(version) == *symbol);
                 let (one, print) =
-                    if held { (u64::MAX, u64::from(symbol.print).wrapping_neg()) } else { (1, symbol.print.into()) };
+                    if stored { (u64::MAX, u64::from(symbol.print).wrapping_neg()) } else { (1, symbol.print.into()) };
                 sum = Sum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(print) };
             }
             match (mine.len(), here.len() - mine.len()) {
-                (_, 0) => difference.lacked.extend(mine),
-                (0, _) => difference.lacking.push(place),
-                _ => difference.both.push(place),
+                (_, 0) => difference.missing_there.extend(mine),
+                (0, _) => difference.missing_here.push(place),
+                _ => difference.conflicting.push(place),
             }
         }
-        // A symbol has the low half of a print.
+        // A symbol carries only the low 32 bits of a fingerprint.
         (!symbols.is_empty() && sum.count == theirs.count && sum.prints as u32 == theirs.prints as u32).then_some(difference)
     }
 
-    /// Asks for what is lacking here, gives what is lacking there. Of what both have, the version is said, so that nothing goes in
-    /// vain.
-    fn even_out(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, difference: Difference<L::Key>) {
-        let (order, each) = (Order::Place, (self.config.packet - 4) / 8);
-        if difference.lacking.len() > each {
-            // More than the answers to one packet.
+    /// Requests the items that are missing locally and sends those that the peer lacks. For keys on both sides it sends the
+    /// version first, so that only the newer item is transferred.
+    fn reconcile_difference(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, difference: Difference<L::Key>) {
+        let (order, per_message) = (Order::Place, (self.config.packet - 4) / 8);
+        if difference.missing_here.len() > per_message {
+            // The requests need more than one packet, so the replies would be too many for datagrams.
             turn.by_stream();
         }
-        for places in difference.lacking.chunks(each).filter(|_| flow.gives) {
-            turn.say(Message::Places(places.to_vec()));
+        for places in difference.missing_here.chunks(per_message).filter(|_| flow.gives) {
+            turn.send(Message::Places(places.to_vec()));
         }
-        for span in difference.both.into_iter().map(Span::place) {
+        for span in difference.conflicting.into_iter().map(Span::place) {
             if !turn.fits(self.config.packet) {
                 turn.by_stream();
             }
-            let versions = self.ledger.versions(order, span).take(each / 8).collect();
-            turn.say(Message::List { flow: flow.turned(), order, span, versions, then: Then::Stop });
+            let versions = self.ledger.versions(order, span).take(per_message / 8).collect();
+            turn.send(Message::List { flow: flow.reversed(), order, span, versions, then: NextStep::Stop });
         }
-        for version in difference.lacked.into_iter().filter(|_| flow.takes) {
-            self.give_version(turn, version);
+        for version in difference.missing_there.into_iter().filter(|_| flow.takes) {
+            self.send_version(turn, version);
         }
     }
 
-    /// What is here at these places is given.
+    /// Sends the items with the requested key hashes.
     pub(crate) fn on_places(&mut self, turn: &mut Turn<'_, '_, L>, places: &[u64]) {
         for place in places {
             let versions: Vec<_> = self.ledger.versions(Order::Place, Span::place(*place)).take(2).collect();
-            versions.into_iter().for_each(|version| self.give_version(turn, version));
+            versions.into_iter().for_each(|version| self.send_version(turn, version));
         }
     }
 
-    /// Gives an item; by stream, from the first on that a burst has no room for.
-    fn give_version(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
+    /// Sends an item, switching to a stream once the burst is exhausted.
+    fn send_version(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
         if !turn.fits(self.config.packet) {
             turn.by_stream();
         }
         if turn.is_by_stream() {
-            turn.rest.items.push(version);
+            turn.output.items.push(version);
         } else if let Some(item) = self.ledger.get(version) {
-            self.give(turn, item);
+            self.send_item(turn, item);
         }
     }
 }
 
-/// The sum of everything.
-pub(crate) fn all<L: Ledger>(ledger: &L) -> Sum {
+/// Returns the checksum of all versions.
+pub(crate) fn total_checksum<L: Ledger>(ledger: &L) -> Sum {
     ledger.sum(Order::Place, Span::ALL)
 }

@@ -3,56 +3,56 @@ use crate::message::Message;
 use bruit_kit::{Ledger, Version};
 use bruit_proto::{Context, MAX_PER_TURN, Path, PeerId, StreamId, Wire};
 
-/// Messages of one turn: each may come with an event, and the limit is for both.
-const MESSAGES: u32 = MAX_PER_TURN / 2;
-/// Kept free for the message that asks for the rest.
-const LAST: usize = 64;
+/// The maximum number of messages in a turn. Each may be accompanied by an event, and [`MAX_PER_TURN`] limits both together.
+const MAX_MESSAGES: u32 = MAX_PER_TURN / 2;
+/// The bytes reserved for the final message that continues the exchange.
+const RESERVED_BYTES: usize = 64;
 
-/// What one turn may leave to a stream beside items, in bytes: a sketch of 256 KiB, and 10,000 versions of 50 to compare.
-pub(crate) const STREAMED: usize = 1 << 20;
+/// The maximum bytes of control messages that a turn may queue on a stream: a 256 KiB sketch and 10,000 versions of 50 bytes.
+pub(crate) const MAX_STREAM_BYTES: usize = 1 << 20;
 
-/// To whom a turn speaks.
+/// The destination of a turn's messages.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum To {
+pub(crate) enum Destination {
     Peer(PeerId),
-    /// Where a packet came from, and who says that it sent it.
+    /// The path that a packet arrived on, and its claimed sender.
     Path(Path, Option<PeerId>),
-    /// On a stream that there is.
+    /// An existing stream.
     Stream(StreamId),
 }
 
-/// What one turn leaves to a stream.
-pub(crate) struct Rest<L: Ledger> {
-    pub(crate) words: Vec<Message<L::Key, L::Item>>,
-    /// Items to give, looked up when there is room for them.
+/// The output of a turn that is to be sent on a stream.
+pub(crate) struct StreamOutput<L: Ledger> {
+    pub(crate) messages: Vec<Message<L::Key, L::Item>>,
+    /// The versions of the items to send. Each item is looked up when the stream has room for it.
     pub(crate) items: Vec<Version<L::Key>>,
 }
 
-impl<L: Ledger> Default for Rest<L> {
+impl<L: Ledger> Default for StreamOutput<L> {
     fn default() -> Self {
-        Rest { words: Vec::new(), items: Vec::new() }
+        StreamOutput { messages: Vec::new(), items: Vec::new() }
     }
 }
 
-/// What one turn may still say.
+/// The send budget and the output of one turn, which is the handling of one input.
 pub(crate) struct Turn<'a, 'b, L: Ledger>
 where
     L::Key: Wire,
     L::Item: Wire,
 {
     pub(crate) cx: &'a mut Context<'b, AntiEntropy<L>>,
-    to: To,
-    /// Whether what is said from now on goes by stream.
+    to: Destination,
+    /// Whether further messages are sent on a stream.
     streams: bool,
-    pub(crate) rest: Rest<L>,
-    /// Set if most of what the other side holds is lacking here.
+    pub(crate) output: StreamOutput<L>,
+    /// Whether the local node was found to lack most of the peer's items.
     pub(crate) lacks_most: bool,
-    /// Bytes that may be said yet.
+    /// The remaining budget, in bytes.
     left: usize,
-    /// Bytes that were said, and in how many messages.
+    /// The bytes and messages sent in datagrams.
     pub(crate) bytes: u64,
     pub(crate) messages: u32,
-    /// The longest of them.
+    /// The size of the largest of those messages.
     pub(crate) longest: usize,
 }
 
@@ -61,46 +61,46 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    pub(crate) fn new(cx: &'a mut Context<'b, AntiEntropy<L>>, to: To, left: usize) -> Self {
-        let streams = matches!(to, To::Stream(_));
-        let left = if streams { STREAMED } else { left };
-        Turn { cx, to, streams, rest: Rest::default(), lacks_most: false, left, bytes: 0, messages: 0, longest: 0 }
+    pub(crate) fn new(cx: &'a mut Context<'b, AntiEntropy<L>>, to: Destination, left: usize) -> Self {
+        let streams = matches!(to, Destination::Stream(_));
+        let left = if streams { MAX_STREAM_BYTES } else { left };
+        Turn { cx, to, streams, output: StreamOutput::default(), lacks_most: false, left, bytes: 0, messages: 0, longest: 0 }
     }
 
-    /// Whether so many bytes can be said, and one short message more.
+    /// Returns `true` if the budget allows `bytes` and one more short message.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
-        (self.streams || self.messages + 1 < MESSAGES) && bytes + LAST <= self.left
+        (self.streams || self.messages + 1 < MAX_MESSAGES) && bytes + RESERVED_BYTES <= self.left
     }
 
-    /// What is said from now on goes by stream: it is more than a burst of packets should be.
+    /// Sends all further messages on a stream, because they would exceed a burst of packets.
     pub(crate) fn by_stream(&mut self) {
         if !self.streams {
-            (self.streams, self.left) = (true, STREAMED);
+            (self.streams, self.left) = (true, MAX_STREAM_BYTES);
         }
     }
 
-    /// Whether it does.
+    /// Returns `true` if further messages are sent on a stream.
     pub(crate) fn is_by_stream(&self) -> bool {
         self.streams
     }
 
-    /// Says it if there is room at all; whether there was.
-    pub(crate) fn say(&mut self, message: Message<L::Key, L::Item>) -> bool {
+    /// Sends or queues a message. Returns `false` if the budget is exhausted and the message was dropped.
+    pub(crate) fn send(&mut self, message: Message<L::Key, L::Item>) -> bool {
         let size = message.size();
-        if (self.messages == MESSAGES && !self.streams) || size > self.left {
+        if (self.messages == MAX_MESSAGES && !self.streams) || size > self.left {
             return false;
         }
         if self.streams {
             self.left -= size;
-            self.rest.words.push(message);
+            self.output.messages.push(message);
             return true;
         }
         (self.left, self.bytes, self.messages) = (self.left - size, self.bytes + size as u64, self.messages + 1);
         self.longest = self.longest.max(size);
         match self.to {
-            To::Peer(peer) => self.cx.send(peer, message),
-            To::Path(path, _) => self.cx.reply(path, message),
-            To::Stream(_) => unreachable!("it goes by stream from the beginning"),
+            Destination::Peer(peer) => self.cx.send(peer, message),
+            Destination::Path(path, _) => self.cx.reply(path, message),
+            Destination::Stream(_) => unreachable!("a turn on a stream never sends datagrams"),
         }
         true
     }

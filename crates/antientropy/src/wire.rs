@@ -1,4 +1,4 @@
-use crate::message::{Flow, How, Message, Then};
+use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use bruit_kit::{Mark, Order, Sketch, Span, Sum, Version};
 use bruit_proto::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
@@ -10,8 +10,8 @@ const MORE: u8 = 3;
 const CHECK: u8 = 4;
 const HEARD: u8 = 5;
 const SUMS: u8 = 6;
-/// A second byte follows, which says what it is.
-const MORE_KINDS: u8 = 7;
+/// The tag of the extended messages, whose kind follows in a second byte.
+const EXTENDED: u8 = 7;
 const SKETCH: u8 = 0;
 const CELLS: u8 = 1;
 const FURTHER: u8 = 2;
@@ -21,37 +21,38 @@ const PIECE: u8 = 5;
 const FETCH: u8 = 6;
 const UPTO: u8 = 7;
 const OVER: u8 = 8;
-/// No flow, where it says nothing.
-const STILL: Flow = Flow { gives: false, takes: false };
-/// The most items in one message: each may come with two events, and a turn says no more than [`bruit_proto::MAX_PER_TURN`].
+/// The flow bits of messages that have no flow field.
+const NO_FLOW: Flow = Flow { gives: false, takes: false };
+/// The maximum number of items in a message. Each may cause two events, and [`bruit_proto::MAX_PER_TURN`] limits a turn.
 pub(crate) const MAX_ITEMS: usize = 4096;
-/// The longest piece of an item, and how long a message of items gets. Two of them fill a stream's buffer, so one is under way
-/// while the next is made; 260 items of 124 bytes, at 4 us each, take a turn of 1 ms.
+/// The maximum size of an item fragment or a batch of items. Two fill a stream's buffer, so one is in flight while the next is
+/// built. A batch of 260 items of 124 bytes takes a 1 ms turn, at 4 us per item.
 pub(crate) const PIECE_SIZE: usize = 32 << 10;
-/// What [`Message::Cells`] takes beside its cells at most: head, sum, two numbers, a count.
-pub(crate) const CELLS_FRAME: usize = 2 + 18 + 4 + 3;
-/// What [`Message::Sketch`] takes beside its cells at most.
-pub(crate) const SKETCH_FRAME: usize = 2 + 18 + Sketch::COUNTED + 3;
-/// The low three bits are the tag; above them lie the flow, an order or a way to go on, and what follows.
+/// The maximum overhead of [`Message::Cells`] besides its cells: header, checksum, two indexes and a count.
+pub(crate) const CELLS_OVERHEAD: usize = 2 + 18 + 4 + 3;
+/// The maximum overhead of [`Message::Sketch`] besides its cells.
+pub(crate) const SKETCH_OVERHEAD: usize = 2 + 18 + Sketch::COUNTED + 3;
+/// The low three bits of the header byte are the tag. Above them are the flow, the order, and a [`NextMethod`] or [`NextStep`]
+/// code.
 const TAG: u8 = 0b111;
 const GIVES: u8 = 1 << 3;
 const TAKES: u8 = 1 << 4;
 const TIME: u8 = 1 << 5;
-const WHAT: u8 = 6;
-/// What a message takes beside its versions at most: head, two marks, a third or a sum with its step, a count.
-pub(crate) const FRAME: usize = 1 + 3 * 17 + 3;
+const CODE_SHIFT: u8 = 6;
+/// The maximum overhead of a list besides its versions: header, two positions, a third or a checksum with its step, and a count.
+pub(crate) const LIST_OVERHEAD: usize = 1 + 3 * 17 + 3;
 
-fn head(tag: u8, flow: Flow, order: Order, what: u8) -> u8 {
+fn head(tag: u8, flow: Flow, order: Order, code: u8) -> u8 {
     let bit = |set, bit| if set { bit } else { 0 };
-    tag | bit(flow.gives, GIVES) | bit(flow.takes, TAKES) | bit(order == Order::Time, TIME) | what << WHAT
+    tag | bit(flow.gives, GIVES) | bit(flow.takes, TAKES) | bit(order == Order::Time, TIME) | code << CODE_SHIFT
 }
 
-/// Sixteen bytes without the zeros that they end with: marks are the begins of parts, mostly.
+/// Encodes a position as a length and up to sixteen bytes, omitting trailing zeros. Most positions are short range boundaries.
 fn put_mark(out: &mut Vec<u8>, mark: Mark) {
     let all = (u128::from(mark.0) << 64 | u128::from(mark.1)).to_be_bytes();
-    let long = mark_size(mark) - 1;
-    out.push(long as u8);
-    out.extend(&all[..long]);
+    let len = mark_size(mark) - 1;
+    out.push(len as u8);
+    out.extend(&all[..len]);
 }
 
 fn mark_size(mark: Mark) -> usize {
@@ -83,46 +84,46 @@ fn span_size(span: Span) -> usize {
     mark_size(span.from) + mark_size(span.upto)
 }
 
-impl Then {
+impl NextStep {
     fn code(self) -> u8 {
         match self {
-            Then::Stop => 0,
-            Then::Next(_) => 1,
-            Then::Heard => 2,
-            Then::Peel(..) => 3,
+            NextStep::Stop => 0,
+            NextStep::Next(_) => 1,
+            NextStep::Heard => 2,
+            NextStep::Peel(..) => 3,
         }
     }
 
     fn encode(self, out: &mut Vec<u8>) {
         match self {
-            Then::Stop | Then::Heard => {}
-            Then::Next(stop) => put_mark(out, stop),
-            Then::Peel(sum, step) => {
+            NextStep::Stop | NextStep::Heard => {}
+            NextStep::Next(stop) => put_mark(out, stop),
+            NextStep::Peel(sum, step) => {
                 out.extend(sum.to_be_bytes());
                 out.push(step);
             }
         }
     }
 
-    fn decode(code: u8, input: &mut Reader<'_>) -> Result<Then, Malformed> {
+    fn decode(code: u8, input: &mut Reader<'_>) -> Result<NextStep, Malformed> {
         Ok(match code {
-            0 => Then::Stop,
-            1 => Then::Next(mark(input)?),
-            2 => Then::Heard,
-            _ => Then::Peel(input.u64()?, input.u8()?),
+            0 => NextStep::Stop,
+            1 => NextStep::Next(mark(input)?),
+            2 => NextStep::Heard,
+            _ => NextStep::Peel(input.u64()?, input.u8()?),
         })
     }
 
     fn size(self) -> usize {
         match self {
-            Then::Stop | Then::Heard => 0,
-            Then::Next(stop) => mark_size(stop),
-            Then::Peel(..) => 9,
+            NextStep::Stop | NextStep::Heard => 0,
+            NextStep::Next(stop) => mark_size(stop),
+            NextStep::Peel(..) => 9,
         }
     }
 }
 
-/// A count, and the sum of prints in eight bytes.
+/// Encodes a checksum as a varint count and the eight-byte sum of the fingerprints.
 fn put_sum(out: &mut Vec<u8>, sum: Sum) {
     put_varint(out, sum.count);
     out.extend(sum.prints.to_be_bytes());
@@ -136,7 +137,7 @@ fn sum_size(sum: Sum) -> usize {
     varint_size(sum.count) + 8
 }
 
-/// A count, and sixteen bytes each.
+/// Encodes a varint count and sixteen bytes per cell.
 fn put_cells(out: &mut Vec<u8>, cells: &[u128]) {
     put_varint(out, cells.len() as u64);
     cells.iter().for_each(|cell| out.extend(cell.to_be_bytes()));
@@ -151,17 +152,17 @@ fn cells_size(cells: &[u128]) -> usize {
     varint_size(cells.len() as u64) + 16 * cells.len()
 }
 
-/// A count of things that take so many bytes each at least: no more than there may be in what is left.
-fn count(input: &mut Reader<'_>, least: usize) -> Result<u64, Malformed> {
+/// Decodes a count of elements of at least `min_size` bytes each, rejecting one that the remaining input cannot hold.
+fn count(input: &mut Reader<'_>, min_size: usize) -> Result<u64, Malformed> {
     let n = input.varint()?;
-    if n > (input.rest().len() / least) as u64 { Err(Malformed("more than there are bytes for")) } else { Ok(n) }
+    if n > (input.rest().len() / min_size) as u64 { Err(Malformed("more than there are bytes for")) } else { Ok(n) }
 }
 
-impl How {
-    const ALL: [How; 4] = [How::Full, How::PeelBack, How::Merkle, How::Sketch];
+impl NextMethod {
+    const ALL: [NextMethod; 4] = [NextMethod::Full, NextMethod::PeelBack, NextMethod::Merkle, NextMethod::Sketch];
 
-    fn of_code(code: u8) -> Result<How, Malformed> {
-        How::ALL.get(usize::from(code)).copied().ok_or(Malformed("no such way to compare"))
+    fn of_code(code: u8) -> Result<NextMethod, Malformed> {
+        NextMethod::ALL.get(usize::from(code)).copied().ok_or(Malformed("no such way to compare"))
     }
 }
 
@@ -202,47 +203,47 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 sums.iter().for_each(|sum| out.extend(sum.to_be_bytes()));
             }
             Message::Sketch { flow, sum, counts, cells } => {
-                out.extend([kind(*flow), SKETCH]);
+                out.extend([extended_head(*flow), SKETCH]);
                 put_sum(out, *sum);
                 out.extend(&counts[..]);
                 put_cells(out, cells);
             }
             Message::Cells { flow, sum, first, upto, cells } => {
-                out.extend([kind(*flow), CELLS]);
+                out.extend([extended_head(*flow), CELLS]);
                 put_sum(out, *sum);
                 [first, upto].iter().for_each(|at| out.extend(at.to_be_bytes()));
                 put_cells(out, cells);
             }
             Message::Further { flow, sum, first, upto } => {
-                out.extend([kind(*flow), FURTHER]);
+                out.extend([extended_head(*flow), FURTHER]);
                 put_sum(out, *sum);
                 [first, upto].iter().for_each(|at| out.extend(at.to_be_bytes()));
             }
             Message::Places(places) => {
-                out.extend([kind(STILL), PLACES]);
+                out.extend([extended_head(NO_FLOW), PLACES]);
                 put_varint(out, places.len() as u64);
                 places.iter().for_each(|place| out.extend(place.to_be_bytes()));
             }
             Message::Items(items) => {
-                out.extend([kind(STILL), ITEMS]);
+                out.extend([extended_head(NO_FLOW), ITEMS]);
                 put_varint(out, items.len() as u64);
                 items.iter().for_each(|item| item.encode(out));
             }
             Message::Piece { at, size, bytes } => {
-                out.extend([kind(STILL), PIECE]);
+                out.extend([extended_head(NO_FLOW), PIECE]);
                 [at, size].iter().for_each(|number| out.extend(number.to_be_bytes()));
                 put_bytes(out, bytes);
             }
             Message::Fetch(span) => {
-                out.extend([kind(STILL), FETCH]);
+                out.extend([extended_head(NO_FLOW), FETCH]);
                 put_span(out, *span);
             }
             Message::Upto { upto, sum } => {
-                out.extend([kind(STILL), UPTO]);
+                out.extend([extended_head(NO_FLOW), UPTO]);
                 put_mark(out, *upto);
                 out.extend(sum.to_be_bytes());
             }
-            Message::Over(spoke) => out.extend([kind(STILL), OVER, u8::from(*spoke)]),
+            Message::Over(has_sent) => out.extend([extended_head(NO_FLOW), OVER, u8::from(*has_sent)]),
         }
     }
 
@@ -255,11 +256,13 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             WANT => Message::Want(Version::decode(input)?),
             LIST => {
                 let span = span(input)?;
-                let then = Then::decode(head >> WHAT, input)?;
+                let then = NextStep::decode(head >> CODE_SHIFT, input)?;
                 Message::List { flow, order, span, versions: versions(input)?, then }
             }
             MORE => Message::More { flow, order, span: span(input)? },
-            CHECK => Message::Check { flow, how: How::of_code(head >> WHAT)?, upto: mark(input)?, sum: input.u64()? },
+            CHECK => {
+                Message::Check { flow, how: NextMethod::of_code(head >> CODE_SHIFT)?, upto: mark(input)?, sum: input.u64()? }
+            }
             HEARD => Message::Heard { flow, since: mark(input)? },
             SUMS => {
                 let (part, mut sums) = (Part::decode(input)?, [0; FANOUT]);
@@ -268,7 +271,7 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 }
                 Message::Sums { flow, part, sums }
             }
-            _ => return further(flow, input),
+            _ => return decode_extended(flow, input),
         })
     }
 
@@ -297,12 +300,12 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
     }
 }
 
-fn kind(flow: Flow) -> u8 {
-    head(MORE_KINDS, flow, Order::Place, 0)
+fn extended_head(flow: Flow) -> u8 {
+    head(EXTENDED, flow, Order::Place, 0)
 }
 
-/// What the second byte says.
-fn further<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> Result<Message<K, Item>, Malformed> {
+/// Decodes an extended message, starting at its second byte.
+fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> Result<Message<K, Item>, Malformed> {
     Ok(match input.u8()? {
         SKETCH => {
             let (sum, counts) = (sum(input)?, Box::new(input.array()?));
@@ -328,14 +331,14 @@ fn further<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> Result<Me
         FETCH => Message::Fetch(span(input)?),
         UPTO => Message::Upto { upto: mark(input)?, sum: input.u64()? },
         OVER => match input.u8()? {
-            spoke @ 0..=1 => Message::Over(spoke == 1),
+            has_sent @ 0..=1 => Message::Over(has_sent == 1),
             _ => return Err(Malformed("neither yes nor no")),
         },
         _ => return Err(Malformed::UNKNOWN),
     })
 }
 
-/// As many as the bytes that there are may hold, nine each at least.
+/// Decodes a list of versions, each of which takes at least nine bytes.
 fn versions<K: Wire>(input: &mut Reader<'_>) -> Result<Vec<Version<K>>, Malformed> {
     let n = count(input, 9)?;
     (0..n).map(|_| Version::decode(input)).collect()

@@ -3,44 +3,45 @@
 //! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A replica answers a request with
 //! [`Message::Kept`] once it has received and persisted all of its versions, whether the request or the data arrived first.
 
-use crate::base::Base;
+use crate::item::KeyVersion;
 use crate::kv::{Cx, Event, Kv};
 use crate::message::Message;
-use crate::name::Name;
 use crate::replicas::choose;
-use bruit_kit::{Set, Version};
+use crate::table::Table;
+use bruit_kit::Set;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most writes that wait for acknowledgements.
+/// The maximum number of writes waiting for acknowledgements.
 pub(crate) const MAX_PENDING_WRITES: usize = 1024;
-/// The most requests of peers that wait for an answer, at most 1,000 versions each. Further ones are dropped and sent again.
+/// The maximum number of unanswered requests from peers, of up to 1,000 versions each. Excess requests are dropped, and their
+/// senders retry.
 const MAX_REQUESTS: usize = 1024;
 /// The interval at which unanswered requests are sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A request whose data has not arrived is dropped this long after it was last received.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How many versions fit into one request: each takes 33 bytes, after a tag, an id of up to 5 bytes and a count of up to 2.
+/// Returns how many versions fit in a request. Each takes 33 bytes, after a tag, an id of up to 5 bytes and a count of up to 2.
 pub(crate) fn versions_per_request(packet: usize) -> usize {
-    ((packet - 8) / 33).min(crate::message::MANY)
+    ((packet - 8) / 33).min(crate::message::MAX_ITEMS)
 }
 
-/// The copies of a write that have been acknowledged.
+/// The number of acknowledged copies of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Safe {
+pub struct Durability {
     /// Copies on disk.
     pub disks: u32,
     /// Copies in the memory of nodes that have no disk.
     pub memories: u32,
 }
 
-impl Safe {
+impl Durability {
     fn add(&mut self, disk: bool) {
         if disk { self.disks += 1 } else { self.memories += 1 }
     }
 
-    /// The total number of copies.
+    /// Returns the total number of copies.
     pub fn nodes(self) -> u32 {
         self.disks + self.memories
     }
@@ -67,28 +68,28 @@ pub(crate) struct PendingWrite {
     /// The write is on the local disk once the log has reached this position.
     position: u64,
     is_persisted: bool,
-    safe: Safe,
+    durability: Durability,
     /// The number of copies to wait for, including the local one.
     wanted: u32,
     /// The versions of each request.
-    requests: Vec<Vec<Version<Name>>>,
+    requests: Vec<Vec<KeyVersion>>,
     /// The requests that each peer has answered.
     answered: BTreeMap<PeerId, BTreeSet<usize>>,
     /// The data is too large to arrive reliably in datagrams, and has not been sent by stream yet.
     needs_stream: bool,
-    /// The peers that it is to be sent to as soon as a stream is free.
+    /// The peers to stream the write to as soon as a stream is free.
     stream_to: Vec<PeerId>,
     deadline: Time,
     retry_at: Time,
 }
 
 impl PendingWrite {
-    pub(crate) fn new(id: u32, position: u64, requests: Vec<Vec<Version<Name>>>, now: Time, ack: crate::Ack) -> PendingWrite {
+    pub(crate) fn new(id: u32, position: u64, requests: Vec<Vec<KeyVersion>>, now: Time, ack: crate::Ack) -> PendingWrite {
         PendingWrite {
             id,
             position,
             is_persisted: false,
-            safe: Safe::default(),
+            durability: Durability::default(),
             wanted: ack.nodes,
             requests,
             answered: BTreeMap::new(),
@@ -104,32 +105,32 @@ impl PendingWrite {
     }
 
     fn is_done(&self) -> bool {
-        self.is_persisted && self.safe.nodes() >= self.wanted
+        self.is_persisted && self.durability.nodes() >= self.wanted
     }
 
-    /// The number of peers that must still acknowledge it.
+    /// Returns the number of peers that must still acknowledge the write.
     fn missing(&self) -> u32 {
-        self.wanted.saturating_sub(self.safe.nodes() + u32::from(!self.is_persisted))
+        self.wanted.saturating_sub(self.durability.nodes() + u32::from(!self.is_persisted))
     }
 
     pub(crate) fn next_timeout(&self) -> Time {
         if self.missing() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    pub(crate) fn on_kept(&mut self, peer: PeerId, id: u32, disk: bool) {
+    pub(crate) fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
         let index = id.wrapping_sub(self.id) as usize;
         if index < self.requests.len() {
             let answered = self.answered.entry(peer).or_default();
             if answered.insert(index) && answered.len() == self.requests.len() {
-                self.safe.add(disk);
+                self.durability.add(disk);
             }
         }
     }
 
-    /// Sends the unanswered requests, and returns the peers that were asked.
+    /// Sends the unanswered requests, and returns their recipients.
     fn send_requests(&mut self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
         self.retry_at = cx.now + RETRY_INTERVAL;
-        // Peers that have answered in part come first. One more than needed is asked, since one may be slow.
+        // Peers that have answered in part come first. One extra peer is contacted in case another is slow.
         let partial = self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
         let mut peers: Vec<PeerId> = partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
         let skip = |peer| peers.contains(&peer) || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len());
@@ -154,19 +155,19 @@ pub(crate) struct Request {
 
 #[derive(Debug)]
 enum WaitsFor {
-    /// These versions, until a deadline.
-    Data(Vec<Version<Name>>, Time),
-    /// The log to reach this position.
+    /// The versions that have not arrived yet, and the deadline for them.
+    Data(Vec<KeyVersion>, Time),
+    /// The position that the log must reach.
     Disk(u64),
 }
 
 impl Request {
     /// Returns whether the request can be answered. `persisted` is the position that the log has reached.
-    fn advance(&mut self, base: &Base, persisted: u64) -> bool {
+    fn advance(&mut self, table: &Table, persisted: u64) -> bool {
         if let WaitsFor::Data(missing, _) = &mut self.waits_for {
-            while missing.pop_if(|version| base.has(*version)).is_some() {}
+            while missing.pop_if(|version| table.has(*version)).is_some() {}
             if missing.is_empty() {
-                self.waits_for = WaitsFor::Disk(base.unsaved.last());
+                self.waits_for = WaitsFor::Disk(table.unsaved.last());
             }
         }
         matches!(self.waits_for, WaitsFor::Disk(position) if position <= persisted || mutant("kept said before the disk has it"))
@@ -183,7 +184,7 @@ impl Kv {
         }
     }
 
-    pub(crate) fn on_have(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<Version<Name>>) {
+    pub(crate) fn on_ack_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
         if !self.may_acknowledge(peer, versions.is_empty()) {
             return;
         }
@@ -201,9 +202,9 @@ impl Kv {
 
     /// Answers the requests whose versions are now persisted, and drops those that have timed out.
     pub(crate) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
-        let (base, persisted, disk) = (self.repair.ledger(), self.saver.persisted(), self.config.disk);
+        let (table, persisted, disk) = (self.repair.ledger(), self.saver.persisted(), self.config.disk);
         self.requests.retain_mut(|request| {
-            if request.advance(base, persisted) {
+            if request.advance(table, persisted) {
                 cx.send(request.peer, Message::Kept(request.id, disk));
                 return false;
             }
@@ -211,19 +212,20 @@ impl Kv {
         });
     }
 
-    /// The local log has reached `position`.
+    /// Marks the pending writes up to log position `position` as stored locally.
     pub(crate) fn on_persisted(&mut self, position: u64) {
         for write in self.writes.iter_mut().filter(|write| !write.is_persisted && write.position <= position) {
             write.is_persisted = true;
-            write.safe.add(self.config.disk);
+            write.durability.add(self.config.disk);
         }
     }
 
-    /// The disk has lost a batch. Its entries are written again at later positions, so no earlier position proves anything.
+    /// Fails the writes and drops the requests that were waiting for the disk. The entries of a lost batch are rewritten at later
+    /// positions, so reaching an earlier position no longer proves that they are stored.
     pub(crate) fn on_batch_lost(&mut self, cx: Cx<'_, '_>) {
         self.requests.clear();
         for write in self.writes.extract_if(.., |write| !write.is_persisted) {
-            cx.notify(Event::Written { id: write.id, safe: write.safe, done: false });
+            cx.notify(Event::Written { id: write.id, safe: write.durability, done: false });
         }
     }
 
@@ -231,7 +233,7 @@ impl Kv {
     pub(crate) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         for write in self.writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
-            cx.notify(Event::Written { id: write.id, safe: write.safe, done: write.is_done() });
+            cx.notify(Event::Written { id: write.id, safe: write.durability, done: write.is_done() });
         }
         for i in 0..self.writes.len() {
             let write = &mut self.writes[i];

@@ -9,8 +9,8 @@ use crate::replicas::choose;
 use crate::sync::Input;
 use bruit_proto::{Duration, PeerId, Time};
 
-/// A key that is rewritten faster than it replicates keeps its range from ever matching. After this long the replica falls back
-/// to a full transfer, which always ends.
+/// The time after which probing falls back to a full transfer, which always terminates. A key that is rewritten faster than it
+/// replicates keeps its range from ever matching.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Progress of a replica that is catching up.
@@ -18,10 +18,10 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct CatchUp {
     /// The peers that are probed, and the ranges that have matched each.
     witnesses: Vec<(PeerId, Ranges)>,
-    /// Since when there has been a witness.
+    /// When probing began; `None` while there is no witness.
     probing_since: Option<Time>,
     next_probe: Time,
-    /// The node is not ready until it has caught up. This holds after a start, but a serving node is not taken out of service.
+    /// Whether the node is unready until it has caught up. Set at startup only, so that a serving node stays in service.
     gates_readiness: bool,
 }
 
@@ -42,8 +42,8 @@ impl CatchUp {
 }
 
 impl Kv {
-    /// Whether no live member can have writes that this node lacks.
-    pub(crate) fn has_nobody_to_catch_up_from(&self) -> bool {
+    /// Returns `true` if no live member can have writes that this node lacks.
+    pub(crate) fn has_no_catch_up_source(&self) -> bool {
         self.replicas.readable().next().is_none() && self.knows_all_members()
     }
 
@@ -51,12 +51,12 @@ impl Kv {
         self.all_replied() && !self.outlook.unknown_members && !self.outlook.joining
     }
 
-    /// Returns when it must be called again.
+    /// Probes the witnesses and completes the catch-up once they match. Returns the next deadline.
     pub(crate) fn advance_catch_up(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         self.choose_witnesses(cx);
         if self.catch_up.witnesses.is_empty() {
             self.catch_up.probing_since = None;
-            let is_only_replica = self.has_nobody_to_catch_up_from()
+            let is_only_replica = self.has_no_catch_up_source()
                 && !(self.outlook.failed_members || self.is_awaiting_seeds() || self.repair.is_fetching());
             if is_only_replica {
                 self.apply(cx, Input::CaughtUp);

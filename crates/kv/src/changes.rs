@@ -1,64 +1,67 @@
-use crate::name::Name;
+use crate::key_hash::KeyHash;
 use crate::row::Row;
-use crate::stamp::Stamp;
+use crate::version::Version;
 use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 
-/// The most changes that are remembered, for who watches: 64 Ki, some seconds of the fastest writers and 3 MB.
-const MOST: usize = 1 << 16;
-/// The most bytes that keys which are gone may have among them.
-const KEYS: usize = 8 << 20;
+/// The maximum number of changes retained for watches: a few seconds at the highest write rate, or 3 MB.
+const MAX_ENTRIES: usize = 1 << 16;
+/// The maximum total length of the deleted keys in the journal, in bytes.
+const MAX_KEY_BYTES: usize = 8 << 20;
 
-/// Bytes of values after which an answer ends: 1 MiB, so that who reads them is not given the whole database at once.
-const ANSWER: usize = 1 << 20;
+/// The total size of values, in bytes, at which a page of changes ends, so that a reader never gets the whole database at once.
+const MAX_PAGE_BYTES: usize = 1 << 20;
 
-/// A place in the order in which this process saw its data change. Another process has an order of its own.
+/// A position in a replica's sequence of changes, from which a watch can resume.
+///
+/// A cursor is valid only in the process that issued it: other nodes, and the same node after a restart, number their changes
+/// differently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Place {
+pub struct Cursor {
     pub(crate) process: u32,
-    pub(crate) number: u64,
+    pub(crate) sequence: u64,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.process, self.number)
+        write!(f, "{:x}-{}", self.process, self.sequence)
     }
 }
 
-/// This text is no place.
+/// The error returned when a string is not a valid [`Cursor`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BadPlace;
+pub struct ParseCursorError;
 
-impl fmt::Display for BadPlace {
+impl fmt::Display for ParseCursorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a place is as a watch shows it, such as 5f3a-12")
+        f.write_str("invalid cursor: expected a value reported by a watch, such as 5f3a-12")
     }
 }
 
-impl std::error::Error for BadPlace {}
+impl std::error::Error for ParseCursorError {}
 
-impl FromStr for Place {
-    type Err = BadPlace;
+impl FromStr for Cursor {
+    type Err = ParseCursorError;
 
-    fn from_str(text: &str) -> Result<Place, BadPlace> {
-        let (process, number) = text.trim().split_once('-').ok_or(BadPlace)?;
-        let process = u32::from_str_radix(process, 16).map_err(|_| BadPlace)?;
-        Ok(Place { process, number: number.parse().map_err(|_| BadPlace)? })
+    fn from_str(text: &str) -> Result<Cursor, ParseCursorError> {
+        let (process, sequence) = text.trim().split_once('-').ok_or(ParseCursorError)?;
+        let process = u32::from_str_radix(process, 16).map_err(|_| ParseCursorError)?;
+        Ok(Cursor { process, sequence: sequence.parse().map_err(|_| ParseCursorError)? })
     }
 }
 
-/// What became of a key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It has this value now.
+    /// The key was set to this row.
     Put(Row),
-    /// It is gone: deleted, or expired.
-    Gone(Box<str>, Stamp),
+    /// The key was deleted or has expired. Holds the key and the version of its tombstone.
+    Gone(Box<str>, Version),
 }
 
 impl Change {
-    /// Which key.
+    /// Returns the key that changed.
     pub fn key(&self) -> &str {
         match self {
             Change::Put(row) => row.key(),
@@ -74,84 +77,85 @@ impl Change {
     }
 }
 
-/// What changed since a place.
+/// One page of the changes after a cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// In order; of a key that changed several times maybe only the last.
+    /// The changes, oldest first. Intermediate values of a key that changed several times may be omitted.
     pub changes: Vec<Change>,
-    /// Where to go on.
-    pub next: Place,
-    /// Whether more are there already.
+    /// The cursor to resume from.
+    pub next: Cursor,
+    /// Whether more changes are already available.
     pub more: bool,
-    /// Whether some before them are not known any more: read all that you watch again.
+    /// Whether changes after the requested cursor are no longer available. The caller must then read all watched keys again.
     pub gap: bool,
 }
 
 #[derive(Debug)]
 enum JournalEntry {
-    Put(Name, Stamp),
-    Gone(Box<str>, Stamp),
+    Put(KeyHash, Version),
+    Delete(Box<str>, Version),
 }
 
-/// The last changes, in order.
+/// A bounded log of the most recent changes, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     process: u32,
-    seen: VecDeque<JournalEntry>,
-    /// The number of the first of them.
+    entries: VecDeque<JournalEntry>,
+    /// The sequence number of the oldest entry.
     first: u64,
-    keys: usize,
+    /// The total length of the deleted keys in `entries`, in bytes.
+    key_bytes: usize,
 }
 
 impl Journal {
-    /// Of this process.
+    /// Sets the random id that distinguishes this process's cursors.
     pub(crate) fn begin(&mut self, process: u32) {
         self.process = process;
     }
 
-    pub(crate) fn put(&mut self, name: Name, stamp: Stamp) {
-        self.push(JournalEntry::Put(name, stamp));
+    pub(crate) fn put(&mut self, hash: KeyHash, version: Version) {
+        self.push(JournalEntry::Put(hash, version));
     }
 
-    pub(crate) fn gone(&mut self, key: &str, stamp: Stamp) {
-        self.keys += key.len();
-        self.push(JournalEntry::Gone(key.into(), stamp));
+    pub(crate) fn delete(&mut self, key: &str, version: Version) {
+        self.key_bytes += key.len();
+        self.push(JournalEntry::Delete(key.into(), version));
     }
 
-    fn push(&mut self, seen: JournalEntry) {
-        // First there is room: one more than there may be would double the memory.
-        while self.seen.len() >= MOST || self.keys > KEYS {
-            match self.seen.pop_front() {
-                Some(JournalEntry::Gone(key, _)) => self.keys -= key.len(),
+    fn push(&mut self, entry: JournalEntry) {
+        // Evict before pushing: exceeding the limit by one would double the deque's capacity.
+        while self.entries.len() >= MAX_ENTRIES || self.key_bytes > MAX_KEY_BYTES {
+            match self.entries.pop_front() {
+                Some(JournalEntry::Delete(key, _)) => self.key_bytes -= key.len(),
                 Some(JournalEntry::Put(..)) => {}
                 None => break,
             }
             self.first += 1;
         }
-        self.seen.push_back(seen);
+        self.entries.push_back(entry);
     }
 
-    /// The place after all.
-    pub(crate) fn end(&self) -> Place {
-        Place { process: self.process, number: self.first + self.seen.len() as u64 }
+    /// Returns the cursor just after the newest entry.
+    pub(crate) fn end(&self) -> Cursor {
+        Cursor { process: self.process, sequence: self.first + self.entries.len() as u64 }
     }
 
-    /// Up to `most` changes from a place on of keys that begin like this; `row`: what a key has now.
-    pub(crate) fn since(&self, from: Place, prefix: &str, most: usize, row: impl Fn(Name) -> Option<Row>) -> Changes {
+    /// Returns up to `limit` changes after `from` to keys that start with `prefix`. `row` looks up a key's current row.
+    pub(crate) fn since(&self, from: Cursor, prefix: &str, limit: usize, row: impl Fn(KeyHash) -> Option<Row>) -> Changes {
         let end = self.end();
-        if from.process != self.process || from.number < self.first || from.number > end.number {
+        if from.process != self.process || from.sequence < self.first || from.sequence > end.sequence {
             return Changes { next: end, gap: true, ..Changes::default() };
         }
         let (mut changes, mut next, mut bytes) = (Vec::new(), from, 0);
-        for seen in self.seen.range((from.number - self.first) as usize..) {
-            if changes.len() == most || bytes >= ANSWER {
+        for entry in self.entries.range((from.sequence - self.first) as usize..) {
+            if changes.len() == limit || bytes >= MAX_PAGE_BYTES {
                 break;
             }
-            next.number += 1;
-            let change = match seen {
-                // Another value has come since, and has its own line.
-                JournalEntry::Put(name, stamp) => row(*name).filter(|row| row.stamp() == *stamp).map(Change::Put),
-                JournalEntry::Gone(key, stamp) => Some(Change::Gone(key.clone(), *stamp)),
+            next.sequence += 1;
+            let change = match entry {
+                // Skip a superseded put: its successor has its own journal entry.
+                JournalEntry::Put(hash, version) => row(*hash).filter(|row| row.version() == *version).map(Change::Put),
+                JournalEntry::Delete(key, version) => Some(Change::Gone(key.clone(), *version)),
             };
             let change = change.filter(|change| change.key().starts_with(prefix));
             bytes += change.as_ref().map_or(0, Change::size);
@@ -166,21 +170,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_remembered_is_a_gap() {
+    fn evicted_or_foreign_cursor_reports_a_gap() {
         let mut journal = Journal::default();
         journal.begin(7);
         let start = journal.end();
         assert_eq!(start.to_string().parse(), Ok(start));
-        journal.gone("a", Stamp::default());
+        journal.delete("a", Version::default());
         let none = |_| None;
         let since = journal.since(start, "", 10, none);
-        assert_eq!((since.changes.len(), since.next.number, since.more, since.gap), (1, 1, false, false));
-        (0..MOST).for_each(|_| journal.gone("b", Stamp::default()));
+        assert_eq!((since.changes.len(), since.next.sequence, since.more, since.gap), (1, 1, false, false));
+        (0..MAX_ENTRIES).for_each(|_| journal.delete("b", Version::default()));
         assert!(journal.since(start, "", 10, none).gap && !journal.since(since.next, "", 10, none).gap);
-        assert!(journal.since(Place { process: 6, number: 1 }, "", 10, none).gap, "another process");
-        assert!(journal.since(Place { number: 1 << 40, ..start }, "", 10, none).gap, "not yet");
-        let some = journal.since(since.next, "", 10, none);
-        assert_eq!((some.changes.len(), some.more), (10, true));
+        assert!(journal.since(Cursor { process: 6, sequence: 1 }, "", 10, none).gap, "another process");
+        assert!(journal.since(Cursor { sequence: 1 << 40, ..start }, "", 10, none).gap, "a cursor in the future");
+        let page = journal.since(since.next, "", 10, none);
+        assert_eq!((page.changes.len(), page.more), (10, true));
         assert!(journal.since(since.next, "a", 10, none).changes.is_empty());
     }
 }

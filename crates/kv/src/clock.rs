@@ -55,12 +55,12 @@ impl Clock {
         self.wall = wall;
     }
 
-    /// Takes note of a timestamp on disk.
-    pub(crate) fn on_restored(&mut self, stamp: Hlc) {
-        self.latest = self.latest.max(stamp);
+    /// Records a timestamp that was read from disk.
+    pub(crate) fn on_restored(&mut self, timestamp: Hlc) {
+        self.latest = self.latest.max(timestamp);
     }
 
-    /// The previous process may have used timestamps above the persisted one, so this one starts at a random offset.
+    /// Advances the clock by a random offset, since the previous process may have used timestamps above the persisted one.
     pub(crate) fn start(&mut self, random: u64) {
         if !mutant("stamps begin anew with each process") {
             self.salt = random;
@@ -75,23 +75,23 @@ impl Clock {
         }
     }
 
-    /// Takes note of a remote timestamp. Returns false if it is over a century ahead, which would exhaust the timestamps.
-    pub(crate) fn observe(&mut self, stamp: Hlc, writer: PeerId) -> bool {
+    /// Records a remote timestamp. Returns `false` if it is over a century ahead, which could exhaust the timestamp range.
+    pub(crate) fn observe(&mut self, timestamp: Hlc, writer: PeerId) -> bool {
         let known = self.latest.wall().0.max(self.wall.0);
-        if self.latest.witness(stamp, self.wall).is_err() {
+        if self.latest.witness(timestamp, self.wall).is_err() {
             return false;
         }
-        // Nodes that overwrite such a key use timestamps just as high, and are not to blame.
-        if stamp.wall().0 > known + REPORTED_SKEW_MS {
-            self.fast = Some((writer, stamp.wall().0 - self.wall.0));
+        // Nodes that overwrite such a key use equally high timestamps, and must not be reported.
+        if timestamp.wall().0 > known + REPORTED_SKEW_MS {
+            self.fast = Some((writer, timestamp.wall().0 - self.wall.0));
         }
-        if stamp.wall().0 <= self.wall.0 + MAX_SKEW_MS {
-            self.hlc = self.hlc.max(stamp);
+        if timestamp.wall().0 <= self.wall.0 + MAX_SKEW_MS {
+            self.hlc = self.hlc.max(timestamp);
         }
         true
     }
 
-    /// The timestamp of a new write. `replaced` is the highest timestamp among the keys that it changes.
+    /// Returns the timestamp for a new write. `replaced` is the highest timestamp among the keys that it changes.
     pub(crate) fn next(&mut self, replaced: Hlc) -> Hlc {
         if !mutant("stamps begin anew with each process") {
             self.salt = self.salt.wrapping_add(1);

@@ -3,11 +3,11 @@
 //! Under continuous writes the checksums of two entire replicas are rarely equal at the same moment. A *probe* therefore asks for
 //! the checksums of sixteen ranges. A range that matched once proves that both sides held the same entries in it at that moment.
 
-use crate::base::Base;
 use crate::item::Item;
+use crate::key_hash::KeyHash;
 use crate::message::Message;
-use crate::name::Name;
-use bruit_antientropy::{self as antientropy, Flow, How, Part};
+use crate::table::Table;
+use bruit_antientropy::{self as antientropy, Flow, NextMethod, Part};
 use bruit_kit::{Ledger, Mark, Order, Span};
 use bruit_proto::{Duration, Time};
 
@@ -16,7 +16,7 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// A comparison in which no entries flow. Anti-entropy never starts one, so this identifies a probe and its reply.
 const PROBE: Flow = Flow { gives: false, takes: false };
 
-type Repair = antientropy::Message<Name, Item>;
+type Repair = antientropy::Message<KeyHash, Item>;
 
 /// A set of the sixteen key ranges.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Ranges {
         self.0 == u16::MAX
     }
 
-    /// The first range that is not in the set.
+    /// Returns the first range that is not in the set.
     pub(crate) fn first_missing(self) -> Option<(Ranges, Span)> {
         each_range().find(|(range, _)| !self.contains(*range))
     }
@@ -45,17 +45,17 @@ fn each_range() -> impl Iterator<Item = (Ranges, Span)> {
     Part::ALL.parts().enumerate().map(|(i, part)| (Ranges(1 << i), part.span()))
 }
 
-/// Asks a peer for the checksums of its ranges. A peer answers only a checksum that differs from its own, so a wrong one is sent.
-pub(crate) fn probe(base: &Base) -> Message {
-    Message::Repair(Repair::Check { flow: PROBE, how: How::Merkle, upto: Mark::EDGE, sum: !base.sum() })
+/// Builds a request for a peer's range checksums. A peer replies only if the total checksum differs, so a wrong one is sent.
+pub(crate) fn probe(table: &Table) -> Message {
+    Message::Repair(Repair::Check { flow: PROBE, how: NextMethod::Merkle, upto: Mark::EDGE, sum: !table.checksum() })
 }
 
-/// The ranges that match, if `message` is the reply to a probe.
-pub(crate) fn matching_ranges(base: &Base, message: &Repair) -> Option<Ranges> {
+/// Returns the ranges that match, if `message` is the reply to a probe.
+pub(crate) fn matching_ranges(table: &Table, message: &Repair) -> Option<Ranges> {
     let Repair::Sums { flow: PROBE, part: Part::ALL, sums } = message else { return None };
     let mut matching = Ranges::default();
     for ((range, span), theirs) in each_range().zip(sums) {
-        if Ledger::sum(base, Order::Place, span).prints == *theirs {
+        if Ledger::sum(table, Order::Place, span).prints == *theirs {
             matching.add(range);
         }
     }
@@ -82,14 +82,14 @@ impl Comparisons {
         (self.succeeded_at, self.lag) = (Some(now), 0);
     }
 
-    /// Takes note of a peer's anti-entropy message. Returns whether it shows that both replicas are identical.
-    pub(crate) fn observe(&mut self, base: &Base, message: &Repair, now: Time) -> bool {
-        let mine = || Ledger::sum(base, Order::Place, Span::ALL);
+    /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that both replicas are identical.
+    pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
+        let mine = || Ledger::sum(table, Order::Place, Span::ALL);
         let is_equal = match message {
             Repair::Check { upto: Mark::EDGE, sum, .. } => *sum == mine().prints,
             Repair::Sketch { sum, counts, .. } => {
                 let count = mine().count;
-                let differing = base.sketch().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
+                let differing = table.sketch().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
                 // differing = lacking here + lacking there, and the difference of the counts is lacking here - lacking there.
                 let lacking = differing.saturating_add(sum.count).saturating_sub(count) / 2;
                 self.lag = lacking.max(sum.count.saturating_sub(count));

@@ -3,25 +3,26 @@ use bruit_kit::Invalid;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How much is kept, and how it travels.
+/// The size limit and replication settings of the key-value store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The most bytes that all data takes in memory: 256 MiB unless set, the same on all nodes. A key takes 160 bytes beside its
-    /// text and its value, a deleted one 64.
+    /// The maximum in-memory size of the data, in bytes. Must be the same on all nodes. Defaults to 256 MiB.
+    ///
+    /// Each key counts as 160 bytes plus the lengths of the key and its value. A tombstone counts as 64 bytes.
     pub max: u64,
-    /// To how many others a node passes news on. Sixteen reach 16 nodes at once and 4,000 in three steps.
+    /// The fan-out of the broadcast tree. The default of 16 reaches 16 nodes in one hop and 4,000 in three.
     pub fan_out: u32,
     /// How long a new node waits for further members before it creates a database. The wait starts once all seeds have been
     /// reached and all members have reported that they are new too.
     pub alone: Duration,
-    /// Whether there is a disk: without one a write is safe in no other way than at other nodes.
+    /// Whether the node persists its data. Without a disk, a write survives a restart only on other replicas.
     pub disk: bool,
-    /// How what was missed is found.
+    /// The settings of anti-entropy, which repairs missed writes.
     pub repair: Arc<antientropy::Config>,
 }
 
 impl Default for Config {
-    /// Each second a node compares with another.
+    /// Runs an anti-entropy round every second, and every 30 seconds while the replicas are idle and in sync.
     fn default() -> Self {
         let repair = antientropy::Config {
             every: Duration::from_secs(1),
@@ -34,11 +35,13 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns [`Invalid`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
-        Invalid::unless(self.max >= 1 << 20, "the data may take a megabyte at least")?;
-        Invalid::unless((2..=64).contains(&self.fan_out), "news is passed on to 2 to 64 others")?;
+        Invalid::unless(self.max >= 1 << 20, "the size limit of the key-value store must be at least 1 MiB")?;
+        Invalid::unless((2..=64).contains(&self.fan_out), "the fan-out of the key-value store must be between 2 and 64")?;
         self.repair.check()
     }
 }

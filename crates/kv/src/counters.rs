@@ -1,18 +1,18 @@
-/// What a node did.
+/// The cumulative counters of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Changes written here.
+    /// Puts and deletes made on this node.
     pub written: u64,
-    /// Items that came as news from others, fast.
+    /// New items received through the broadcast tree.
     pub heard: u64,
-    /// Items that came in vain: they were here.
+    /// Items received through the broadcast tree but not stored, usually because they were duplicates.
     pub known: u64,
-    /// Items passed on, once for each node that was told.
+    /// Items sent down the broadcast tree, counted once per recipient.
     pub told: u64,
-    /// News that was not passed on for want of room: others find it when they compare.
+    /// Updates dropped because the outgoing queue was full. Anti-entropy delivers them later.
     pub dropped: u64,
-    /// Messages of nodes that have another database, or were not met yet.
+    /// Messages ignored because the sender has another database or has not completed the handshake.
     pub strangers: u64,
-    /// Batches that the disk lost. They are written again.
+    /// Batches that failed to reach the disk. They are retried.
     pub lost: u64,
 }

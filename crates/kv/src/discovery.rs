@@ -7,18 +7,18 @@ use crate::replicas::Role;
 use crate::sync::{Awaiting, Input, SyncState};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
-/// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes retried all their peers at once, a
-/// cold start on a slow link would keep that link too busy for the replies to arrive.
+/// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes retried all their peers at once,
+/// a cold start on a slow link would keep that link too busy for the replies to arrive.
 const PEERS_PER_RETRY: usize = 16;
-/// The fewest and the most handshakes that are retried per tick, if that many are open.
+/// The minimum and maximum number of handshakes retried per tick, if that many are pending.
 const RETRIES: (usize, usize) = (4, 64);
 /// Unanswered handshakes are retried with exponential backoff up to this many ticks: the peer may not run the store.
 const MAX_BACKOFF: u32 = 16;
-/// The same limit for a node that is not synced and depends on the answers.
+/// The backoff limit, in ticks, for a node that is not synced and depends on the replies.
 const MAX_BACKOFF_UNSYNCED: u32 = 2;
 /// For this long a new node accepts only donors that were readable before it started, since others may lack recent writes.
 const PREFER_ESTABLISHED: Duration = Duration::from_secs(2);
-/// This many replicas settle a question without waiting for the other peers, of which a large cluster always has a silent one.
+/// The number of replicas whose replies suffice for a decision. A large cluster always has some unresponsive peer.
 pub(crate) const WITNESSES: usize = 3;
 /// How long members that have not announced their features can delay a node that already has an answer from a replica.
 pub(crate) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
@@ -28,19 +28,19 @@ pub(crate) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);
 pub(crate) struct Discovery {
     /// Ticks since a peer appeared or changed its role.
     quiet_ticks: u32,
-    /// Every peer must be sent this node's origin at the end of the turn.
+    /// Whether this node's origin must be sent to every peer at the end of the turn.
     must_announce: bool,
-    /// A seed has not been reached.
+    /// Whether a seed has not been reached yet.
     awaiting_seeds: bool,
-    /// Since when nothing has stood in the way of creating a database.
+    /// When the last obstacle to creating a database disappeared.
     clear_since: Option<Time>,
     /// A complete but empty database that a peer has offered, and when the first such offer came.
     offer: Option<(Origin, Time)>,
-    /// This process created the database, and no peer has shared it yet.
+    /// Whether this process created the database and no peer has adopted it yet.
     provisional: bool,
-    /// The node has given such a database up on joining a cluster.
+    /// Whether the node has discarded a provisional database on joining a cluster.
     has_joined: bool,
-    /// The operator has asked to merge with the next independently created database.
+    /// Whether the operator has requested a merge with the next independently created database.
     merge_requested: bool,
     /// When this node last adopted another database.
     adopted_at: Option<Time>,
@@ -63,12 +63,12 @@ impl Discovery {
 }
 
 impl Kv {
-    /// The operator's override. A replica that is not readable accepts its copy as complete. A readable one merges its database
-    /// with the next independently created one that it meets.
+    /// Applies the operator's override. A replica that is not readable accepts its copy as complete. A readable one merges its
+    /// database with the next independently created one that it encounters.
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         if self.state().is_readable() {
             self.discovery.merge_requested = true;
-            for peer in self.apart() {
+            for peer in self.conflicting_peers() {
                 cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
             }
         } else {
@@ -84,12 +84,12 @@ impl Kv {
         self.discovery.awaiting_seeds = awaiting;
     }
 
-    /// What [`set_awaiting_seeds`](Kv::set_awaiting_seeds) last set.
+    /// Returns the value last passed to [`set_awaiting_seeds`](Kv::set_awaiting_seeds).
     pub fn is_awaiting_seeds(&self) -> bool {
         self.discovery.awaiting_seeds
     }
 
-    /// Reports that the node has joined a cluster. A database that it created on its own says nothing about the cluster's data.
+    /// Reports that the node has joined a cluster. A database that it created while alone is no longer considered up to date.
     pub fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
         if !std::mem::take(&mut self.discovery.provisional) {
             return;
@@ -111,13 +111,13 @@ impl Kv {
         self.discovery.unlisted.take()
     }
 
-    /// Whether the store holds anything but shared keys.
+    /// Returns `true` if the store holds a tombstone or any key that is not a shared key.
     pub(crate) fn has_data(&self) -> bool {
-        self.base().len() > self.base().shared().0 || self.base().gone() > 0
+        self.table().len() > self.table().shared().0 || self.table().tombstones() > 0
     }
 
     fn own_origin(&self, now: Time) -> Origin {
-        // A bootstrapping node passes on that data exists, even before the first entry has arrived.
+        // A bootstrapping node reports that data exists, even before the first entry has arrived.
         let filled = self.has_data() || self.state() == SyncState::Bootstrapping;
         let age = match self.origin.id {
             0 => {
@@ -129,14 +129,14 @@ impl Kv {
     }
 
     /// Starts a handshake. A node without a database sends, as its age, how long it has been searching.
-    pub(crate) fn greet(&self, cx: Cx<'_, '_>, peer: PeerId) {
+    pub(crate) fn send_handshake(&self, cx: Cx<'_, '_>, peer: PeerId) {
         cx.send(peer, Message::Meet(self.own_origin(cx.now), true));
     }
 
-    pub(crate) fn on_meet(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
+    pub(crate) fn on_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, is_request: bool) {
         if is_request && theirs.id != 0 && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
-            return self.greet(cx, peer);
+            return self.send_handshake(cx, peer);
         }
         self.classify(cx, peer, theirs);
         if !theirs.whole && theirs.id == self.origin.id && mutant("whole by one that is not") {
@@ -155,7 +155,7 @@ impl Kv {
     fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) {
         let mine = self.own_origin(cx.now);
         let role = match (mine.id, theirs.id) {
-            // It has a database but declines to donate for now.
+            // The peer has a database but declines to donate for now.
             (_, 0) if theirs.whole && self.replicas.is_active(peer) => return,
             (_, 0) if theirs.whole || theirs.filled => Role::Unsettled,
             (_, 0) => Role::New,
@@ -168,15 +168,15 @@ impl Kv {
                 Role::Empty
             }
             (0, _) => Role::Unsettled,
-            _ => match mine.meets(theirs) {
+            _ => match mine.compare(theirs) {
                 Verdict::Same => replica(theirs),
-                Verdict::Join if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
-                Verdict::Apart if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) => {
+                Verdict::Adopt if self.may_adopt(cx.now, &mine, theirs) => return self.adopt_database(cx, peer, mine, theirs),
+                Verdict::Conflict if self.discovery.merge_requested && self.may_adopt(cx.now, &mine, theirs) => {
                     self.discovery.merge_requested = false;
                     return self.adopt_database(cx, peer, mine, theirs);
                 }
-                Verdict::Apart => Role::Apart,
-                Verdict::Join | Verdict::Wait => Role::Unsettled,
+                Verdict::Conflict => Role::Conflicting,
+                Verdict::Adopt | Verdict::Wait => Role::Unsettled,
             },
         };
         self.set_role(cx, peer, role);
@@ -194,7 +194,7 @@ impl Kv {
                     self.expiry.on_replica(cx.rng, peer, self.replicas.active().len());
                 }
             }
-            Role::Apart => cx.notify(Event::Apart(peer)),
+            Role::Conflicting => cx.notify(Event::Apart(peer)),
             Role::New | Role::Empty | Role::Unsettled => self.discovery.reset_backoff(),
         }
     }
@@ -206,10 +206,10 @@ impl Kv {
         !too_soon && (mine.whole || !mine.filled || theirs.merged.contains(&mine.id))
     }
 
-    /// Switches to a peer's database and brings the local data along.
+    /// Switches to a peer's database, keeping the local data.
     fn adopt_database(&mut self, cx: Cx<'_, '_>, peer: PeerId, mut mine: Origin, theirs: &Origin) {
         let input = if mine.filled && mine.whole { Input::FellBehind } else { Input::DataFound };
-        mine.join(theirs);
+        mine.adopt(theirs);
         self.set_origin(cx.now, mine);
         self.abort_transfer();
         if theirs.filled {
@@ -234,12 +234,12 @@ impl Kv {
         }
     }
 
-    /// Whether every peer has completed a handshake.
+    /// Returns `true` if every peer has completed a handshake.
     pub(crate) fn all_replied(&self) -> bool {
         self.replicas.len() >= self.peer_count
     }
 
-    /// What keeps a new node from concluding that it is among the first of its cluster.
+    /// Returns the condition, if any, that keeps a new node from concluding that it is among the first of its cluster.
     pub(crate) fn obstacle(&self) -> Option<Awaiting> {
         if self.discovery.awaiting_seeds {
             Some(Awaiting::Seeds)
@@ -252,8 +252,8 @@ impl Kv {
         }
     }
 
-    /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns when it
-    /// must be called again.
+    /// Adopts an empty database or creates one, once the members have confirmed that there is no data to copy. Returns the next
+    /// deadline.
     pub(crate) fn discover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if let Some((offer, first)) = self.discovery.offer.clone() {
             let count = |role: Role| self.replicas.having(move |other| other == role).count();
@@ -309,11 +309,11 @@ impl Kv {
         if peers.len() > budget {
             let first = cx.rng.below(peers.len() as u32);
             peers.rotate_left(first as usize);
-            // Silent peers hold up a decision, so they go first. One place is left to chance, so that they starve nobody.
+            // Unresponsive peers block a decision, so they go first. The first slot stays random so that no other peer starves.
             peers[1..].sort_by_key(|peer| self.replicas.role(*peer).is_some());
         }
         for peer in peers.into_iter().take(budget) {
-            self.greet(cx, peer);
+            self.send_handshake(cx, peer);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Keeps replicas in agreement about TTLs.
 //!
-//! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do not matter while a process runs.
-//! Only the wall clock can tell how long a process was down, however, and the monotonic clock may stop in a suspended machine.
+//! A TTL runs on the monotonic clock and is replicated as the time that remains, so wall clocks do not matter while a process
+//! runs. Only the wall clock can measure a process's downtime, however, and the monotonic clock may stop in a suspended machine.
 //! Checksums cover versions but not deadlines, so anti-entropy cannot find the resulting errors.
 //!
-//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that remains. If any differs, it checks
-//! all of them:
+//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that remains. If any differs, it
+//! checks all of them:
 //!
 //! * After a restart the local deadlines are *unverified*. The node takes its peers' deadlines and does not answer audits itself.
 //!   If all replicas have restarted, one of them stops waiting first and becomes the reference.
@@ -13,20 +13,20 @@
 //!
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is deducted from its TTL.
 
-use crate::item::Item;
+use crate::item::{Item, KeyVersion};
+use crate::key_hash::KeyHash;
 use crate::kv::{Cx, Kv};
 use crate::message::Message;
-use crate::name::Name;
 use bruit_antientropy as antientropy;
-use bruit_kit::{Hlc, Version};
+use bruit_kit::Hlc;
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall};
 use std::collections::BTreeMap;
 
 /// Deadlines within this many milliseconds of each other count as equal.
 const TOLERANCE_MS: u64 = 1000;
-/// The entries in a sample. A wrong clock shifts all deadlines alike, so a few suffice.
+/// The number of entries in a sample. A wrong clock shifts all deadlines equally, so a few suffice.
 const SAMPLE: usize = 16;
-/// The most unanswered requests, and the most bytes that their answers take unless a single one is larger.
+/// The maximum number of requests in flight, and the maximum total size of their replies unless a single one is larger.
 const WINDOW: usize = 32;
 const WINDOW_BYTES: usize = 64 << 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,21 +34,21 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: u32 = 3;
 /// About this many nodes audit a replica that appears, however large the cluster is.
 const AUDITORS: u32 = 4;
-/// The most late updates that wait for an audit; more than a socket buffer holds.
+/// The maximum number of late updates queued for an audit; more than a socket buffer holds.
 const MAX_DELAYED: usize = 1 << 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     /// The entries with a TTL that were restored from disk, by deadline. Empty once they are verified.
-    unverified: Vec<Name>,
-    /// Some of them expired while the process was down, possibly because of a wrong clock.
+    unverified: Vec<KeyHash>,
+    /// Whether some unverified entries expired while the process was down, possibly because of a wrong clock.
     expired_while_down: bool,
     /// Rounds in which no peer has answered for the unverified entries.
     silent_rounds: u32,
-    /// An audit should start, with this peer if one is given.
+    /// A pending request for an audit, optionally against a specific peer.
     requested: Option<Option<PeerId>>,
     /// Entries with a TTL whose update was older than the tolerance when it arrived.
-    delayed: Vec<Name>,
+    delayed: Vec<KeyHash>,
     /// When the large entry that each stream is carrying began to arrive.
     first_pieces: BTreeMap<StreamId, Time>,
     audit: Option<Audit>,
@@ -57,51 +57,51 @@ pub(crate) struct Expiry {
 #[derive(Debug, Default)]
 struct Audit {
     peer: Option<PeerId>,
-    queue: Vec<Name>,
-    asked: BTreeMap<Name, Asked>,
+    queue: Vec<KeyHash>,
+    pending: BTreeMap<KeyHash, AuditRequest>,
     is_sample: bool,
     answered: bool,
     retry_at: Time,
 }
 
 #[derive(Debug)]
-struct Asked {
-    version: Version<Name>,
+struct AuditRequest {
+    version: KeyVersion,
     size: usize,
     since: Time,
     attempts: u32,
 }
 
-/// An audit request is an anti-entropy request whose activation time, which the store does not use, is set.
-fn request(version: Version<Name>) -> Message {
-    Message::Repair(antientropy::Message::Want(Version { active: Hlc(version.at.0.saturating_add(1)), ..version }))
+/// Builds an audit request: an anti-entropy request marked by its activation time, which the store does not otherwise use.
+fn request(version: KeyVersion) -> Message {
+    Message::Repair(antientropy::Message::Want(KeyVersion { active: Hlc(version.at.0.saturating_add(1)), ..version }))
 }
 
 impl Expiry {
-    pub(crate) fn new(unverified: Vec<Name>, expired_while_down: bool) -> Expiry {
+    pub(crate) fn new(unverified: Vec<KeyHash>, expired_while_down: bool) -> Expiry {
         Expiry { unverified, expired_while_down, ..Expiry::default() }
     }
 
-    /// Whether this request is another node's audit that must not be answered.
-    pub(crate) fn declines(&self, version: &Version<Name>) -> bool {
+    /// Returns `true` if this is an audit request that must be ignored because the local deadlines are unverified.
+    pub(crate) fn declines(&self, version: &KeyVersion) -> bool {
         version.active != version.at && !self.unverified.is_empty()
     }
 
-    /// A readable replica has appeared among `replicas` in total.
+    /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] / `replicas`.
     pub(crate) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
         if rng.below(replicas.max(1) as u32) < AUDITORS {
             self.requested = Some(Some(peer));
         }
     }
 
-    /// An update has brought this new version of a value with a TTL.
-    pub(crate) fn on_update(&mut self, version: Version<Name>, wall: Wall) {
+    /// Queues a newly received value with a TTL for an audit if its update arrived late.
+    pub(crate) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
         if version.at.wall().0 + TOLERANCE_MS < wall.0 && self.delayed.len() < MAX_DELAYED {
             self.delayed.push(version.key);
         }
     }
 
-    /// A piece of a large entry has arrived. Returns for how long the entry has been arriving.
+    /// Records the arrival of a piece of a large entry. Returns the time since its first piece.
     pub(crate) fn on_piece(&mut self, stream: StreamId, is_first: bool, now: Time) -> Duration {
         if is_first {
             self.first_pieces.insert(stream, now);
@@ -113,14 +113,14 @@ impl Expiry {
         self.first_pieces.retain(|stream, _| is_open(*stream));
     }
 
-    /// The monotonic clock may have stopped for a while.
+    /// Requests an audit, because the monotonic clock may have been stopped.
     pub(crate) fn on_clock_step(&mut self) {
         self.requested = Some(None);
     }
 }
 
 impl Kv {
-    /// Returns when it must be called again.
+    /// Starts or advances a TTL audit. Returns the next deadline.
     pub(crate) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
         let is_due = audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
@@ -128,22 +128,24 @@ impl Kv {
             return None;
         }
         let mut audit = self.expiry.audit.take().unwrap_or_else(|| self.start_audit(cx.now));
-        for item in self.base_mut().take_duplicates() {
+        for item in self.table_mut().take_duplicates() {
             self.compare_deadline(cx.now, &mut audit, item);
         }
         let is_retry = cx.now >= audit.retry_at;
         if is_retry {
             audit.retry_at = cx.now + RETRY_INTERVAL;
-            let base = self.base();
-            audit.asked.retain(|name, asked| asked.attempts < MAX_ATTEMPTS && base.version_of(*name) == Some(asked.version));
+            let table = self.table();
+            audit
+                .pending
+                .retain(|hash, request| request.attempts < MAX_ATTEMPTS && table.version_of(*hash) == Some(request.version));
             self.expiry.silent_rounds += u32::from(!audit.answered && !self.expiry.unverified.is_empty());
         }
         self.send_audit_requests(cx, &mut audit, is_retry);
-        let is_over = audit.asked.is_empty();
+        let is_over = audit.pending.is_empty();
         if (is_over && audit.answered) || (!audit.answered && self.expiry.silent_rounds > self.rounds_to_wait()) {
             (self.expiry.unverified, self.expiry.silent_rounds) = (Vec::new(), 0);
         }
-        self.base_mut().collect_duplicates(audit.asked.keys().copied().collect());
+        self.table_mut().collect_duplicates(audit.pending.keys().copied().collect());
         if is_over && self.expiry.unverified.is_empty() {
             return (!self.expiry.delayed.is_empty() || self.expiry.requested.is_some()).then_some(cx.now);
         }
@@ -165,65 +167,65 @@ impl Kv {
         Audit { peer, queue: self.sample(), is_sample: true, ..audit }
     }
 
-    /// The entries that expire last, since only an entry that is still live somewhere shows a difference.
-    fn sample(&self) -> Vec<Name> {
+    /// Returns the entries that expire last, since only an entry that is still live somewhere can reveal a difference.
+    fn sample(&self) -> Vec<KeyHash> {
         match self.expiry.unverified.as_slice() {
-            [] => self.base().expiring().rev().take(SAMPLE).collect(),
+            [] => self.table().expiring().rev().take(SAMPLE).collect(),
             unverified => unverified.iter().rev().take(SAMPLE).copied().collect(),
         }
     }
 
-    /// How long a restarted node waits for an answer before it trusts its own deadlines. Lower ids wait less. A node that saw
-    /// entries expire during its downtime waits longest, so that one clock that is ahead does not expire them everywhere.
+    /// Returns how many rounds a restarted node waits for a reply before it trusts its own deadlines. Lower ids wait less. A node
+    /// whose entries expired during its downtime waits longest, so that one fast clock does not expire them everywhere.
     fn rounds_to_wait(&self) -> u32 {
         let rank = self.replicas.readable().take(4).filter(|peer| *peer < self.me).count() as u32;
         MAX_ATTEMPTS * (1 + rank + if self.expiry.expired_while_down { 5 } else { 0 })
     }
 
     fn send_audit_requests(&self, cx: Cx<'_, '_>, audit: &mut Audit, is_retry: bool) {
-        let mut bytes: usize = audit.asked.values().map(|asked| asked.size).sum();
-        while audit.asked.len() < WINDOW
+        let mut bytes: usize = audit.pending.values().map(|pending| pending.size).sum();
+        while audit.pending.len() < WINDOW
             && bytes < WINDOW_BYTES
-            && let Some(name) = audit.queue.pop()
+            && let Some(hash) = audit.queue.pop()
         {
-            if let Some(version) = self.base().version_of(name) {
-                let size = self.base().size_of(name);
+            if let Some(version) = self.table().version_of(hash) {
+                let size = self.table().size_of(hash);
                 bytes += size;
-                audit.asked.insert(name, Asked { version, size, since: cx.now, attempts: 0 });
+                audit.pending.insert(hash, AuditRequest { version, size, since: cx.now, attempts: 0 });
             }
         }
         if audit.is_sample && bytes >= WINDOW_BYTES {
             audit.queue.clear();
         }
         let mut peers = Vec::new();
-        for asked in audit.asked.values_mut().filter(|asked| is_retry || asked.attempts == 0) {
+        for pending in audit.pending.values_mut().filter(|pending| is_retry || pending.attempts == 0) {
             if peers.is_empty() {
                 peers.extend(self.replicas.readable());
             }
             // The lowest id is the first to answer when all replicas have restarted.
-            let any = if asked.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
+            let any = if pending.attempts == 1 { peers[0] } else { peers[cx.rng.below(peers.len() as u32) as usize] };
             // The writer's deadline includes no delay.
-            let preferred = audit.peer.or((asked.attempts == 0).then_some(asked.version.by));
-            cx.send(preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(asked.version));
-            asked.attempts += 1;
+            let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
+            cx.send(preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any), request(pending.version));
+            pending.attempts += 1;
         }
     }
 
     fn compare_deadline(&mut self, now: Time, audit: &mut Audit, theirs: Item) {
         let version = theirs.version();
-        let Some(asked) = audit.asked.remove(&version.key) else { return };
-        if self.base().version_of(version.key) != Some(version) {
+        let Some(pending) = audit.pending.remove(&version.key) else { return };
+        if self.table().version_of(version.key) != Some(version) {
             return;
         }
         audit.answered = true;
-        let (mine, sent) = (self.base().remaining(version.key), theirs.remaining());
-        let at_most = sent.saturating_sub(self.base().transit);
-        let at_least = sent.saturating_sub(now.since(asked.since).as_millis() as u64);
+        let (mine, sent) = (self.table().remaining(version.key), theirs.remaining());
+        let at_most = sent.saturating_sub(self.table().transit);
+        let at_least = sent.saturating_sub(now.since(pending.since).as_millis() as u64);
         let is_unverified = !self.expiry.unverified.is_empty();
         if mine > at_most.saturating_add(TOLERANCE_MS) || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least) {
-            self.base_mut().correct(theirs);
+            self.table_mut().correct(theirs);
             if std::mem::take(&mut audit.is_sample) {
-                audit.queue = if is_unverified { self.expiry.unverified.clone() } else { self.base().expiring().collect() };
+                audit.queue = if is_unverified { self.expiry.unverified.clone() } else { self.table().expiring().collect() };
             }
         }
     }

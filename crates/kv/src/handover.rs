@@ -1,6 +1,7 @@
 //! Handing data over before a graceful leave.
 //!
-//! The node stops accepting writes and collects proof that other replicas have persisted everything that it holds, range by range:
+//! The node stops accepting writes and collects proof that other replicas have persisted everything that it holds, range by
+//! range:
 //!
 //! * A range whose checksum matches a peer's is confirmed by a *barrier*: an acknowledgement request without versions, which the
 //!   peer answers once its disk has everything that it holds.
@@ -12,19 +13,19 @@
 
 use crate::acks::versions_per_request;
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
+use crate::item::KeyVersion;
 use crate::kv::{Cx, Kv};
 use crate::message::Message;
-use crate::name::Name;
 use crate::replicas::Role;
-use bruit_kit::{Ledger, Order, Set, Span, Version};
+use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::VecDeque;
 
 /// Probe rounds before versions are listed. Checksums are much cheaper, and usually match in the first round.
 const ROUNDS_BEFORE_LISTING: u32 = 4;
-/// The most unanswered barriers that are remembered: six seconds of rounds.
+/// The maximum number of unanswered barriers that are tracked: six seconds of rounds.
 const MAX_BARRIERS: usize = 32;
-/// The most unanswered requests of a listing: about 500 versions per round trip.
+/// The maximum number of unanswered requests in a listing: about 500 versions per round trip.
 const LISTING_WINDOW: usize = 16;
 
 /// The state of a [handover](Kv::hand_over).
@@ -35,7 +36,7 @@ pub enum HandoverState {
     Running,
     /// The node can leave without losing data. Writes are still refused.
     Complete,
-    /// The time ran out. Writes are accepted again.
+    /// The handover timed out. Writes are accepted again.
     Failed,
 }
 
@@ -62,7 +63,7 @@ struct Listing {
     range: Ranges,
     /// The part that has not been listed yet.
     rest: Option<Span>,
-    requests: Vec<(u32, Vec<Version<Name>>)>,
+    requests: Vec<(u32, Vec<KeyVersion>)>,
 }
 
 impl Kv {
@@ -79,17 +80,17 @@ impl Kv {
         self.flush(cx);
     }
 
-    /// The state of the last handover, if one was started.
+    /// Returns the state of the last handover, if one was started.
     pub fn handover(&self) -> Option<HandoverState> {
         self.handover.as_ref().map(|handover| handover.state)
     }
 
-    /// Whether a handover is running or complete, so that writes are refused.
+    /// Returns `true` if a handover is running or complete, in which case writes are refused.
     pub fn is_leaving(&self) -> bool {
         matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
     }
 
-    /// Whether this node may confirm a peer's acknowledgement request.
+    /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a barrier restarts its own handover.
     pub(crate) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
         match &mut self.handover {
             Some(handover) if handover.state == HandoverState::Running && is_barrier && peer < self.me => {
@@ -100,21 +101,21 @@ impl Kv {
         }
     }
 
-    /// Whether the node can leave although no replica has confirmed its data.
+    /// Returns `true` if the node can leave although no replica has confirmed its data.
     fn has_nothing_to_hand_over(&self) -> bool {
         if !self.saver.has_unreplicated_writes() && !self.state().is_readable() {
             return true;
         }
         if !self.has_data() {
             // Shared keys alone are handed over if a replica can take them right away.
-            return self.base().is_empty() || self.replicas.readable().next().is_none();
+            return self.table().is_empty() || self.replicas.readable().next().is_none();
         }
-        let has_peers = self.peer_count > self.replicas.having(|role| role == Role::Apart).count();
+        let has_peers = self.peer_count > self.replicas.having(|role| role == Role::Conflicting).count();
         let has_absent_replicas = self.outlook.failed_members || self.outlook.unknown_members || self.outlook.joining;
         !(has_peers || (has_absent_replicas && self.saver.has_unreplicated_writes()))
     }
 
-    /// Returns when it must be called again.
+    /// Completes, fails or continues a running handover. Returns the next deadline.
     pub(crate) fn advance_handover(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if self.handover() != Some(HandoverState::Running) {
             return None;
@@ -142,15 +143,15 @@ impl Kv {
     fn handover_round(&mut self, cx: Cx<'_, '_>) {
         let peers: Vec<PeerId> = self.replicas.readable().collect();
         let Some(handover) = self.handover.as_mut().filter(|_| !peers.is_empty()) else { return };
-        // Start behind this node's id, so that nodes that leave together spread the load.
+        // Start after this node's id, so that nodes that leave together spread the load.
         let first = peers.partition_point(|peer| *peer < self.me);
         let peer = peers[(first + handover.rounds as usize) % peers.len()];
         handover.rounds += 1;
-        let (rounds, base) = (handover.rounds, self.repair.ledger());
-        cx.send(peer, compare::probe(base));
+        let (rounds, table) = (handover.rounds, self.repair.ledger());
+        cx.send(peer, compare::probe(table));
         for (id, versions) in handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests) {
             // An expired entry may have been forgotten on both sides.
-            versions.retain(|version| base.has(*version));
+            versions.retain(|version| table.has(*version));
             cx.send(peer, Message::Have(*id, versions.clone()));
         }
         if rounds == 1 {
@@ -185,7 +186,7 @@ impl Kv {
         }
     }
 
-    /// These ranges match the peer's.
+    /// Sends a barrier to confirm the ranges whose checksums match the peer's.
     pub(crate) fn on_handover_match(&mut self, cx: Cx<'_, '_>, peer: PeerId, ranges: Ranges) {
         let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
         if proof.confirmed.contains(ranges) {
@@ -199,7 +200,7 @@ impl Kv {
         cx.send(peer, Message::Have(id, Vec::new()));
     }
 
-    /// The peer has answered the request with this id.
+    /// Handles a peer's acknowledgement of a barrier or of a listing request.
     pub(crate) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
         let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else { return };
         if let Some((.., ranges)) = proof.barriers.iter().find(|barrier| (barrier.0, barrier.1) == (id, peer)) {

@@ -1,112 +1,120 @@
-use crate::name::Name;
-use crate::row::{Life, MAX_KEY, MAX_VALUE, Row};
-use crate::stamp::Stamp;
-use bruit_kit::{Hlc, Version};
+use crate::key_hash::KeyHash;
+use crate::row::{Lifetime, MAX_KEY, MAX_VALUE, Row};
+use crate::version::Version;
+use bruit_kit::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
-/// That a key is gone. For good, or until nobody can have an earlier value of it any more.
+/// One version of one key: the id of an [`Item`] in anti-entropy and in acknowledgement requests.
+pub(crate) type KeyVersion = bruit_kit::Version<KeyHash>;
+
+/// A tombstone. It is permanent, or lasts until no replica can still hold an older value of the key.
+#[doc(alias = "tombstone")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gone {
-    /// When it was deleted, and by whom; or the stamp of the value that has expired.
-    pub stamp: Stamp,
-    /// When this may be forgotten, in milliseconds as a row's life; nothing: never.
+    /// The version of the delete, or of the value that expired.
+    pub stamp: Version,
+    /// When the tombstone may be dropped, in milliseconds: node time on disk, time remaining on the wire. `None` if permanent.
     pub(crate) until: Option<u64>,
 }
 
-/// What nodes give each other: a value, or that it is gone.
+/// The unit of replication: a value or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// A key and its value.
     Value(Row),
-    /// What is gone needs no text.
-    Gone(Name, Gone),
+    /// A tombstone. It identifies its key by hash only.
+    Gone(KeyHash, Gone),
 }
 
 impl Item {
-    /// Which key, and the stamp.
-    pub fn version(&self) -> Version<Name> {
+    /// Returns the item's key hash, timestamp and writer, which identify it in anti-entropy.
+    pub fn version(&self) -> KeyVersion {
         match self {
-            Item::Value(row) => version(row.name(), row.stamp()),
-            Item::Gone(name, gone) => version(*name, gone.stamp),
+            Item::Value(row) => key_version(row.key_hash(), row.version()),
+            Item::Gone(hash, tombstone) => key_version(*hash, tombstone.stamp),
         }
     }
 
-    /// The milliseconds that a replicated value has left: zero for a tombstone, and the maximum without a TTL.
+    /// Returns a received item's remaining TTL in milliseconds: zero for a tombstone, `u64::MAX` for a value without a TTL.
     pub(crate) fn remaining(&self) -> u64 {
         match self {
-            Item::Value(row) => row.life().map_or(u64::MAX, |life| life.until),
+            Item::Value(row) => row.lifetime().map_or(u64::MAX, |lifetime| lifetime.until),
             Item::Gone(..) => 0,
         }
     }
 }
 
-pub(crate) fn version(name: Name, stamp: Stamp) -> Version<Name> {
-    Version::new(name, stamp.at).by(stamp.by)
+pub(crate) fn key_version(hash: KeyHash, version: Version) -> KeyVersion {
+    KeyVersion::new(hash, version.at).by(version.by)
 }
 
-/// Whether a key may be called that: 1 to [`MAX_KEY`] bytes of text without control characters.
-pub(crate) fn is_key(key: &str) -> bool {
+/// Returns `true` if `key` is valid: 1 to [`MAX_KEY`] bytes without control characters.
+pub(crate) fn is_valid_key(key: &str) -> bool {
     (1..=MAX_KEY).contains(&key.len()) && !key.chars().any(char::is_control)
 }
 
-const GONE: u8 = 1;
-const MORTAL: u8 = 2;
+const TOMBSTONE: u8 = 1;
+const HAS_TTL: u8 = 2;
 
-/// A byte that says what it is, 16 of stamp and writer, what is left of its life if it has an end; then key and value with their
-/// lengths, or the name of what is gone.
+/// Layout: a flags byte, 16 bytes of timestamp and writer, and the remaining lifetime if there is one. A value continues with its
+/// length-prefixed key and value, a tombstone with the key hash.
 impl Wire for Item {
     fn encode(&self, out: &mut Vec<u8>) {
-        let mut head = |what: u8, stamp: Stamp| {
-            out.push(what);
-            out.extend_from_slice(&stamp.at.0.to_be_bytes());
-            out.extend_from_slice(&stamp.by.0.to_be_bytes());
+        let mut put_header = |flags: u8, version: Version| {
+            out.push(flags);
+            out.extend_from_slice(&version.at.0.to_be_bytes());
+            out.extend_from_slice(&version.by.0.to_be_bytes());
         };
         match self {
             Item::Value(row) => {
-                let life = row.life();
-                head(if life.is_some() { MORTAL } else { 0 }, row.stamp());
-                if let Some(Life { until, past }) = life {
+                let lifetime = row.lifetime();
+                put_header(if lifetime.is_some() { HAS_TTL } else { 0 }, row.version());
+                if let Some(Lifetime { until, horizon }) = lifetime {
                     put_varint(out, until);
-                    // One more, so that `NEVER` is the shortest.
-                    put_varint(out, past.wrapping_add(1));
+                    // Offset by one, so that `NEVER` wraps to zero and has the shortest encoding.
+                    put_varint(out, horizon.wrapping_add(1));
                 }
                 put_bytes(out, row.key_bytes());
                 put_bytes(out, row.value());
             }
-            Item::Gone(name, gone) => {
-                head(GONE | if gone.until.is_some() { MORTAL } else { 0 }, gone.stamp);
-                gone.until.iter().for_each(|until| put_varint(out, *until));
-                name.encode(out);
+            Item::Gone(hash, tombstone) => {
+                put_header(TOMBSTONE | if tombstone.until.is_some() { HAS_TTL } else { 0 }, tombstone.stamp);
+                if let Some(until) = tombstone.until {
+                    put_varint(out, until);
+                }
+                hash.encode(out);
             }
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Item, Malformed> {
-        let what = input.u8()?;
-        let stamp = Stamp { at: Hlc(input.u64()?), by: PeerId(input.u64()?) };
-        if what & !(GONE | MORTAL) != 0 {
+        let flags = input.u8()?;
+        let version = Version { at: Hlc(input.u64()?), by: PeerId(input.u64()?) };
+        if flags & !(TOMBSTONE | HAS_TTL) != 0 {
             return Err(Malformed("an item of unknown form"));
         }
-        let until = if what & MORTAL == 0 { None } else { Some(input.varint()?) };
-        if what & GONE != 0 {
-            return Ok(Item::Gone(Name::decode(input)?, Gone { stamp, until }));
+        let until = if flags & HAS_TTL == 0 { None } else { Some(input.varint()?) };
+        if flags & TOMBSTONE != 0 {
+            return Ok(Item::Gone(KeyHash::decode(input)?, Gone { stamp: version, until }));
         }
-        let life = until.map(|until| Ok(Life { until, past: input.varint()?.wrapping_sub(1) })).transpose()?;
+        let lifetime = until.map(|until| Ok(Lifetime { until, horizon: input.varint()?.wrapping_sub(1) })).transpose()?;
         let key = input.text(MAX_KEY)?;
-        if !is_key(key) {
+        if !is_valid_key(key) {
             return Err(Malformed("a key that is none"));
         }
-        Ok(Item::Value(Row::new(stamp, life, key, input.bytes(MAX_VALUE)?)))
+        Ok(Item::Value(Row::new(version, lifetime, key, input.bytes(MAX_VALUE)?)))
     }
 
     fn size(&self) -> usize {
-        let long = |text: &[u8]| varint_size(text.len() as u64) + text.len();
+        let prefixed_size = |text: &[u8]| varint_size(text.len() as u64) + text.len();
         17 + match self {
             Item::Value(row) => {
-                let life = row.life().map_or(0, |life| varint_size(life.until) + varint_size(life.past.wrapping_add(1)));
-                life + long(row.key_bytes()) + long(row.value())
+                let lifetime = row
+                    .lifetime()
+                    .map_or(0, |lifetime| varint_size(lifetime.until) + varint_size(lifetime.horizon.wrapping_add(1)));
+                lifetime + prefixed_size(row.key_bytes()) + prefixed_size(row.value())
             }
-            Item::Gone(_, gone) => 16 + gone.until.map_or(0, varint_size),
+            Item::Gone(_, tombstone) => 16 + tombstone.until.map_or(0, varint_size),
         }
     }
 }

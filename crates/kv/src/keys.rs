@@ -2,57 +2,59 @@ use crate::row::Row;
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-/// A block is split when it would grow beyond this.
-const BLOCK: usize = 512;
-/// By so many rows a block grows: memory for half a block would often stay empty.
-const STEP: usize = 32;
+/// The maximum number of rows in a block. A full block is split.
+const MAX_BLOCK_ROWS: usize = 512;
+/// The number of rows by which a block's capacity grows. Doubling would often leave half of it unused.
+const GROWTH_STEP: usize = 32;
 
-/// Rows in the order of their keys' bytes: 21 bytes for each beside the row, where a tree takes half as much again.
+/// An index of the rows in key byte order. It costs 21 bytes per row; a tree would take 50% more.
 ///
-/// A list of sorted blocks: finding is two binary searches, inserting moves half a block. Of a million rows most lie in cold
-/// memory, so a search goes by what lies side by side: where keys of a block begin to differ, the next bytes of each.
+/// The index is a list of sorted blocks: a lookup is two binary searches, and an insert moves half a block on average. With a
+/// million rows most are not in cache, so a block is searched through a contiguous array of the four bytes that follow its keys'
+/// common prefix.
 #[derive(Debug, Default)]
-pub(crate) struct Keys {
+pub(crate) struct KeyIndex {
     blocks: Vec<Block>,
     len: usize,
 }
 
 #[derive(Debug)]
 struct Block {
-    /// No key in it is less, and all in the block before are: nothing, of the first.
+    /// A lower bound on this block's keys, greater than all keys in the previous block. Empty for the first block.
     from: Box<[u8]>,
     rows: Vec<Row>,
-    /// How many bytes all its keys begin with, and of each the next four as a number.
-    common: usize,
+    /// The length of the prefix that all keys in the block share.
+    prefix_len: usize,
+    /// For each row, the four key bytes after the common prefix, as a big-endian integer.
     heads: Vec<u32>,
 }
 
 impl Block {
     fn new(from: &[u8], rows: Vec<Row>) -> Block {
-        let mut block = Block { from: from.into(), rows, common: 0, heads: Vec::new() };
-        block.compare();
+        let mut block = Block { from: from.into(), rows, prefix_len: 0, heads: Vec::new() };
+        block.reindex();
         block
     }
 
-    /// Finds out where its keys begin to differ.
-    fn compare(&mut self) {
+    /// Recomputes the common prefix and `heads`.
+    fn reindex(&mut self) {
         let [Some(first), Some(last)] = [self.rows.first(), self.rows.last()] else { return };
         let pairs = first.key_bytes().iter().zip(last.key_bytes());
-        self.common = pairs.take_while(|(one, other)| one == other).count();
+        self.prefix_len = pairs.take_while(|(one, other)| one == other).count();
         self.heads = Vec::with_capacity(self.rows.capacity());
-        self.heads.extend(self.rows.iter().map(|row| head(&row.key_bytes()[self.common..])));
+        self.heads.extend(self.rows.iter().map(|row| head(&row.key_bytes()[self.prefix_len..])));
     }
 
-    /// The place of a key: where it is, or where it would be.
+    /// Returns the index of `key`, or its insertion point as the error.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let Some(first) = self.rows.first() else { return Err(0) };
-        let begins = key.len().min(self.common);
-        match key[..begins].cmp(&first.key_bytes()[..self.common]) {
+        let shared_len = key.len().min(self.prefix_len);
+        match key[..shared_len].cmp(&first.key_bytes()[..self.prefix_len]) {
             Ordering::Less => return Err(0),
             Ordering::Greater => return Err(self.rows.len()),
             Ordering::Equal => {}
         }
-        let head = head(&key[begins..]);
+        let head = head(&key[shared_len..]);
         let from = self.heads.partition_point(|other| *other < head);
         let same = self.heads[from..].partition_point(|other| *other == head);
         let found = self.rows[from..from + same].binary_search_by(|row| row.key_bytes().cmp(key));
@@ -61,16 +63,16 @@ impl Block {
 
     fn insert(&mut self, i: usize, row: Row) {
         if self.rows.len() == self.rows.capacity() {
-            self.rows.reserve_exact(STEP);
-            self.heads.reserve_exact(STEP);
+            self.rows.reserve_exact(GROWTH_STEP);
+            self.heads.reserve_exact(GROWTH_STEP);
         }
         let first = self.rows.first().unwrap_or(&row);
-        let is_alike = row.key_bytes().starts_with(&first.key_bytes()[..self.common]);
-        self.heads.insert(i, if is_alike { head(&row.key_bytes()[self.common..]) } else { 0 });
+        let has_prefix = row.key_bytes().starts_with(&first.key_bytes()[..self.prefix_len]);
+        self.heads.insert(i, if has_prefix { head(&row.key_bytes()[self.prefix_len..]) } else { 0 });
         self.rows.insert(i, row);
-        // Of few keys that came in order all are alike in more than later ones are.
-        if !is_alike || self.rows.len().is_power_of_two() {
-            self.compare();
+        // The first few keys of a sequence share a longer prefix than later ones, so the prefix is recomputed as the block grows.
+        if !has_prefix || self.rows.len().is_power_of_two() {
+            self.reindex();
         }
     }
 
@@ -80,7 +82,7 @@ impl Block {
     }
 }
 
-/// Four bytes as a number, in whose order they are.
+/// Returns the first four bytes, zero-padded, as an integer that sorts in byte order.
 fn head(bytes: &[u8]) -> u32 {
     let mut head = [0; 4];
     let length = bytes.len().min(4);
@@ -88,7 +90,7 @@ fn head(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(head)
 }
 
-impl Keys {
+impl KeyIndex {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -98,7 +100,7 @@ impl Keys {
         self.blocks.get(at)?.rows.get(i.ok()?)
     }
 
-    /// Puts a row in the place of the one with its key; whether there was one.
+    /// Inserts a row. Returns `true` if it replaced a row with the same key.
     pub(crate) fn replace(&mut self, row: Row) -> bool {
         if self.blocks.is_empty() {
             self.blocks.push(Block::new(&[], Vec::new()));
@@ -111,14 +113,14 @@ impl Keys {
             }
             Err(i) => i,
         };
-        if self.blocks[at].rows.len() == BLOCK {
-            // What comes in order, behind all, fills its blocks.
-            let is_last = i == BLOCK && at + 1 == self.blocks.len();
-            let half = if is_last { BLOCK } else { BLOCK / 2 };
+        if self.blocks[at].rows.len() == MAX_BLOCK_ROWS {
+            // An append past the last key starts a new block, so that sequential inserts leave full blocks.
+            let is_last = i == MAX_BLOCK_ROWS && at + 1 == self.blocks.len();
+            let half = if is_last { MAX_BLOCK_ROWS } else { MAX_BLOCK_ROWS / 2 };
             let rest = self.blocks[at].rows.split_off(half);
             if !is_last {
                 self.blocks[at].rows.shrink_to_fit();
-                self.blocks[at].compare();
+                self.blocks[at].reindex();
             }
             let from = rest.first().unwrap_or(&row).clone();
             self.blocks.insert(at + 1, Block::new(from.key_bytes(), rest));
@@ -137,11 +139,13 @@ impl Keys {
         self.len -= 1;
         if self.blocks[at].rows.is_empty() {
             self.blocks.remove(at);
-            self.blocks.first_mut().into_iter().for_each(|first| first.from = Box::default());
+            if let Some(first) = self.blocks.first_mut() {
+                first.from = Box::default();
+            }
         }
     }
 
-    /// Rows from there on.
+    /// Returns the rows from a lower bound onwards, in key order.
     pub(crate) fn from(&self, from: Bound<&[u8]>) -> impl Iterator<Item = &Row> {
         let (at, i) = match from {
             Bound::Unbounded => (0, 0),
@@ -151,7 +155,7 @@ impl Keys {
         self.blocks.get(at..).unwrap_or_default().iter().flat_map(|block| &block.rows).skip(i)
     }
 
-    /// The block that a key belongs to, and its place there: where it is, or where it would be.
+    /// Returns the block that `key` belongs to, and its index or insertion point in that block.
     fn find(&self, key: &[u8]) -> (usize, Result<usize, usize>) {
         let at = self.blocks.partition_point(|block| *block.from <= *key).saturating_sub(1);
         (at, self.blocks.get(at).map_or(Err(0), |block| block.find(key)))
@@ -161,47 +165,47 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stamp::Stamp;
+    use crate::version::Version;
     use bruit_proto::Rng;
     use std::collections::BTreeSet;
 
     fn row(key: &str, value: &str) -> Row {
-        Row::new(Stamp::default(), None, key, value.as_bytes())
+        Row::new(Version::default(), None, key, value.as_bytes())
     }
 
-    /// Against a plain sorted set, over several blocks, with the first and the last of them emptied.
+    /// Compares the index with a `BTreeSet` across several blocks, including emptying the first and the last block.
     #[test]
-    fn rows_are_where_their_keys_are() {
-        let (mut rng, mut keys, mut plain) = (Rng::seeded(5), Keys::default(), BTreeSet::new());
+    fn index_matches_a_sorted_set() {
+        let (mut rng, mut keys, mut model) = (Rng::seeded(5), KeyIndex::default(), BTreeSet::new());
         for round in 0..12_000u32 {
-            // It grows, shrinks from both ends, and grows again.
+            // The index grows, shrinks from both ends, and grows again.
             let key = format!("{:04}", if round % 3 == 0 { rng.below(500) } else { rng.below(5000) });
             if round / 4000 != 1 {
-                assert_eq!(keys.replace(row(&key, "")), !plain.insert(key));
-            } else if let Some(key) = if round % 2 == 0 { plain.pop_first() } else { plain.pop_last() } {
+                assert_eq!(keys.replace(row(&key, "")), !model.insert(key));
+            } else if let Some(key) = if round % 2 == 0 { model.pop_first() } else { model.pop_last() } {
                 keys.remove(key.as_bytes());
                 keys.remove(key.as_bytes());
             }
-            assert_eq!(keys.len(), plain.len());
+            assert_eq!(keys.len(), model.len());
             if round % 500 == 0 {
                 let key = format!("{:04}", rng.below(5000));
-                assert_eq!(keys.get(key.as_bytes()).map(Row::key), plain.get(&key).map(String::as_str));
+                assert_eq!(keys.get(key.as_bytes()).map(Row::key), model.get(&key).map(String::as_str));
                 for from in [Bound::Included(&key), Bound::Excluded(&key), Bound::Unbounded] {
                     let rows = keys.from(from.map(|key| key.as_bytes())).map(Row::key);
-                    assert!(rows.eq(plain.range::<String, _>((from, Bound::Unbounded))), "{from:?}");
+                    assert!(rows.eq(model.range::<String, _>((from, Bound::Unbounded))), "{from:?}");
                 }
             }
         }
         assert!(keys.blocks.len() > 4);
-        let first = plain.first().expect("some are left");
+        let first = model.first().expect("the set is not empty");
         assert!(keys.replace(row(first, "new")));
         assert_eq!(keys.get(first.as_bytes()).map(Row::value), Some(&b"new"[..]));
     }
 
     #[test]
-    fn what_comes_in_order_fills_its_blocks() {
-        let mut keys = Keys::default();
-        (0..10 * BLOCK).for_each(|i| _ = keys.replace(row(&format!("{i:05}"), "")));
-        assert!(keys.blocks.len() == 10 && keys.blocks.iter().all(|block| block.rows.capacity() == BLOCK));
+    fn sequential_inserts_fill_their_blocks() {
+        let mut keys = KeyIndex::default();
+        (0..10 * MAX_BLOCK_ROWS).for_each(|i| _ = keys.replace(row(&format!("{i:05}"), "")));
+        assert!(keys.blocks.len() == 10 && keys.blocks.iter().all(|block| block.rows.capacity() == MAX_BLOCK_ROWS));
     }
 }

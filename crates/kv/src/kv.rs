@@ -1,9 +1,8 @@
-//! One replica: its parts, and the turn that drives them.
+//! The replica state machine. A *turn* handles one input: it starts with `expire` and ends with `flush`.
 
-use crate::acks::{PendingWrite, Request, RequestIds, Safe};
-use crate::base::Base;
+use crate::acks::{Durability, PendingWrite, Request, RequestIds};
 use crate::catch_up::CatchUp;
-use crate::changes::Place;
+use crate::changes::Cursor;
 use crate::compare::{self, Comparisons};
 use crate::config::Config;
 use crate::counters::Counters;
@@ -11,14 +10,15 @@ use crate::discovery::Discovery;
 use crate::expiry::Expiry;
 use crate::handover::{Handover, HandoverState};
 use crate::item::Item;
+use crate::key_hash::KeyHash;
 use crate::message::Message;
-use crate::name::Name;
 use crate::origin::Origin;
 use crate::outbox::Outbox;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::replicate::EarlySync;
 use crate::saver::Saver;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
+use crate::table::Table;
 use crate::transfer::Transfer;
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// The interval at which handshakes and a failed disk are retried.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 
-/// What a replica reports to its user.
+/// An event that a replica reports to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The outcome of a write. The write is never rolled back.
@@ -39,12 +39,12 @@ pub enum Event {
         /// The id that [`Kv::write`] returned.
         id: u32,
         /// The copies that have been acknowledged.
-        safe: Safe,
+        safe: Durability,
         /// Whether as many were acknowledged as requested. If not, the write timed out or the local disk failed.
         done: bool,
     },
     /// Keys have changed after this cursor, or the sync state, readiness or handover state has changed.
-    Changed(Place),
+    Changed(Cursor),
     /// The replica has become readable.
     Whole,
     /// This peer has an independently created database.
@@ -54,13 +54,13 @@ pub enum Event {
 /// The timers of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A timer of anti-entropy.
+    /// An anti-entropy timer.
     Repair(antientropy::Timer),
     /// The earliest of all other deadlines.
     Wake,
 }
 
-/// Events of the embedded protocol.
+/// Events of the embedded anti-entropy protocol. The `part!` macro requires this name.
 #[derive(Debug)]
 pub(crate) enum Said {
     Repair(antientropy::Event<Item>),
@@ -68,7 +68,7 @@ pub(crate) enum Said {
 
 enum InRepair {}
 
-part!(InRepair, Kv, AntiEntropy<Base>, Repair, 0);
+part!(InRepair, Kv, AntiEntropy<Table>, Repair, 0);
 
 /// One node's replica of the database.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ pub struct Kv {
     pub(crate) config: Arc<Config>,
     pub(crate) me: PeerId,
     /// Anti-entropy, which owns the data.
-    pub(crate) repair: AntiEntropy<Base>,
+    pub(crate) repair: AntiEntropy<Table>,
     wiring: Wiring<Said>,
     pub(crate) saver: Saver,
 
@@ -103,7 +103,7 @@ pub struct Kv {
     pub(crate) request_ids: RequestIds,
 
     schedule: Schedule,
-    /// What the user was last notified of.
+    /// The state that was last reported to the application.
     reported: Reported,
     pub(crate) counters: Counters,
 }
@@ -119,7 +119,7 @@ struct Schedule {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Reported {
-    cursor: Place,
+    cursor: Cursor,
     status: Option<(SyncState, bool, Option<HandoverState>)>,
 }
 
@@ -129,11 +129,11 @@ impl Kv {
     /// Creates a replica from the rows that earlier processes persisted.
     ///
     /// # Errors
-    /// If `config` is out of bounds.
+    /// Returns [`Invalid`] if a setting in `config` is out of range.
     pub fn new(me: PeerId, config: Arc<Config>, restored: Restored) -> Result<Kv, Invalid> {
         config.check()?;
-        let mut base = Base::new(config.max);
-        let (saver, origin) = Saver::restore(&mut base, restored);
+        let mut table = Table::new(config.max);
+        let (saver, origin) = Saver::restore(&mut table, restored);
         let state = match &origin {
             _ if saver.is_damaged() => SyncState::Degraded(Degradation::DamagedLog),
             None => SyncState::Discovering,
@@ -142,7 +142,7 @@ impl Kv {
         };
         let origin = origin.unwrap_or(Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() });
         let mut kv = Kv {
-            repair: AntiEntropy::new(Arc::clone(&config.repair), base)?,
+            repair: AntiEntropy::new(Arc::clone(&config.repair), table)?,
             config,
             me,
             wiring: Wiring::default(),
@@ -176,7 +176,7 @@ impl Kv {
     /// Caps the accounted size of the data, whatever [`Config::max`] allows. Local writes are refused above nine tenths of
     /// `bytes`, and replicated ones above `bytes`, which degrades the replica.
     pub fn limit_memory(&mut self, bytes: u64) {
-        self.base_mut().limit_memory(bytes);
+        self.table_mut().limit_memory(bytes);
     }
 
     /// Persists all entries again, after the storage layer has found damaged records in the log of a running replica. The
@@ -198,11 +198,11 @@ impl Kv {
         self.flush(cx);
     }
 
-    pub(crate) fn base_mut(&mut self) -> &mut Base {
+    pub(crate) fn table_mut(&mut self) -> &mut Table {
         self.repair.ledger_mut()
     }
 
-    /// Node time in milliseconds: it follows the monotonic clock, and the wall clock only across a restart.
+    /// Returns node time in milliseconds. It follows the monotonic clock, and the wall clock only across a restart.
     pub(crate) fn millis(&self, now: Time) -> u64 {
         let (start, started) = self.schedule.epoch;
         start + now.since(started).as_millis() as u64
@@ -211,14 +211,14 @@ impl Kv {
     /// Advances the clocks and expires entries. Every turn that touches the data starts here.
     pub(crate) fn expire(&mut self, cx: Cx<'_, '_>) {
         let now = self.millis(cx.now);
-        self.base_mut().clock.set_wall(cx.wall);
-        self.base_mut().expire(now);
+        self.table_mut().clock.set_wall(cx.wall);
+        self.table_mut().expire(now);
     }
 
     pub(crate) fn in_repair<R>(
         &mut self,
         cx: Cx<'_, '_>,
-        f: impl FnOnce(&mut AntiEntropy<Base>, &mut Context<'_, AntiEntropy<Base>>) -> R,
+        f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
         let (mut rng, peers) = (cx.rng.clone(), Sorted(self.replicas.active()));
         let result = cx.lend::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
@@ -239,7 +239,7 @@ impl Kv {
             return;
         }
         // Transferred data must reach the disk before the log counts as complete.
-        let position = if input == Input::TransferVerified { self.base().unsaved.last() } else { 0 };
+        let position = if input == Input::TransferVerified { self.table().unsaved.last() } else { 0 };
         self.saver.set_complete_at(is_readable.then_some(position));
         self.discovery.announce();
         if is_readable {
@@ -255,7 +255,7 @@ impl Kv {
         });
     }
 
-    fn on_repair(&mut self, cx: Cx<'_, '_>, from: From, peer: Option<PeerId>, message: antientropy::Message<Name, Item>) {
+    fn on_repair(&mut self, cx: Cx<'_, '_>, from: From, peer: Option<PeerId>, message: antientropy::Message<KeyHash, Item>) {
         // An open stream is read to its end even if failure detection drops the peer meanwhile; otherwise it would have gaps.
         let is_open = from.path.stream().is_some_and(|stream| self.repair.has_stream(stream));
         if !is_open && !peer.is_some_and(|peer| self.replicas.is_active(peer)) {
@@ -263,7 +263,7 @@ impl Kv {
             return;
         }
         let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
-        if let Some(ranges) = compare::matching_ranges(self.base(), &message) {
+        if let Some(ranges) = compare::matching_ranges(self.table(), &message) {
             if let Some(peer) = readable {
                 self.catch_up.on_match(peer, ranges);
                 self.on_handover_match(cx, peer, ranges);
@@ -276,13 +276,13 @@ impl Kv {
         match &message {
             antientropy::Message::Fetch(_) if !peer.is_some_and(|peer| self.may_donate_to(peer)) => return,
             antientropy::Message::Want(version) if self.expiry.declines(version) => return,
-            // Comparing would only fetch the entries that do not fit, again and again.
+            // Anti-entropy would only keep fetching the entries that do not fit.
             _ if self.is_over_capacity() && !is_open => return,
             antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => self.transfer.on_activity(cx.now),
             _ => {}
         }
         if let (antientropy::Message::Piece { at, .. }, Some(stream)) = (&message, from.path.stream()) {
-            self.base_mut().transit = self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
+            self.table_mut().transit = self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
     }
@@ -304,7 +304,7 @@ impl Kv {
         let requested_sync = self.run_requested_sync(cx);
         self.answer_requests(cx);
         self.report(cx);
-        let expiry = self.base().next_expiry().map(|after| cx.now + Duration::from_millis(after));
+        let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
         let others = [sync, handover, audit, requested_sync, self.outbox.next_send(), expiry];
         let timeouts = self.writes.iter().map(PendingWrite::next_timeout).chain(others.into_iter().flatten());
         let next = timeouts.fold(self.schedule.last_tick + TICK, Time::min);
@@ -314,8 +314,8 @@ impl Kv {
     }
 
     fn handle_repair_events(&mut self, cx: Cx<'_, '_>) {
-        // Before the end of a transfer is accepted: its last entries may not have fitted.
-        if self.base_mut().take_overflow() {
+        // Check this before accepting the end of a transfer, whose last entries may not have fitted.
+        if self.table_mut().take_overflow() {
             self.on_out_of_room(cx);
         }
         while let Some(Said::Repair(event)) = self.wiring.next_said() {
@@ -327,9 +327,9 @@ impl Kv {
         }
     }
 
-    /// Returns when it must be called again.
+    /// Runs the step that the current sync state requires. Returns the next deadline.
     fn advance_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        // Anti-entropy starts a transfer by itself when a peer holds more than twice as many entries.
+        // Anti-entropy starts a transfer automatically when a peer holds more than twice as many entries.
         if self.repair.is_fetching() {
             self.apply(cx, Input::FellBehind);
         }
@@ -365,7 +365,7 @@ impl Kv {
     }
 
     fn report(&mut self, cx: Cx<'_, '_>) {
-        let now = Reported { cursor: self.base().place(), status: Some((self.state(), self.is_ready(), self.handover())) };
+        let now = Reported { cursor: self.table().cursor(), status: Some((self.state(), self.is_ready(), self.handover())) };
         let before = std::mem::replace(&mut self.reported, now);
         if before != now {
             cx.notify(Event::Changed(before.cursor));
@@ -380,16 +380,16 @@ impl Protocol for Kv {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let (process, salt) = (cx.rng.bits() as u32, cx.rng.bits());
-        let base = self.repair.ledger_mut();
-        base.clock.start(salt);
-        base.start(process, cx.wall);
-        self.saver.detect_clock_step(base);
-        let unverified: Vec<Name> = base.expiring().collect();
-        let expired_while_down = unverified.first().is_some_and(|name| base.remaining(*name) == 0);
+        let table = self.repair.ledger_mut();
+        table.clock.start(salt);
+        table.start(process, cx.wall);
+        self.saver.detect_clock_step(table);
+        let unverified: Vec<KeyHash> = table.expiring().collect();
+        let expired_while_down = unverified.first().is_some_and(|hash| table.remaining(*hash) == 0);
         self.expiry = Expiry::new(unverified, expired_while_down);
-        self.schedule = Schedule { epoch: (base.now, cx.now), last_tick: cx.now, ..Schedule::default() };
+        self.schedule = Schedule { epoch: (table.now, cx.now), last_tick: cx.now, ..Schedule::default() };
         self.request_ids = RequestIds(cx.rng.bits() as u32);
-        self.reported.cursor = base.place();
+        self.reported.cursor = table.cursor();
         self.sync.start(cx.now);
         self.discovery.announce();
         self.in_repair(cx, |repair, cx| repair.on_start(cx));
@@ -400,14 +400,14 @@ impl Protocol for Kv {
         self.expire(cx);
         let sender = from.peer.filter(|peer| *peer != self.me);
         let peer = sender.filter(|peer| cx.peers.is_member(*peer));
-        self.base_mut().hear(peer);
+        self.table_mut().set_sender(peer);
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
         match (message, peer, replica) {
-            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_meet(cx, peer, &theirs, is_request),
+            (Message::Meet(theirs, is_request), Some(peer), _) => self.on_handshake(cx, peer, &theirs, is_request),
             (Message::Tell(root, last, items), _, Some(_)) => self.on_updates(root, last, items),
-            (Message::Have(id, versions), _, Some(peer)) => self.on_have(cx.now, peer, id, versions),
+            (Message::Have(id, versions), _, Some(peer)) => self.on_ack_request(cx.now, peer, id, versions),
             (Message::Kept(id, disk), _, Some(peer)) => {
-                self.writes.iter_mut().for_each(|write| write.on_kept(peer, id, disk));
+                self.writes.iter_mut().for_each(|write| write.on_ack(peer, id, disk));
                 self.on_handover_ack(cx, peer, id);
             }
             (Message::Repair(message), ..) => self.on_repair(cx, from, peer, message),
@@ -435,11 +435,11 @@ impl Protocol for Kv {
         match change {
             Change::Up => {
                 self.discovery.reset_backoff();
-                self.greet(cx, peer);
+                self.send_handshake(cx, peer);
             }
             Change::Down => self.replicas.remove(peer),
             Change::Left => {
-                // Its data may exist only here now, and without a disk it would end with this process.
+                // The peer's data may now exist only here, and without a disk it would be lost when this process ends.
                 if !self.config.disk && self.replicas.is_active(peer) && self.has_data() {
                     self.saver.set_unreplicated_writes(true);
                 }
@@ -451,10 +451,10 @@ impl Protocol for Kv {
         self.flush(cx);
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
         self.expire(cx);
-        self.wiring.stream(stream, what);
-        self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, what));
+        self.wiring.stream(stream, event);
+        self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         self.flush(cx);
     }
 

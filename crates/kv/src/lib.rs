@@ -1,7 +1,7 @@
 //! An eventually consistent key-value store, fully replicated on every node.
 //!
-//! [`Kv`] is one node's replica. It serves reads and writes locally, also during a partition. Conflicts are resolved by last write
-//! wins, on the [`Stamp`] of a hybrid logical clock.
+//! [`Kv`] is one node's replica. It serves reads and writes locally, even during a partition. Conflicts are resolved by last
+//! write wins, on the [`Version`] of a hybrid logical clock.
 //!
 //! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as requested (`write`, `acks`).
 //! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`).
@@ -16,21 +16,21 @@
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks, elections or unique names.
 
 mod acks;
-mod base;
 mod catch_up;
 mod changes;
 mod clock;
 mod compare;
 mod config;
 mod counters;
+mod deprecated;
 mod discovery;
 mod expiry;
 mod handover;
 mod item;
+mod key_hash;
 mod keys;
 mod kv;
 mod message;
-mod name;
 mod origin;
 mod outbox;
 mod read;
@@ -40,28 +40,31 @@ mod replicate;
 mod row;
 mod saver;
 mod shared;
-mod stamp;
 mod sync;
+mod table;
 mod transfer;
 mod unsaved;
+mod version;
 mod write;
 
-pub use acks::Safe;
-pub use base::Base;
-pub use changes::{BadPlace, Change, Changes, Place};
+pub use acks::Durability;
+pub use changes::{Change, Changes, Cursor, ParseCursorError};
 pub use config::Config;
 pub use counters::Counters;
+#[allow(deprecated)]
+pub use deprecated::{BadPlace, BadStamp, Base, Done, Name, Order, Place, SHARED, Safe, Stamp};
 pub use handover::HandoverState;
 pub use item::{Gone, Item};
+pub use key_hash::KeyHash;
 pub use kv::{Event, Kv, Timer};
 pub use message::Message;
-pub use name::Name;
 pub use origin::Origin;
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};
 pub use replicas::Outlook;
 pub use row::{MAX_KEY, MAX_VALUE, Row};
 pub use saver::DAMAGE_KEY;
-pub use shared::{Done, SHARED};
-pub use stamp::{BadStamp, Stamp};
+pub use shared::{LastWrite, SHARED_PREFIX};
 pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
-pub use write::{Accepted, Ack, Expected, Order};
+pub use table::Table;
+pub use version::{ParseVersionError, Version};
+pub use write::{Accepted, Ack, Expected, Mutation};

@@ -1,26 +1,26 @@
-use crate::item::Item;
-use crate::name::Name;
+use crate::item::{Item, KeyVersion};
+use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use bruit_antientropy as antientropy;
-use bruit_kit::Version;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_varint, varint_size};
 
-/// The most items or versions in one message: a packet of the shortest has 40.
-pub(crate) const MANY: usize = 1000;
+/// The maximum number of items or versions in one message. A default-sized packet holds 40 of the shortest.
+pub(crate) const MAX_ITEMS: usize = 1000;
 
-/// What nodes say to each other.
+/// A message between replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// This is news, and goes on to all from you up to the last, on the ring that begins with the first.
+    /// Updates on the broadcast tree: `(root, last, items)`. The receiver relays them to the replicas after itself, up to `last`,
+    /// on the ring of ids that starts at `root`.
     Tell(PeerId, PeerId, Vec<Item>),
-    /// Say it under this number when your disk has these.
-    Have(u32, Vec<Version<Name>>),
-    /// It has; or, if it is false, this node has no disk and they are in its memory.
+    /// An acknowledgement request: `(id, versions)`. The receiver replies with [`Kept`](Message::Kept) once it has stored them.
+    Have(u32, Vec<KeyVersion>),
+    /// An acknowledgement: `(id, on_disk)`. `on_disk` is `false` if the sender has no disk and holds the versions in memory.
     Kept(u32, bool),
-    /// Which database I have; and whether I want to know which you have.
+    /// A handshake: `(origin, is_request)`. It identifies the sender's database, and a request solicits the receiver's.
     Meet(Origin, bool),
-    /// To find what was missed.
-    Repair(antientropy::Message<Name, Item>),
+    /// An anti-entropy message.
+    Repair(antientropy::Message<KeyHash, Item>),
 }
 
 const TELL: u8 = 120;
@@ -29,27 +29,27 @@ const KEPT: u8 = 122;
 const MEET: u8 = 123;
 const REPAIR: u8 = 124;
 
-/// Bytes of a `Tell` beside its items.
-pub(crate) const HEAD: usize = 1 + 16 + 2;
+/// The bytes that a [`Message::Tell`] takes besides its items.
+pub(crate) const UPDATE_OVERHEAD: usize = 1 + 16 + 2;
 
-fn put_all<T: Wire>(out: &mut Vec<u8>, all: &[T]) {
-    put_varint(out, all.len() as u64);
-    all.iter().for_each(|one| one.encode(out));
+fn put_list<T: Wire>(out: &mut Vec<u8>, list: &[T]) {
+    put_varint(out, list.len() as u64);
+    list.iter().for_each(|element| element.encode(out));
 }
 
-fn all<T: Wire>(input: &mut Reader<'_>) -> Result<Vec<T>, Malformed> {
-    let many = input.varint()?;
-    if many > MANY as u64 {
+fn take_list<T: Wire>(input: &mut Reader<'_>) -> Result<Vec<T>, Malformed> {
+    let count = input.varint()?;
+    if count > MAX_ITEMS as u64 {
         return Err(Malformed("too many items in one message"));
     }
-    (0..many).map(|_| T::decode(input)).collect()
+    (0..count).map(|_| T::decode(input)).collect()
 }
 
-fn size_of<T: Wire>(all: &[T]) -> usize {
-    varint_size(all.len() as u64) + all.iter().map(Wire::size).sum::<usize>()
+fn list_size<T: Wire>(list: &[T]) -> usize {
+    varint_size(list.len() as u64) + list.iter().map(Wire::size).sum::<usize>()
 }
 
-fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
+fn take_bool(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
@@ -57,7 +57,7 @@ fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     }
 }
 
-fn number(input: &mut Reader<'_>) -> Result<u32, Malformed> {
+fn take_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
 }
 
@@ -68,22 +68,22 @@ impl Wire for Message {
                 out.push(TELL);
                 out.extend_from_slice(&root.0.to_be_bytes());
                 out.extend_from_slice(&last.0.to_be_bytes());
-                put_all(out, items);
+                put_list(out, items);
             }
             Message::Have(id, versions) => {
                 out.push(HAVE);
                 put_varint(out, (*id).into());
-                put_all(out, versions);
+                put_list(out, versions);
             }
             Message::Kept(id, disk) => {
                 out.push(KEPT);
                 put_varint(out, (*id).into());
                 out.push((*disk).into());
             }
-            Message::Meet(origin, asks) => {
+            Message::Meet(origin, is_request) => {
                 out.push(MEET);
                 origin.encode(out);
-                out.push((*asks).into());
+                out.push((*is_request).into());
             }
             Message::Repair(message) => {
                 out.push(REPAIR);
@@ -94,10 +94,10 @@ impl Wire for Message {
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
-            TELL => Message::Tell(PeerId(input.u64()?), PeerId(input.u64()?), all(input)?),
-            HAVE => Message::Have(number(input)?, all(input)?),
-            KEPT => Message::Kept(number(input)?, flag(input)?),
-            MEET => Message::Meet(Origin::decode(input)?, flag(input)?),
+            TELL => Message::Tell(PeerId(input.u64()?), PeerId(input.u64()?), take_list(input)?),
+            HAVE => Message::Have(take_u32(input)?, take_list(input)?),
+            KEPT => Message::Kept(take_u32(input)?, take_bool(input)?),
+            MEET => Message::Meet(Origin::decode(input)?, take_bool(input)?),
             REPAIR => Message::Repair(antientropy::Message::decode(input)?),
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -105,8 +105,8 @@ impl Wire for Message {
 
     fn size(&self) -> usize {
         1 + match self {
-            Message::Tell(_, _, items) => 16 + size_of(items),
-            Message::Have(id, versions) => varint_size((*id).into()) + size_of(versions),
+            Message::Tell(_, _, items) => 16 + list_size(items),
+            Message::Have(id, versions) => varint_size((*id).into()) + list_size(versions),
             Message::Kept(id, _) => varint_size((*id).into()) + 1,
             Message::Meet(origin, _) => origin.size() + 1,
             Message::Repair(message) => message.size(),
@@ -129,7 +129,7 @@ impl Notation for Message {
         match self {
             Message::Tell(root, last, items) => {
                 let shown = items.iter().take(3).map(|item| match item {
-                    Item::Value(row) => format!("{} {}", row.key(), row.stamp()),
+                    Item::Value(row) => format!("{} {}", row.key(), row.version()),
                     Item::Gone(key, gone) => format!("{key:?} gone {}", gone.stamp),
                 });
                 let (shown, more) = (shown.collect::<Vec<_>>().join(", "), items.len().saturating_sub(3));
@@ -138,7 +138,7 @@ impl Notation for Message {
             }
             Message::Have(id, versions) => format!("have {id}: {} versions", versions.len()),
             Message::Kept(id, disk) => format!("kept {id} {}", if *disk { "on disk" } else { "in memory" }),
-            Message::Meet(origin, asks) => format!("meet {:x}{}", origin.id, if *asks { ", and you?" } else { "" }),
+            Message::Meet(origin, is_request) => format!("meet {:x}{}", origin.id, if *is_request { ", and you?" } else { "" }),
             Message::Repair(message) => format!("repair {message:?}"),
         }
     }

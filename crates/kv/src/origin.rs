@@ -1,63 +1,64 @@
-//! Which database this is: two that were written apart are not mixed up by whoever connects their nodes.
+//! Database identity, which keeps independently created databases from being merged when their nodes are connected by accident.
 
 use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
 
-/// Databases that another has taken up: 16, which is more than operators ever merge.
-const TAKEN_UP: usize = 16;
-/// A database younger than this was begun while its nodes were just meeting, and merges with another by itself: a minute.
-const YOUNG: u64 = 60_000;
+/// The maximum number of merged database ids that are recorded; more than operators merge in practice.
+const MAX_MERGED: usize = 16;
+/// The age in milliseconds below which a database merges automatically: it was created while its nodes were still joining.
+const AUTO_MERGE_AGE_MS: u64 = 60_000;
 
-/// A database, as its nodes know it from others.
+/// The identity and state of a database, as exchanged in the handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
-    /// Its number, by chance.
+    /// The randomly chosen id of the database, or zero if the node has none.
     pub id: u64,
-    /// How long ago it began, in milliseconds.
+    /// The time since the database was created, in milliseconds.
     pub age: u64,
-    /// Whether there is anything in it.
+    /// Whether the database contains data.
     pub filled: bool,
-    /// Whether all of it is at the node that says so.
+    /// Whether the sender has a complete copy.
     pub whole: bool,
-    /// Numbers of databases that were merged into it.
+    /// The ids of the databases that were merged into this one.
     pub merged: Vec<u64>,
 }
 
-/// What follows when two nodes meet.
+/// The result of comparing the local database with a peer's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// They have the same.
+    /// Both nodes have the same database.
     Same,
-    /// This one takes the other's.
-    Join,
-    /// The other takes this one's.
+    /// The local node adopts the peer's database.
+    Adopt,
+    /// The peer adopts the local database.
     Wait,
-    /// Both were written apart: somebody has to say that they belong together.
-    Apart,
+    /// The databases were created independently, and only the operator can merge them.
+    Conflict,
 }
 
 impl Origin {
-    /// Both sides come to matching verdicts, or one of them does at their next meeting.
-    pub(crate) fn meets(&self, other: &Origin) -> Verdict {
-        let is_young = |one: &Origin| !one.filled || one.age < YOUNG;
-        let (taken_up, takes_up) = (other.merged.contains(&self.id), self.merged.contains(&other.id));
+    /// Decides which side adopts the other's database. The two sides reach matching verdicts, at the latest in the next
+    /// handshake.
+    pub(crate) fn compare(&self, other: &Origin) -> Verdict {
+        let is_young = |origin: &Origin| !origin.filled || origin.age < AUTO_MERGE_AGE_MS;
+        let (was_merged, has_merged) = (other.merged.contains(&self.id), self.merged.contains(&other.id));
         if self.id == other.id {
             Verdict::Same
-        } else if taken_up || takes_up {
-            // Told to merge on both sides at once, each would follow the other for ever.
-            if taken_up && (!takes_up || self.id > other.id) { Verdict::Join } else { Verdict::Wait }
+        } else if was_merged || has_merged {
+            // If both sides were merged at once, the ids break the tie. Otherwise each would follow the other forever.
+            if was_merged && (!has_merged || self.id > other.id) { Verdict::Adopt } else { Verdict::Wait }
         } else {
-            // The stronger is who has something, then who is old, then the lower number.
-            let strength = |one: &Origin| (one.filled, !is_young(one), !one.id);
+            // A database with data wins, then an established one, then the one with the lower id.
+            let priority = |origin: &Origin| (origin.filled, !is_young(origin), !origin.id);
             match (is_young(self), is_young(other)) {
-                (false, false) => Verdict::Apart,
-                _ if strength(self) < strength(other) => Verdict::Join,
+                (false, false) => Verdict::Conflict,
+                _ if priority(self) < priority(other) => Verdict::Adopt,
                 _ => Verdict::Wait,
             }
         }
     }
 
-    /// Takes another's name, with all that were ever merged into this one.
-    pub(crate) fn join(&mut self, other: &Origin) {
+    /// Adopts the identity of `other`, and records this database and those merged into it as merged.
+    pub(crate) fn adopt(&mut self, other: &Origin) {
         let mut merged = other.merged.clone();
         if self.filled {
             merged.push(self.id);
@@ -66,7 +67,7 @@ impl Origin {
         merged.sort_unstable();
         merged.dedup();
         merged.retain(|id| *id != other.id);
-        merged.truncate(TAKEN_UP);
+        merged.truncate(MAX_MERGED);
         *self = Origin { id: other.id, age: other.age, merged, ..*self };
     }
 }
@@ -82,16 +83,16 @@ impl Wire for Origin {
 
     fn decode(input: &mut Reader<'_>) -> Result<Origin, Malformed> {
         let (id, age) = (input.u64()?, input.varint()?);
-        let what = input.u8()?;
-        if what > 3 {
+        let flags = input.u8()?;
+        if flags > 3 {
             return Err(Malformed("a database of unknown form"));
         }
-        let many = usize::from(input.u8()?);
-        if many > TAKEN_UP {
+        let count = usize::from(input.u8()?);
+        if count > MAX_MERGED {
             return Err(Malformed("too many databases in one"));
         }
-        let merged = (0..many).map(|_| input.u64()).collect::<Result<_, _>>()?;
-        Ok(Origin { id, age, filled: what & 1 != 0, whole: what & 2 != 0, merged })
+        let merged = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
+        Ok(Origin { id, age, filled: flags & 1 != 0, whole: flags & 2 != 0, merged })
     }
 
     fn size(&self) -> usize {
@@ -108,34 +109,38 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_meet_at_most_one_gives_way() {
-        let all: Vec<Origin> = [(0, false), (YOUNG, false), (0, true), (YOUNG, true)]
+    fn at_most_one_side_adopts_the_other() {
+        let all: Vec<Origin> = [(0, false), (AUTO_MERGE_AGE_MS, false), (0, true), (AUTO_MERGE_AGE_MS, true)]
             .iter()
             .flat_map(|(age, filled)| [1, 2].map(|id| origin(id, *age, *filled)))
             .collect();
         for a in &all {
             for b in all.iter().filter(|b| b.id != a.id) {
-                let expected = match a.meets(b) {
-                    Verdict::Join => Verdict::Wait,
-                    Verdict::Wait => Verdict::Join,
+                let expected = match a.compare(b) {
+                    Verdict::Adopt => Verdict::Wait,
+                    Verdict::Wait => Verdict::Adopt,
                     same => same,
                 };
-                assert_eq!(b.meets(a), expected, "{a:?} {b:?}");
+                assert_eq!(b.compare(a), expected, "{a:?} {b:?}");
             }
         }
-        assert_eq!(origin(1, YOUNG, true).meets(&origin(2, YOUNG, true)), Verdict::Apart);
-        assert_eq!(origin(1, YOUNG, false).meets(&origin(2, 0, true)), Verdict::Join, "an empty one gives way whatever its age");
+        assert_eq!(origin(1, AUTO_MERGE_AGE_MS, true).compare(&origin(2, AUTO_MERGE_AGE_MS, true)), Verdict::Conflict);
+        assert_eq!(
+            origin(1, AUTO_MERGE_AGE_MS, false).compare(&origin(2, 0, true)),
+            Verdict::Adopt,
+            "an empty database yields at any age"
+        );
     }
 
     #[test]
-    fn nodes_of_a_merged_database_follow_the_first_of_them() {
-        let (mut a, b) = (origin(1, YOUNG, true), origin(2, YOUNG, true));
-        a.join(&b);
+    fn remaining_nodes_follow_a_merge() {
+        let (mut a, b) = (origin(1, AUTO_MERGE_AGE_MS, true), origin(2, AUTO_MERGE_AGE_MS, true));
+        a.adopt(&b);
         assert_eq!((a.id, a.merged.as_slice()), (2, &[1][..]));
-        assert_eq!(origin(1, YOUNG, true).meets(&a), Verdict::Join);
-        assert_eq!(a.meets(&origin(1, YOUNG, true)), Verdict::Wait);
-        let mut other = origin(2, YOUNG, true);
-        other.join(&origin(1, YOUNG, true));
-        assert_eq!((a.meets(&other), other.meets(&a)), (Verdict::Join, Verdict::Wait), "both were told to merge");
+        assert_eq!(origin(1, AUTO_MERGE_AGE_MS, true).compare(&a), Verdict::Adopt);
+        assert_eq!(a.compare(&origin(1, AUTO_MERGE_AGE_MS, true)), Verdict::Wait);
+        let mut other = origin(2, AUTO_MERGE_AGE_MS, true);
+        other.adopt(&origin(1, AUTO_MERGE_AGE_MS, true));
+        assert_eq!((a.compare(&other), other.compare(&a)), (Verdict::Adopt, Verdict::Wait), "both sides merged at once");
     }
 }

@@ -1,7 +1,6 @@
 //! Reading a replica's data and status.
 
-use crate::base::Base;
-use crate::changes::{Changes, Place};
+use crate::changes::{Changes, Cursor};
 use crate::counters::Counters;
 use crate::handover::HandoverState;
 use crate::kv::Kv;
@@ -9,43 +8,44 @@ use crate::refused::Refused;
 use crate::replicas::{Outlook, Role};
 use crate::row::Row;
 use crate::sync::{Awaiting, Stage, SyncState, SyncStatus};
+use crate::table::Table;
 use bruit_antientropy as antientropy;
 use bruit_proto::{PeerId, Time};
 
 impl Kv {
-    /// The local data, whether or not it is complete.
-    pub fn base(&self) -> &Base {
+    /// Returns the local data, whether or not it is complete.
+    pub fn table(&self) -> &Table {
         self.repair.ledger()
     }
 
-    /// The value of a key.
+    /// Returns the row of a key, or `None` if the key has no value.
     ///
     /// # Errors
     /// [`Refused::NotWhole`] if the replica is not readable.
     pub fn get(&self, key: &str) -> Result<Option<&Row>, Refused> {
-        self.must_be_whole()?;
-        Ok(self.base().row(key))
+        self.check_readable()?;
+        Ok(self.table().row(key))
     }
 
-    /// Up to `most` changes after the cursor `from`, of keys that start with `prefix`.
-    pub fn changes(&self, from: Place, prefix: &str, most: usize) -> Changes {
-        self.base().changes(from, prefix, most)
+    /// Returns up to `limit` changes after the cursor `from` to keys that start with `prefix`.
+    pub fn changes(&self, from: Cursor, prefix: &str, limit: usize) -> Changes {
+        self.table().changes(from, prefix, limit)
     }
 
     /// Checks that the replica is [readable](SyncState::is_readable).
     ///
     /// # Errors
     /// [`Refused::NotWhole`] if it is not: a key that is missing here may exist elsewhere.
-    pub fn must_be_whole(&self) -> Result<(), Refused> {
+    pub fn check_readable(&self) -> Result<(), Refused> {
         if self.state().is_readable() { Ok(()) } else { Err(Refused::NotWhole) }
     }
 
-    /// How complete the local copy is.
+    /// Returns the sync state, which describes how complete the local copy is.
     pub fn state(&self) -> SyncState {
         self.sync.state()
     }
 
-    /// A coarser view of [`state`](Kv::state).
+    /// Returns a coarser view of [`state`](Kv::state).
     pub fn stage(&self) -> Stage {
         match self.state() {
             SyncState::Discovering => Stage::Looking,
@@ -54,16 +54,16 @@ impl Kv {
         }
     }
 
-    /// Whether the node should receive traffic: it is readable and, after a restart, has caught up with the replicas that it can
-    /// reach.
+    /// Returns `true` if the node should receive traffic: it is readable and, after a restart, has caught up with the replicas
+    /// that it can reach.
     pub fn is_ready(&self) -> bool {
         match self.state() {
-            SyncState::CatchingUp => !self.catch_up.gates_readiness() || self.has_nobody_to_catch_up_from(),
+            SyncState::CatchingUp => !self.catch_up.gates_readiness() || self.has_no_catch_up_source(),
             state => state.is_readable(),
         }
     }
 
-    /// The sync state with its cause and progress.
+    /// Returns the sync state with its cause and progress.
     pub fn sync_status(&self, now: Time) -> SyncStatus {
         let has_donor = self.replicas.active().iter().any(|peer| self.replicas.is_readable(*peer));
         let is_transferring = self.repair.is_fetching() && has_donor;
@@ -85,54 +85,53 @@ impl Kv {
         }
     }
 
-    /// What [`set_outlook`](Kv::set_outlook) last set.
+    /// Returns the value last passed to [`set_outlook`](Kv::set_outlook).
     pub fn outlook(&self) -> Outlook {
         self.outlook
     }
 
-    /// Whether a decision depends on the [outlook](Kv::set_outlook) now. Otherwise it need not be kept current.
+    /// Returns `true` if a pending decision depends on the [outlook](Kv::set_outlook). Otherwise it need not be kept current.
     pub fn needs_outlook(&self) -> bool {
         self.state() != SyncState::Synced || self.handover() == Some(HandoverState::Running)
     }
 
-    /// The id of the database; zero while the node has none.
+    /// Returns the id of the database, or zero while the node has none.
     pub fn id(&self) -> u64 {
         self.origin.id
     }
 
-    /// The accounted size above which local writes are refused.
+    /// Returns the accounted size, in bytes, above which local writes are refused.
     pub fn max(&self) -> u64 {
-        self.base().write_limit()
+        self.table().write_limit()
     }
 
-    /// The replicas that this node exchanges data with, sorted by id.
-    #[doc(alias = "replicas")]
-    pub fn friends(&self) -> &[PeerId] {
+    /// Returns the replicas that this node exchanges data with, sorted by id.
+    pub fn replicas(&self) -> &[PeerId] {
         self.replicas.active()
     }
 
-    /// The peers that have an independently created database.
-    pub fn apart(&self) -> impl Iterator<Item = PeerId> {
-        self.replicas.having(|role| role == Role::Apart)
+    /// Returns the peers that have an independently created database.
+    pub fn conflicting_peers(&self) -> impl Iterator<Item = PeerId> {
+        self.replicas.having(|role| role == Role::Conflicting)
     }
 
-    /// The counters of this replica.
+    /// Returns the counters of this replica.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// The counters of anti-entropy.
+    /// Returns the anti-entropy counters.
     pub fn repairs(&self) -> antientropy::Counters {
         self.repair.counters()
     }
 
-    /// The number of changes that are not on disk yet, and whether the last batch was lost.
+    /// Returns the number of changes that are not on disk yet, and whether the last batch was lost.
     pub fn unsaved(&self) -> (usize, bool) {
-        (self.base().unsaved.len(), self.saver.is_failing())
+        (self.table().unsaved.len(), self.saver.is_failing())
     }
 
-    /// The number of table entries besides the data, for conformance tests.
-    pub fn holds(&self) -> usize {
+    /// Returns the number of pending writes, pending requests and peer roles. Conformance tests check that it stays bounded.
+    pub fn tracked_entries(&self) -> usize {
         self.writes.len() + self.requests.len() + self.replicas.len()
     }
 }

@@ -1,38 +1,38 @@
 use crate::row::{MAX_KEY, MAX_VALUE};
-use crate::stamp::Stamp;
+use crate::version::Version;
 use std::fmt;
 
-/// The most changes in one write: 1,000.
+/// The maximum number of mutations in one write: 1,000.
 pub const MAX_CHANGES: usize = 1000;
-/// The most bytes that the values of one write have together: 1 MiB.
+/// The maximum total size of the values in one write: 1 MiB.
 pub const MAX_WRITE: usize = MAX_VALUE;
 
-/// Nothing was written.
+/// The reason why an operation was refused. A refused write changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A key has 1 to 1,024 bytes of text without control characters.
+    /// The key is invalid. A key must be 1 to 1,024 bytes of text without control characters.
     Key(String),
-    /// So many bytes are more than one write may have.
+    /// The total size of the values, given in bytes, exceeds [`MAX_WRITE`].
     TooLarge(usize),
-    /// So many changes are none, or more than one write may have.
+    /// The number of mutations, given here, is zero or exceeds [`MAX_CHANGES`].
     TooMany(usize),
-    /// A key is changed twice: one write has one version for it.
+    /// The key appears more than once in the write, whose mutations all share one version.
     Twice(String),
-    /// A value that ends must last a millisecond at least, and a hundred years at most.
+    /// The TTL is not between one millisecond and 100 years.
     Life,
-    /// The database has so many bytes, which is all that it may.
+    /// The write would exceed the store's size limit. Holds the current size in bytes.
     Full(u64),
-    /// The disk has not taken what was written before.
+    /// Too many earlier writes are still waiting for the disk or for acknowledgements. Retry later.
     Busy,
-    /// The disk lost what was written last: it is full, or broken.
+    /// The last write to disk failed. The disk may be full or faulty.
     Disk,
     /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or use another node.
     NotWhole,
-    /// The key has another version than expected; nothing: it has no value.
-    Changed(String, Option<Stamp>),
-    /// There is nothing to delete.
+    /// The condition of a conditional write failed. Holds the key and its current version, or `None` if it has no value.
+    Changed(String, Option<Version>),
+    /// The key has no value, so it cannot be deleted.
     Unknown(String),
-    /// A [shared key](crate::SHARED) of endpoint state may not have this value, or not be deleted, and why.
+    /// A [shared key](crate::SHARED_PREFIX) of endpoint state cannot be set to this value or cannot be deleted. Holds the reason.
     Shared(String),
 }
 
@@ -41,25 +41,27 @@ impl fmt::Display for Refused {
         match self {
             Refused::Key(key) => {
                 let shown: String = key.chars().take(40).collect();
-                write!(f, "{shown:?} is no key: give 1 to {MAX_KEY} bytes of text without control characters")
+                write!(f, "invalid key {shown:?}: must be 1 to {MAX_KEY} bytes of text without control characters")
             }
-            Refused::TooLarge(size) => write!(f, "{size} bytes in one write; {MAX_WRITE} are the most"),
-            Refused::TooMany(count) => write!(f, "{count} changes in one write; give 1 to {MAX_CHANGES}"),
-            Refused::Twice(key) => write!(f, "{key:?} is changed twice in one write"),
-            Refused::Life => f.write_str("a value lasts a millisecond to a hundred years, or for good"),
+            Refused::TooLarge(size) => write!(f, "write too large: its values total {size} bytes, but the limit is {MAX_WRITE}"),
+            Refused::TooMany(count) => write!(f, "invalid write: it has {count} changes, but must have 1 to {MAX_CHANGES}"),
+            Refused::Twice(key) => write!(f, "invalid write: key {key:?} is changed more than once"),
+            Refused::Life => f.write_str("invalid TTL: must be between 1 ms and 100 years; omit it for no expiry"),
             Refused::Full(bytes) => {
                 let remedy = "raise its size or memory limit on all nodes, or delete values (each leaves a 64-byte tombstone)";
                 write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
-            Refused::Busy => f.write_str("the disk has not taken yet what was written before: try again"),
-            Refused::Disk => f.write_str("the disk does not take what is written: is it full?"),
+            Refused::Busy => f.write_str("too many writes are waiting for the disk or for acknowledgements: retry later"),
+            Refused::Disk => f.write_str("writing to disk failed: check whether the disk is full"),
             Refused::NotWhole => {
                 f.write_str("this node's key-value store is not synced, or the node is leaving: retry, or use another node")
             }
-            Refused::Changed(key, Some(stamp)) => write!(f, "{key:?} has version {stamp} by now"),
-            Refused::Changed(key, None) => write!(f, "{key:?} has no value"),
-            Refused::Unknown(key) => write!(f, "there is no key {key:?}"),
-            Refused::Shared(why) => f.write_str(why),
+            Refused::Changed(key, Some(version)) => {
+                write!(f, "conditional write failed: the current version of {key:?} is {version}")
+            }
+            Refused::Changed(key, None) => write!(f, "conditional write failed: {key:?} has no value"),
+            Refused::Unknown(key) => write!(f, "key {key:?} not found"),
+            Refused::Shared(reason) => f.write_str(reason),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What this node knows about the copies of its peers.
+//! Tracks the state of each peer's copy.
 
 use bruit_proto::{PeerId, Rng};
 use std::collections::BTreeMap;
 
-/// What the layers around the store know about members that may hold a copy but are not among its peers.
+/// Information from the membership layer about members that may hold a copy but are not among the store's peers.
 ///
 /// A new node creates a database only when none of these is set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -17,30 +17,30 @@ pub struct Outlook {
     pub failed_members: bool,
 }
 
-/// What a peer last reported in the handshake.
+/// A peer's state, as reported in its last handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It is new and has no database.
+    /// The peer is new and has no database.
     New,
-    /// It has a complete but empty database, and this node has none yet.
+    /// The peer has a complete but empty database, and this node has none yet.
     Empty,
-    /// It has another database, or an incomplete copy of one, and the two have not settled on one yet.
+    /// The peer has another database, or an incomplete copy of one, and the two nodes have not agreed on one yet.
     Unsettled,
-    /// It has an independently created database, which only the operator can merge with this one.
-    Apart,
-    /// It has the same database.
+    /// The peer has an independently created database, which only the operator can merge with this one.
+    Conflicting,
+    /// The peer has the same database.
     Replica { readable: bool, has_data: bool },
 }
 
-/// Which replicas this node exchanges data with.
+/// The filter that selects the replicas this node exchanges data with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Accept {
-    /// All of them: this node is readable.
+    /// All replicas, because this node is readable.
     #[default]
     All,
-    /// Readable ones: two incomplete copies cannot complete each other.
+    /// Readable replicas only, because two incomplete copies cannot complete each other.
     Readable,
-    /// Readable ones with data: this node knows that data exists, so an empty replica is stale. It would otherwise copy this
+    /// Readable replicas with data only. Data is known to exist, so an empty replica is stale. It would otherwise copy this
     /// node's partial data and offer it back as complete.
     WithData,
 }
@@ -79,7 +79,7 @@ impl Replicas {
         self.roles.get(&peer).copied()
     }
 
-    /// Returns the peer's previous role.
+    /// Sets a peer's role and returns the previous one.
     pub(crate) fn set(&mut self, peer: PeerId, role: Role) -> Option<Role> {
         self.activate(peer, self.accept.admits(role));
         self.roles.insert(peer, role)
@@ -108,7 +108,7 @@ impl Replicas {
         self.active = self.having(|role| accept.admits(role)).collect();
     }
 
-    /// The replicas that this node exchanges data with, sorted.
+    /// Returns the replicas that this node exchanges data with, sorted by id.
     pub(crate) fn active(&self) -> &[PeerId] {
         &self.active
     }
@@ -121,7 +121,7 @@ impl Replicas {
         self.role(peer).is_some_and(|role| Accept::Readable.admits(role))
     }
 
-    /// The replicas with a complete copy, sorted.
+    /// Returns the replicas with a complete copy, sorted by id.
     pub(crate) fn readable(&self) -> impl Iterator<Item = PeerId> {
         self.having(|role| Accept::Readable.admits(role))
     }
@@ -130,7 +130,7 @@ impl Replicas {
         self.roles.iter().filter(move |(_, role)| test(**role)).map(|(peer, _)| *peer)
     }
 
-    /// The number of peers with a known role.
+    /// Returns the number of peers with a known role.
     pub(crate) fn len(&self) -> usize {
         self.roles.len()
     }

@@ -1,10 +1,9 @@
 //! Pushing updates: small ones down a broadcast tree, large ones by starting anti-entropy early.
 
-use crate::item::Item;
+use crate::item::{Item, KeyVersion};
 use crate::kv::{Cx, Kv};
-use crate::message::{HEAD, Message};
-use crate::name::Name;
-use bruit_kit::{Ring, Segment, Set, Version};
+use crate::message::{Message, UPDATE_OVERHEAD};
+use bruit_kit::{Ring, Segment, Set};
 use bruit_proto::{Duration, PeerId, Peers, Sorted, Time, Wire};
 
 /// The number of replicas that a node with a new large entry compares with.
@@ -21,12 +20,12 @@ pub(crate) struct EarlySync {
 
 impl Kv {
     pub(crate) fn fits_in_packet(&self, item: &Item) -> bool {
-        item.size() + HEAD <= self.config.repair.packet
+        item.size() + UPDATE_OVERHEAD <= self.config.repair.packet
     }
 
     /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if it needs a stream.
-    pub(crate) fn publish(&mut self, root: PeerId, segment: Segment, version: Version<Name>) -> Option<usize> {
-        let Some(item) = self.base().get(version) else { return Some(0) };
+    pub(crate) fn publish(&mut self, root: PeerId, segment: Segment, version: KeyVersion) -> Option<usize> {
+        let Some(item) = self.table().get(version) else { return Some(0) };
         if !self.fits_in_packet(&item) {
             self.early_sync.requested = true;
             return None;
@@ -43,7 +42,7 @@ impl Kv {
         let below = below.filter(|segment| ring.among(*segment, self.me).next().is_some());
         for item in items {
             let (version, expires) = (item.version(), (1..u64::MAX).contains(&item.remaining()));
-            if self.base_mut().insert(item) {
+            if self.table_mut().insert(item) {
                 if expires {
                     self.expiry.on_update(version, self.repair.ledger().clock.wall());
                 }
@@ -58,7 +57,7 @@ impl Kv {
         }
     }
 
-    /// Anti-entropy has delivered a new entry. No tree carries a large one, so this node passes it on.
+    /// Handles a new entry from anti-entropy. The tree does not carry large entries, so they are propagated by an early sync.
     pub(crate) fn on_repaired(&mut self, item: &Item) {
         self.early_sync.requested |= !self.fits_in_packet(item);
     }
@@ -83,7 +82,7 @@ impl Kv {
         }
     }
 
-    /// Returns when it must be called again.
+    /// Starts a requested early sync if the minimum interval has passed. Otherwise returns when it will have.
     pub(crate) fn run_requested_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         if !self.early_sync.requested {
             return None;

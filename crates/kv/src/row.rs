@@ -1,126 +1,127 @@
-use crate::name::Name;
-use crate::stamp::Stamp;
+use crate::key_hash::KeyHash;
+use crate::version::Version;
 use bruit_kit::Hlc;
 use bruit_proto::PeerId;
 use std::fmt;
 use std::sync::Arc;
 
-/// The longest key, in bytes: 1 KiB.
+/// The maximum length of a key: 1 KiB.
 pub const MAX_KEY: usize = 1 << 10;
-/// The longest value, in bytes: 1 MiB.
+/// The maximum length of a value: 1 MiB.
 pub const MAX_VALUE: usize = 1 << 20;
 
-/// For ever, where a time is expected.
+/// A deadline that is never reached.
 pub(crate) const NEVER: u64 = u64::MAX;
 
-/// Stamp and writer; a word that says how long the key is and whether a [`Life`] follows; and one for who brought it.
-const HEAD: usize = 20;
-const VIA: std::ops::Range<usize> = 18..20;
-const LIFE: usize = 16;
-const MORTAL: u16 = 1 << 15;
+/// The size of a row's header: timestamp (8), writer (8), key length with the [`HAS_TTL`] flag (2), and sender index (2).
+const HEADER_SIZE: usize = 20;
+const SENDER: std::ops::Range<usize> = 18..20;
+const LIFETIME_SIZE: usize = 16;
+const HAS_TTL: u16 = 1 << 15;
 
-/// How long a value holds that does not hold for good. Where it is kept these are moments, in milliseconds of the node's own
-/// time; on its way, what is left of them. So clocks that differ, or are set, change nobody's life.
+/// The deadlines of a value with a TTL, in milliseconds. They are stored in node time and sent as remaining durations, so clock
+/// skew and clock steps do not affect a TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Life {
-    /// Its end.
+pub(crate) struct Lifetime {
+    /// When the value expires.
     pub(crate) until: u64,
-    /// Until when an earlier value of the key might come back from somebody who was away: then it must go on being known as
-    /// gone. [`NEVER`] ends, if one of them had no end itself.
-    pub(crate) past: u64,
+    /// The time until which a tombstone must be kept, because a stale replica could resurrect an older value. [`NEVER`] if an
+    /// older value had no TTL.
+    pub(crate) horizon: u64,
 }
 
-/// A key and its value with all that belongs to them, in one piece of memory: of a million rows each word counts.
+/// A key with its value and metadata, packed into one allocation to keep the overhead low with millions of rows.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Row(Arc<[u8]>);
 
 impl Row {
-    pub(crate) fn new(stamp: Stamp, life: Option<Life>, key: &str, value: &[u8]) -> Row {
-        let mut row = Vec::with_capacity(HEAD + LIFE + key.len() + value.len());
-        row.extend_from_slice(&stamp.at.0.to_be_bytes());
-        row.extend_from_slice(&stamp.by.0.to_be_bytes());
-        let mortal = if life.is_some() { MORTAL } else { 0 };
-        row.extend_from_slice(&(key.len() as u16 | mortal).to_be_bytes());
-        row.extend_from_slice(&[0; VIA.end - VIA.start]);
-        if let Some(Life { until, past }) = life {
+    pub(crate) fn new(version: Version, lifetime: Option<Lifetime>, key: &str, value: &[u8]) -> Row {
+        let mut row = Vec::with_capacity(HEADER_SIZE + LIFETIME_SIZE + key.len() + value.len());
+        row.extend_from_slice(&version.at.0.to_be_bytes());
+        row.extend_from_slice(&version.by.0.to_be_bytes());
+        let ttl_flag = if lifetime.is_some() { HAS_TTL } else { 0 };
+        row.extend_from_slice(&(key.len() as u16 | ttl_flag).to_be_bytes());
+        row.extend_from_slice(&[0; SENDER.end - SENDER.start]);
+        if let Some(Lifetime { until, horizon }) = lifetime {
             row.extend_from_slice(&until.to_be_bytes());
-            row.extend_from_slice(&past.to_be_bytes());
+            row.extend_from_slice(&horizon.to_be_bytes());
         }
         row.extend_from_slice(key.as_bytes());
         row.extend_from_slice(value);
         Row(row.into())
     }
 
-    /// The same, but for how long it holds.
-    pub(crate) fn with(&self, life: Option<Life>) -> Row {
-        if life == self.life() {
+    /// Returns a copy with a different lifetime.
+    pub(crate) fn with_lifetime(&self, lifetime: Option<Lifetime>) -> Row {
+        if lifetime == self.lifetime() {
             return self.clone();
         }
-        Row::new(self.stamp(), life, self.key(), self.value()).by_way_of(self.via())
+        Row::new(self.version(), lifetime, self.key(), self.value()).with_sender(self.sender())
     }
 
-    /// The same, brought by the peer with this number in a list of the [`Base`](crate::Base)'s.
-    pub(crate) fn by_way_of(self, via: u16) -> Row {
-        if self.via() == via {
+    /// Returns the row with its sender set to `sender`, an index into the [`Table`](crate::Table)'s list of peers.
+    pub(crate) fn with_sender(self, sender: u16) -> Row {
+        if self.sender() == sender {
             return self;
         }
         let mut bytes = self.0;
-        Arc::make_mut(&mut bytes)[VIA].copy_from_slice(&via.to_be_bytes());
+        Arc::make_mut(&mut bytes)[SENDER].copy_from_slice(&sender.to_be_bytes());
         Row(bytes)
     }
 
-    /// Zero, if nobody brought it.
-    pub(crate) fn via(&self) -> u16 {
-        u16::from_be_bytes([self.0[VIA.start], self.0[VIA.start + 1]])
+    /// Returns the index of the peer that sent this row, or zero if there is none.
+    pub(crate) fn sender(&self) -> u16 {
+        u16::from_be_bytes([self.0[SENDER.start], self.0[SENDER.start + 1]])
     }
 
-    fn number(&self, at: usize) -> u64 {
-        u64::from_be_bytes(self.0[at..at + 8].try_into().expect("eight bytes"))
+    fn u64_at(&self, at: usize) -> u64 {
+        u64::from_be_bytes(self.0[at..at + 8].try_into().expect("the slice has eight bytes"))
     }
 
-    fn word(&self) -> u16 {
+    fn key_field(&self) -> u16 {
         u16::from_be_bytes([self.0[16], self.0[17]])
     }
 
-    /// Where its key begins and ends.
-    fn key_at(&self) -> (usize, usize) {
-        let start = if self.word() & MORTAL == 0 { HEAD } else { HEAD + LIFE };
-        (start, start + usize::from(self.word() & !MORTAL))
+    /// Returns the start and end offsets of the key.
+    fn key_range(&self) -> (usize, usize) {
+        let start = if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE };
+        (start, start + usize::from(self.key_field() & !HAS_TTL))
     }
 
-    /// When it was written, and by whom.
-    pub fn stamp(&self) -> Stamp {
-        Stamp { at: Hlc(self.number(0)), by: PeerId(self.number(8)) }
+    /// Returns the version of the value: its timestamp and writer.
+    pub fn version(&self) -> Version {
+        Version { at: Hlc(self.u64_at(0)), by: PeerId(self.u64_at(8)) }
     }
 
-    pub(crate) fn life(&self) -> Option<Life> {
-        (self.word() & MORTAL != 0).then(|| Life { until: self.number(HEAD), past: self.number(HEAD + 8) })
+    pub(crate) fn lifetime(&self) -> Option<Lifetime> {
+        (self.key_field() & HAS_TTL != 0)
+            .then(|| Lifetime { until: self.u64_at(HEADER_SIZE), horizon: self.u64_at(HEADER_SIZE + 8) })
     }
 
-    /// The key, without a look whether it is text.
+    /// Returns the key without validating it as UTF-8.
     pub(crate) fn key_bytes(&self) -> &[u8] {
-        let (start, end) = self.key_at();
+        let (start, end) = self.key_range();
         &self.0[start..end]
     }
 
-    /// The key.
+    /// Returns the key.
     pub fn key(&self) -> &str {
-        std::str::from_utf8(self.key_bytes()).expect("made of text")
+        std::str::from_utf8(self.key_bytes()).expect("keys are valid UTF-8")
     }
 
-    /// The value.
+    /// Returns the value.
     pub fn value(&self) -> &[u8] {
-        &self.0[self.key_at().1..]
+        &self.0[self.key_range().1..]
     }
 
-    pub(crate) fn name(&self) -> Name {
-        Name::of(self.key())
+    pub(crate) fn key_hash(&self) -> KeyHash {
+        KeyHash::of(self.key())
     }
 }
 
 impl fmt::Debug for Row {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} {} = {} bytes", self.stamp(), self.key(), self.value().len())
+        write!(f, "{:?} {} = {} bytes", self.version(), self.key(), self.value().len())
     }
 }
 
@@ -129,14 +130,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_holds_what_it_was_made_of() {
-        let stamp = Stamp { at: Hlc(7), by: PeerId(9) };
-        let life = Some(Life { until: 5, past: NEVER });
-        for (life, key, value) in [(None, "a", &b""[..]), (life, "bucket/photos", b"n_val=3"), (None, &"é".repeat(512), &[0; 3])]
+    fn row_returns_the_fields_it_was_built_from() {
+        let version = Version { at: Hlc(7), by: PeerId(9) };
+        let lifetime = Some(Lifetime { until: 5, horizon: NEVER });
+        for (lifetime, key, value) in
+            [(None, "a", &b""[..]), (lifetime, "bucket/photos", b"n_val=3"), (None, &"é".repeat(512), &[0; 3])]
         {
-            let row = Row::new(stamp, life, key, value);
-            assert_eq!((row.stamp(), row.life(), row.key(), row.value()), (stamp, life, key, value));
-            assert_eq!(row.with(None), Row::new(stamp, None, key, value));
+            let row = Row::new(version, lifetime, key, value);
+            assert_eq!((row.version(), row.lifetime(), row.key(), row.value()), (version, lifetime, key, value));
+            assert_eq!(row.with_lifetime(None), Row::new(version, None, key, value));
         }
     }
 }

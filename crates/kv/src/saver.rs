@@ -2,26 +2,26 @@
 //!
 //! | row | value |
 //! |---|---|
-//! | `v` + name | an [`Item`], with deadlines in node time |
+//! | `v` + key hash | an [`Item`], with deadlines in node time |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated |
 //! | `d` | present while the log is known to have lost records; written by the storage layer |
 
-use crate::base::Base;
 use crate::clock::RESERVATION;
 use crate::item::Item;
-use crate::name::Name;
+use crate::key_hash::KeyHash;
 use crate::origin::Origin;
-use crate::unsaved::Unwritten;
+use crate::table::Table;
+use crate::unsaved::DirtyKey;
 use bruit_kit::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Batch, Reader, Receipt, Restored, Wire};
 use std::collections::VecDeque;
 
 /// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began in it.
 const BATCH_BYTES: usize = 256 << 10;
-/// Batches in flight: one being written and one waiting.
+/// The maximum number of batches in flight: one being written and one waiting.
 const MAX_IN_FLIGHT: usize = 2;
 /// A rewrite queues this many entries at a time, so that it neither doubles the memory nor crowds out writes.
 const REWRITE_STEP: usize = 1000;
@@ -48,12 +48,12 @@ pub(crate) struct Saver {
     wall_offset: u64,
     /// The log holds a complete copy once it has reached this position; `None` while the replica is incomplete.
     complete_at: Option<u64>,
-    /// The origin row marks the log as complete.
+    /// Whether the origin row marks the log as complete.
     marked_complete: bool,
     damage: Damage,
     has_unreplicated_writes: bool,
     metadata_changed: bool,
-    /// The last batch that came back was lost.
+    /// Whether the most recently completed batch was lost.
     is_failing: bool,
     /// No batch is started until [`resume`](Saver::resume).
     is_paused: bool,
@@ -76,23 +76,23 @@ pub(crate) struct InFlight {
     receipt: Receipt,
     /// The position of its last change.
     position: u64,
-    names: Vec<Name>,
+    hashes: Vec<KeyHash>,
     clears_damage: bool,
     is_done: bool,
 }
 
 impl Saver {
-    /// Loads the rows into `base`, freeing each as it is read. Returns the saver and the database that the log belongs to.
-    pub(crate) fn restore(base: &mut Base, restored: Restored) -> (Saver, Option<Origin>) {
+    /// Loads the rows into `table`, freeing each as it is read. Returns the saver and the database that the log belongs to.
+    pub(crate) fn restore(table: &mut Table, restored: Restored) -> (Saver, Option<Origin>) {
         let (mut saver, mut origin, mut time, mut status) = (Saver::default(), None, None, None);
         for (key, value) in restored.into_rows() {
             let mut input = Reader::new(&value);
             match key.first() {
                 Some(&ITEM) => match Item::decode(&mut input) {
-                    Ok(item) => base.restore(item),
+                    Ok(item) => table.restore(item),
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
-                Some(&CLOCK) => base.clock.restore(Hlc(input.u64().unwrap_or_default())),
+                Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok(),
                 Some(&ORIGIN) => origin = Origin::decode(&mut input).ok().filter(|origin: &Origin| origin.id != 0),
@@ -103,7 +103,7 @@ impl Saver {
         if let Some(now) = time {
             // Releases without the status row kept node time equal to wall time.
             let (_, wall, unreplicated) = status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
-            base.restore_time(now, wall);
+            table.restore_time(now, wall);
             (saver.wall_offset, saver.has_unreplicated_writes) = (wall.wrapping_sub(now), unreplicated != 0);
         }
         saver.marked_complete = origin.as_ref().is_some_and(|origin| origin.whole);
@@ -123,7 +123,7 @@ impl Saver {
         self.damage != Damage::None
     }
 
-    /// Whether this node has accepted or taken over writes since its copy last matched a peer's.
+    /// Returns `true` if this node has accepted or taken over writes since its copy last matched a peer's.
     pub(crate) fn has_unreplicated_writes(&self) -> bool {
         self.has_unreplicated_writes
     }
@@ -151,8 +151,8 @@ impl Saver {
     }
 
     /// Returns whether the wall clock has been stepped. The next process needs the new offset to measure its downtime.
-    pub(crate) fn detect_clock_step(&mut self, base: &Base) -> bool {
-        let offset = base.clock.wall().0.wrapping_sub(base.now);
+    pub(crate) fn detect_clock_step(&mut self, table: &Table) -> bool {
+        let offset = table.clock.wall().0.wrapping_sub(table.now);
         let stepped = (offset.wrapping_sub(self.wall_offset) as i64).unsigned_abs() > CLOCK_STEP_MS;
         if stepped {
             (self.wall_offset, self.metadata_changed) = (offset, true);
@@ -160,22 +160,22 @@ impl Saver {
         stepped
     }
 
-    /// The next batch, if there is something to write and the disk can take it. Pass its receipt to [`begin`](Saver::begin).
-    pub(crate) fn next_batch(&mut self, base: &mut Base, origin: impl FnOnce() -> Origin) -> Option<(Batch, InFlight)> {
+    /// Builds the next batch, if there are changes and the disk can take one. Pass its receipt to [`begin`](Saver::begin).
+    pub(crate) fn next_batch(&mut self, table: &mut Table, origin: impl FnOnce() -> Origin) -> Option<(Batch, InFlight)> {
         if self.is_paused || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        self.continue_rewrite(base);
+        self.continue_rewrite(table);
         let mut position = self.in_flight.back().map_or(self.persisted, |batch| batch.position);
-        let (mut batch, mut names, mut size, mut tied) = (Batch::new(), Vec::new(), 0, 0);
-        while (size < BATCH_BYTES || position < tied)
-            && let Some((next, Unwritten { name, with })) = base.unsaved.pop()
+        let (mut batch, mut hashes, mut size, mut must_reach) = (Batch::new(), Vec::new(), 0, 0);
+        while (size < BATCH_BYTES || position < must_reach)
+            && let Some((next, DirtyKey { hash, batch_end })) = table.unsaved.pop()
         {
-            (position, tied) = (next, with.max(tied));
-            names.push(name);
-            let value = base.saved(name).map(|item| encoded(Vec::with_capacity(item.size()), &item));
+            (position, must_reach) = (next, batch_end.max(must_reach));
+            hashes.push(hash);
+            let value = table.disk_item(hash).map(|item| encoded(Vec::with_capacity(item.size()), &item));
             size += 17 + value.as_ref().map_or(0, Vec::len);
-            batch.push((encoded(vec![ITEM], &name), value));
+            batch.push((encoded(vec![ITEM], &hash), value));
         }
         // An earlier batch can still be lost while this one is kept.
         let reached = if self.in_flight.is_empty() { position } else { self.persisted };
@@ -192,35 +192,35 @@ impl Saver {
         if batch.is_empty() {
             return None;
         }
-        self.add_clocks(base, &mut batch);
-        Some((batch, InFlight { receipt: Receipt::default(), position, names, clears_damage, is_done: false }))
+        self.add_clocks(table, &mut batch);
+        Some((batch, InFlight { receipt: Receipt::default(), position, hashes, clears_damage, is_done: false }))
     }
 
-    fn add_clocks(&mut self, base: &Base, batch: &mut Batch) {
-        let clock = base.clock.now();
+    fn add_clocks(&mut self, table: &Table, batch: &mut Batch) {
+        let clock = table.clock.now();
         if clock > self.clock || self.clock.0 - clock.0 > RESERVATION {
             self.clock = Hlc(clock.0.saturating_add(RESERVATION));
             batch.push((vec![CLOCK], Some(self.clock.0.to_be_bytes().to_vec())));
         }
-        let (now, wall) = (base.now.to_be_bytes(), base.clock.wall().0.to_be_bytes());
+        let (now, wall) = (table.now.to_be_bytes(), table.clock.wall().0.to_be_bytes());
         batch.push((vec![TIME], Some(now.to_vec())));
         batch.push((vec![STATUS], Some([&now[..], &wall, &[self.has_unreplicated_writes.into()]].concat())));
     }
 
-    fn continue_rewrite(&mut self, base: &mut Base) {
+    fn continue_rewrite(&mut self, table: &mut Table) {
         let Damage::Rewriting(rest) = self.damage else { return };
-        if base.unsaved.len() >= REWRITE_STEP {
+        if table.unsaved.len() >= REWRITE_STEP {
             return;
         }
-        let names: Vec<Name> = base.versions(Order::Place, rest).take(REWRITE_STEP + 1).map(|version| version.key).collect();
-        for name in names.iter().take(REWRITE_STEP) {
-            base.unsaved.add(*name);
+        let hashes: Vec<KeyHash> = table.versions(Order::Place, rest).take(REWRITE_STEP + 1).map(|version| version.key).collect();
+        for hash in hashes.iter().take(REWRITE_STEP) {
+            table.unsaved.add(*hash);
         }
-        self.damage = match names.get(REWRITE_STEP) {
+        self.damage = match hashes.get(REWRITE_STEP) {
             Some(next) => Damage::Rewriting(Span { from: next.mark(), ..rest }),
             None => {
                 self.metadata_changed = true;
-                Damage::RepairedAt(base.unsaved.last())
+                Damage::RepairedAt(table.unsaved.last())
             }
         };
     }
@@ -233,30 +233,30 @@ impl Saver {
     }
 
     /// Records the outcome of a batch. The entries of a lost one are queued again.
-    pub(crate) fn on_stored(&mut self, base: &mut Base, receipt: Receipt, is_stored: bool) {
+    pub(crate) fn on_stored(&mut self, table: &mut Table, receipt: Receipt, is_stored: bool) {
         let Some(i) = self.in_flight.iter().position(|batch| batch.receipt == receipt) else { return };
         self.is_failing = !is_stored;
         if is_stored {
             self.in_flight[i].is_done = true;
         } else if let Some(lost) = self.in_flight.remove(i) {
-            self.requeue(base, &lost);
+            self.requeue(table, &lost);
         }
         while self.in_flight.front().is_some_and(|batch| batch.is_done) {
             self.persisted = self.in_flight.pop_front().map_or(self.persisted, |batch| batch.position);
         }
     }
 
-    fn requeue(&mut self, base: &mut Base, lost: &InFlight) {
-        for name in &lost.names {
-            base.unsaved.add(*name);
+    fn requeue(&mut self, table: &mut Table, lost: &InFlight) {
+        for hash in &lost.hashes {
+            table.unsaved.add(*hash);
         }
-        base.unsaved.tie(lost.names.iter().copied());
+        table.unsaved.tie(lost.hashes.iter().copied());
         if lost.clears_damage && self.damage == Damage::None {
             self.damage = Damage::RepairedAt(lost.position);
         }
         let repaired_at = if let Damage::RepairedAt(at) = &mut self.damage { Some(at) } else { None };
         for at in [self.complete_at.as_mut(), repaired_at].into_iter().flatten().filter(|at| **at > self.persisted) {
-            *at = base.unsaved.last();
+            *at = table.unsaved.last();
         }
         (self.is_paused, self.metadata_changed, self.clock) = (true, true, Hlc::default());
     }

@@ -1,51 +1,53 @@
-//! The cluster's shared keys of endpoint state, which have their home here.
+//! The cluster-wide shared keys of endpoint state, which are stored in the database.
 
 use crate::item::{Gone, Item};
+use crate::key_hash::KeyHash;
 use crate::kv::Kv;
-use crate::name::Name;
 use crate::row::Row;
-use crate::stamp::Stamp;
+use crate::version::Version;
 use bruit_kit::{Segment, Set};
 use bruit_proto::Context;
 
-/// What their keys begin with. They alone do not make a database that was written apart from another.
-pub const SHARED: &str = "state/";
+/// The prefix of the shared keys of endpoint state. A database that holds only such keys counts as empty, so it never conflicts
+/// with an independently created one.
+pub const SHARED_PREFIX: &str = "state/";
 
-/// What was last done to a key.
+/// The most recent put or delete of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Done {
-    /// Of which key.
+pub struct LastWrite {
+    /// The key.
     pub key: String,
-    /// When, and by whom.
-    pub stamp: Stamp,
-    /// Its value; nothing: it was deleted.
+    /// The version of the write.
+    pub stamp: Version,
+    /// The value, or `None` if the key was deleted.
     pub value: Option<Vec<u8>>,
 }
 
 impl Kv {
-    /// Takes what was written outside of the database, under its old stamp, also before all of it is here; and gives back what is here
-    /// instead, where that is later.
-    pub fn adopt(&mut self, cx: &mut Context<'_, Self>, done: Vec<Done>) -> Vec<Done> {
+    /// Imports writes made outside the database, preserving their versions. The replica need not be readable.
+    ///
+    /// Returns the local state of each key for which the database already has a newer version.
+    pub fn adopt(&mut self, cx: &mut Context<'_, Self>, writes: Vec<LastWrite>) -> Vec<LastWrite> {
         self.expire(cx);
-        self.base_mut().hear(None);
-        let mut later = Vec::new();
-        for Done { key, stamp, value } in done {
+        self.table_mut().set_sender(None);
+        let mut newer = Vec::new();
+        for LastWrite { key, stamp: version, value } in writes {
             let item = match &value {
-                Some(value) => Item::Value(Row::new(stamp, None, &key, value)),
-                None => Item::Gone(Name::of(&key), Gone { stamp, until: None }),
+                Some(value) => Item::Value(Row::new(version, None, &key, value)),
+                None => Item::Gone(KeyHash::of(&key), Gone { stamp: version, until: None }),
             };
-            let version = item.version();
-            if self.base_mut().insert(item) {
-                // What others wrote all hear from them, and compare.
-                if stamp.by == self.me {
+            let key_version = item.version();
+            if self.table_mut().insert(item) {
+                // Publish local writes only. Other writers publish their own, and anti-entropy covers the rest.
+                if version.by == self.me {
                     self.counters.written += 1;
-                    self.publish(self.me, Segment::ALL, version);
+                    self.publish(self.me, Segment::ALL, key_version);
                 }
             } else {
-                later.extend(self.base().done(&key).filter(|done| done.stamp != stamp));
+                newer.extend(self.table().last_write(&key).filter(|local| local.stamp != version));
             }
         }
         self.flush(cx);
-        later
+        newer
     }
 }

@@ -39,7 +39,7 @@ pub enum Degradation {
     OverCapacity,
 }
 
-/// What a replica is waiting for before it can become synced.
+/// The condition that a replica is waiting for before it can become synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Awaiting {
@@ -68,7 +68,7 @@ pub struct SyncStatus {
     /// Whether the node should receive traffic: it is readable and, after a restart, has caught up with the replicas that it can
     /// reach.
     pub ready: bool,
-    /// What it is waiting for; `None` when it is synced.
+    /// The condition that the replica is waiting for; `None` when it is synced.
     pub awaiting: Option<Awaiting>,
     /// Progress of the running transfer, in thousandths.
     pub progress: Option<u16>,
@@ -111,12 +111,12 @@ pub(crate) enum Input {
 }
 
 impl SyncState {
-    /// Whether the replica serves reads and accepts writes.
+    /// Returns `true` if the replica serves reads and accepts writes in this state.
     pub fn is_readable(self) -> bool {
         matches!(self, SyncState::CatchingUp | SyncState::Synced)
     }
 
-    /// The name of the state in status output and metrics.
+    /// Returns the name of the state in status output and metrics.
     pub fn name(self) -> &'static str {
         match self {
             SyncState::Discovering => "discovering",

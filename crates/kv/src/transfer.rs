@@ -18,9 +18,9 @@ pub(crate) struct Transfer {
     permille: u16,
     /// When data last arrived on a stream, or when no transfer was running.
     active_at: Time,
-    /// An entry was refused for lack of room since the transfer began.
+    /// Whether an entry was refused for lack of room since the transfer began.
     overflowed: bool,
-    /// Consecutive times that the data did not fit.
+    /// The number of consecutive attempts in which the data did not fit.
     overflows: u32,
     /// No transfer starts before this time.
     retry_at: Time,
@@ -66,7 +66,7 @@ impl Kv {
         }
     }
 
-    /// Anti-entropy has received and checked a donor's entire copy.
+    /// Completes a transfer after anti-entropy has received and verified the donor's entire copy.
     pub(crate) fn on_transferred(&mut self, cx: Cx<'_, '_>) {
         self.transfer.permille = 0;
         if self.transfer.overflowed {
@@ -77,8 +77,8 @@ impl Kv {
         self.apply(cx, Input::TransferVerified);
     }
 
-    /// A replicated entry did not fit. The first time ends any transfer. A retry runs to its end, because the tombstones that it
-    /// brings may free room for the next one.
+    /// Handles a replicated entry that did not fit. The first overflow aborts any transfer. A retried transfer runs to its end,
+    /// because the tombstones that it brings may free room for the next one.
     pub(crate) fn on_out_of_room(&mut self, cx: Cx<'_, '_>) {
         self.transfer.overflowed = true;
         if !self.is_over_capacity() {
@@ -100,12 +100,12 @@ impl Kv {
         }
     }
 
-    /// Whether `peer` may take this node's copy as complete.
+    /// Returns `true` if `peer` may take this node's copy as complete.
     pub(crate) fn may_donate_to(&self, peer: PeerId) -> bool {
         match self.state() {
             SyncState::Synced => true,
             // A new node is better off waiting if this one can catch up first. Readable replicas catch up from each other.
-            SyncState::CatchingUp => self.replicas.is_readable(peer) || self.has_nobody_to_catch_up_from(),
+            SyncState::CatchingUp => self.replicas.is_readable(peer) || self.has_no_catch_up_source(),
             _ => false,
         }
     }

@@ -1,57 +1,59 @@
-use crate::name::Name;
+use crate::key_hash::KeyHash;
 use std::collections::BTreeMap;
 
-/// What the disk does not have yet, in the order in which it changed.
+/// The keys whose changes are not on disk yet, ordered by log position. Positions are assigned consecutively from one.
 ///
-/// A key that changes again before it is written keeps its place, and is written as it is then.
+/// A key that changes again before it is written keeps its position, and is written with its latest value.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
-    places: BTreeMap<u64, Unwritten>,
-    names: BTreeMap<Name, u64>,
+    positions: BTreeMap<u64, DirtyKey>,
+    hashes: BTreeMap<KeyHash, u64>,
     last: u64,
 }
 
-/// A key that changed.
+/// A changed key that is waiting to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Unwritten {
-    pub(crate) name: Name,
-    /// The disk takes it with all up to this place, or not at all.
-    pub(crate) with: u64,
+pub(crate) struct DirtyKey {
+    pub(crate) hash: KeyHash,
+    /// The last position that must be written in the same atomic batch as this key.
+    pub(crate) batch_end: u64,
 }
 
 impl Unsaved {
-    /// This changed. All is safe that took place up to the number that it returns when that is.
-    pub(crate) fn add(&mut self, name: Name) -> u64 {
-        if let Some(place) = self.names.get(&name) {
-            return *place;
+    /// Queues a changed key and returns its position. The change is durable once the log has reached that position.
+    pub(crate) fn add(&mut self, hash: KeyHash) -> u64 {
+        if let Some(position) = self.hashes.get(&hash) {
+            return *position;
         }
         self.last += 1;
-        self.places.insert(self.last, Unwritten { name, with: self.last });
-        self.names.insert(name, self.last);
+        self.positions.insert(self.last, DirtyKey { hash, batch_end: self.last });
+        self.hashes.insert(hash, self.last);
         self.last
     }
 
-    /// The disk is to have all of these at once.
-    pub(crate) fn tie(&mut self, names: impl Iterator<Item = Name> + Clone) {
-        let places = names.filter_map(|name| self.names.get(&name).copied());
-        let (first, last) = places.fold((u64::MAX, 0), |(first, last), place| (first.min(place), last.max(place)));
-        self.places.get_mut(&first).into_iter().for_each(|first| first.with = first.with.max(last));
+    /// Requires these keys to be written in one atomic batch.
+    pub(crate) fn tie(&mut self, hashes: impl Iterator<Item = KeyHash> + Clone) {
+        let positions = hashes.filter_map(|hash| self.hashes.get(&hash).copied());
+        let (first, last) = positions.fold((u64::MAX, 0), |(first, last), position| (first.min(position), last.max(position)));
+        if let Some(first) = self.positions.get_mut(&first) {
+            first.batch_end = first.batch_end.max(last);
+        }
     }
 
-    /// The first of them, and its place; it counts as written from now on.
-    pub(crate) fn pop(&mut self) -> Option<(u64, Unwritten)> {
-        let (place, first) = self.places.pop_first()?;
-        self.names.remove(&first.name);
-        Some((place, first))
+    /// Removes and returns the oldest key and its position. A later change to the key gets a new position.
+    pub(crate) fn pop(&mut self) -> Option<(u64, DirtyKey)> {
+        let (position, first) = self.positions.pop_first()?;
+        self.hashes.remove(&first.hash);
+        Some((position, first))
     }
 
-    /// The last place that was given.
+    /// Returns the last position that was assigned.
     pub(crate) fn last(&self) -> u64 {
         self.last
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.places.len()
+        self.positions.len()
     }
 }
 
@@ -60,21 +62,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_changes_again_keeps_its_place_until_it_is_written() {
+    fn key_keeps_its_position_until_written() {
         let mut unsaved = Unsaved::default();
-        let (a, b) = (Name::of("a"), Name::of("b"));
-        assert_eq!([a, b, a].map(|name| unsaved.add(name)), [1, 2, 1]);
-        assert_eq!((unsaved.pop(), unsaved.add(a), unsaved.len()), (Some((1, Unwritten { name: a, with: 1 })), 3, 2));
+        let (a, b) = (KeyHash::of("a"), KeyHash::of("b"));
+        assert_eq!([a, b, a].map(|hash| unsaved.add(hash)), [1, 2, 1]);
+        assert_eq!((unsaved.pop(), unsaved.add(a), unsaved.len()), (Some((1, DirtyKey { hash: a, batch_end: 1 })), 3, 2));
         assert_eq!([(); 3].map(|()| unsaved.pop().map(|first| first.0)), [Some(2), Some(3), None]);
     }
 
     #[test]
-    fn what_is_tied_reaches_to_the_last_of_it() {
+    fn tied_keys_extend_the_batch_to_the_last_of_them() {
         let mut unsaved = Unsaved::default();
-        let [a, b, c] = ["a", "b", "c"].map(Name::of);
-        [a, b, c].into_iter().for_each(|name| _ = unsaved.add(name));
+        let [a, b, c] = ["a", "b", "c"].map(KeyHash::of);
+        [a, b, c].into_iter().for_each(|hash| _ = unsaved.add(hash));
         unsaved.tie([c, a].into_iter());
         unsaved.tie([b, a].into_iter());
-        assert_eq!([(); 3].map(|()| unsaved.pop().map(|first| first.1.with)), [3, 2, 3].map(Some));
+        assert_eq!([(); 3].map(|()| unsaved.pop().map(|first| first.1.batch_end)), [3, 2, 3].map(Some));
     }
 }

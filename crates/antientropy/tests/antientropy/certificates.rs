@@ -1,31 +1,31 @@
-//! Death certificates: what section 2 of the paper says of deleted items.
+//! Death certificates, as described in section 2 of Demers et al. 1987.
 
-use crate::common::{Item, Node, Number, Numbers, equal, item, stamp, write};
+use crate::common::{Item, Node, Number, Numbers, equal, item, timestamp, write};
 use bruit_antientropy::{Config, Database, Entry, Keep};
 use bruit_kit::{Hlc, Ledger, Order, Set, Span, Taken};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Wall};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Ten seconds awake, a hundred asleep.
-const KEEP: Keep = Keep { items: 1000, awake: Duration::from_secs(10), asleep: Duration::from_secs(100), sketch: false };
+/// Certificates are active for 10 seconds and dormant for 100.
+const KEEP: Keep = Keep { items: 1000, active: Duration::from_secs(10), dormant: Duration::from_secs(100), sketch: false };
 
 fn database(me: u64) -> Numbers {
     Database::new(PeerId(me), KEEP)
 }
 
 fn deleted(key: u64, millis: u64, sites: &[PeerId]) -> Item {
-    Entry::deleted(Number(key), stamp(millis), sites)
+    Entry::deleted(Number(key), timestamp(millis), sites)
 }
 
 fn cluster(n: u32) -> Harness<Node> {
     let config = Config { every: SECOND, ..Config::default() };
-    Harness::new(n, 4, Links::default(), |me| Node::new(config.clone().into(), Database::new(me, KEEP)).expect("in bounds"))
+    Harness::new(n, 4, Links::default(), |me| Node::new(config.clone().into(), Database::new(me, KEEP)).expect("valid config"))
 }
 
-/// Section 2: without a certificate the item would come back; with it, it is gone everywhere, and so is the certificate.
+/// Section 2: the certificate keeps the item from being resurrected, and is eventually discarded itself.
 #[test]
-fn what_is_deleted_stays_so_and_is_forgotten() {
+fn delete_propagates_and_its_certificate_expires() {
     let mut net = cluster(4);
     write(&mut net, 1, [item(1)]);
     net.run(8 * SECOND);
@@ -35,16 +35,16 @@ fn what_is_deleted_stays_so_and_is_forgotten() {
     net.run(8 * SECOND);
     assert!((1..=4).all(|i| net.site(i).ledger().entry(Number(1)).is_some_and(Entry::is_deleted)));
     net.run(8 * SECOND);
-    let held = |net: &Harness<Node>| [1, 2, 3, 4].map(|i| net.site(i).ledger().asleep());
+    let held = |net: &Harness<Node>| [1, 2, 3, 4].map(|i| net.site(i).ledger().dormant());
     assert!((1..=4).all(|i| net.site(i).ledger().is_empty()) && equal(&net, 4));
-    assert_eq!(held(&net), [0, 0, 1, 0], "it sleeps at its retention site");
+    assert_eq!(held(&net), [0, 0, 1, 0], "the certificate is dormant at its retention site");
     net.run(110 * SECOND);
     assert_eq!(held(&net), [0; 4]);
 }
 
-/// Section 2.1: who was away for longer than tau1 comes back with the item; the certificate that sleeps awakes and deletes it.
+/// Section 2.1: a node returns with the item after more than tau1. The dormant certificate is reactivated and deletes it.
 #[test]
-fn an_obsolete_item_awakens_the_certificate() {
+fn obsolete_item_reactivates_a_dormant_certificate() {
     let mut net = cluster(4);
     write(&mut net, 1, [item(1)]);
     net.run(8 * SECOND);
@@ -59,73 +59,76 @@ fn an_obsolete_item_awakens_the_certificate() {
     assert_eq!((1..=4).map(|i| net.site(i).counters().awakened).sum::<u64>(), 1);
     net.run(20 * SECOND);
     assert!((1..=4).all(|i| net.site(i).ledger().is_empty()));
-    assert_eq!(net.site(3).ledger().asleep(), 1);
+    assert_eq!(net.site(3).ledger().dormant(), 1);
 }
 
-/// Section 2.2: the activation timestamp is another one than that of the deletion, so an item written anew since stays.
+/// Section 2.2: the activation timestamp is separate from that of the delete, so a value written after the delete survives.
 #[test]
-fn an_awakened_certificate_does_not_delete_what_was_written_since() {
+fn reactivated_certificate_does_not_delete_a_newer_value() {
     let mut site = database(3);
     assert_eq!(site.take(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000)), Taken::News);
     site.expire(Wall(12_000));
-    assert_eq!((site.len(), site.asleep()), (0, 1));
-    let Taken::Awake(certificate) = site.take(Entry::value(Number(1), stamp(500), Number(5)), Wall(20_000)) else {
+    assert_eq!((site.len(), site.dormant()), (0, 1));
+    let Taken::Awake(certificate) = site.take(Entry::value(Number(1), timestamp(500), Number(5)), Wall(20_000)) else {
         panic!("the item is obsolete");
     };
-    assert_eq!((certificate.version.at, certificate.version.active), (stamp(1_000), stamp(20_000)));
+    assert_eq!((certificate.version.at, certificate.version.active), (timestamp(1_000), timestamp(20_000)));
     let mut other = database(4);
-    let since = Entry::value(Number(1), stamp(15_000), Number(6));
+    let since = Entry::value(Number(1), timestamp(15_000), Number(6));
     assert!(other.insert(since.clone()));
     assert_eq!(other.take(certificate.clone(), Wall(20_001)), Taken::Known);
     assert_eq!(other.value(Number(1)), Some(&Number(6)));
-    assert_eq!(site.take(since, Wall(20_001)), Taken::News, "and it makes the certificate obsolete");
+    assert_eq!(site.take(since, Wall(20_001)), Taken::News, "the newer value supersedes the certificate");
     assert_eq!(site.sum(Order::Place, Span::ALL), other.sum(Order::Place, Span::ALL));
 }
 
-/// Section 2.1: one that sleeps has no part in what is compared, and an item that makes it obsolete ends it.
+/// Section 2.1: a dormant certificate is excluded from comparisons, and a newer value removes it.
 #[test]
-fn one_that_sleeps_is_not_spread_and_ends_by_a_later_item() {
+fn dormant_certificate_is_not_replicated_and_yields_to_a_newer_value() {
     let mut site = database(3);
     site.take(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000));
-    let certificate = site.entry(Number(1)).expect("awake").version;
+    let certificate = site.entry(Number(1)).expect("the certificate is active").version;
     site.expire(Wall(11_000));
     assert_eq!((site.sum(Order::Time, Span::ALL).count, site.versions(Order::Place, Span::ALL).count()), (0, 0));
     assert!(site.has(certificate) && site.get(certificate).is_none());
-    assert_eq!(site.take(Entry::value(Number(1), stamp(12_000), Number(2)), Wall(12_000)), Taken::News);
-    assert_eq!((site.asleep(), site.value(Number(1))), (0, Some(&Number(2))));
+    assert_eq!(site.take(Entry::value(Number(1), timestamp(12_000), Number(2)), Wall(12_000)), Taken::News);
+    assert_eq!((site.dormant(), site.value(Number(1))), (0, Some(&Number(2))));
     site.expire(Wall(1_000_000));
     assert_eq!(site.len(), 1);
 }
 
-/// A certificate that comes too late is passed on by nobody, still deletes, and sleeps where it should.
+/// A certificate that arrives after its active period is not replicated, but still deletes the item.
 #[test]
-fn one_that_comes_too_late_is_kept_by_its_sites_alone() {
+fn late_certificate_is_kept_only_by_its_retention_sites() {
     let late = deleted(1, 1_000, &[PeerId(3)]);
     let (mut site, mut other, mut holder) = (database(3), database(4), database(5));
     assert!(holder.insert(item(1)));
     assert_eq!(site.take(late.clone(), Wall(20_000)), Taken::Known);
     assert_eq!(other.take(late.clone(), Wall(20_000)), Taken::Known);
     assert_eq!(holder.take(late.clone(), Wall(20_000)), Taken::News);
-    assert_eq!([&site, &other, &holder].map(|base| (base.len(), base.asleep())), [(0, 1), (0, 0), (0, 0)]);
+    assert_eq!([&site, &other, &holder].map(|base| (base.len(), base.dormant())), [(0, 1), (0, 0), (0, 0)]);
     assert_eq!(site.take(late, Wall(200_000)), Taken::Known);
     site.expire(Wall(200_000));
-    assert_eq!(site.asleep(), 0, "past its end");
+    assert_eq!(site.dormant(), 0, "the dormant period has ended");
 }
 
-/// Sums and lists by place and by time are those of the items, whatever came and went; and the room is bounded.
+/// After random writes, deletes and expiries, both indexes match the items and the capacity limit holds.
 #[test]
-fn both_orders_hold_the_same() {
+fn hash_and_time_indexes_stay_consistent() {
     let mut rng = bruit_proto::Rng::seeded(5);
     let mut base = database(3);
     for step in 0..4_000u64 {
         let (key, at) = (u64::from(rng.below(1_500)), u64::from(rng.below(60_000)));
-        let entry =
-            if rng.chance(200_000) { deleted(key, at, &[PeerId(3)]) } else { Entry::value(Number(key), stamp(at), Number(0)) };
+        let entry = if rng.chance(200_000) {
+            deleted(key, at, &[PeerId(3)])
+        } else {
+            Entry::value(Number(key), timestamp(at), Number(0))
+        };
         base.take(entry, Wall(10 * step));
         base.expire(Wall(10 * step));
-        assert!(base.len() + base.asleep() <= 1_000);
+        assert!(base.len() + base.dormant() <= 1_000);
     }
-    assert!(base.refused() > 0 && base.asleep() > 0);
+    assert!(base.refused() > 0 && base.dormant() > 0);
     let orders = [Order::Place, Order::Time];
     let [place, time] = orders.map(|order| base.sum(order, Span::ALL));
     assert_eq!((place, place.count), (time, base.len() as u64));
@@ -139,21 +142,21 @@ fn both_orders_hold_the_same() {
     assert_eq!(base.iter().filter(|entry| entry.version.at > Hlc::at(Wall(60_000))).count(), 0);
 }
 
-/// Two writers with one stamp: all nodes settle for the same, and a certificate that sleeps wakes for what it beats.
+/// With equal timestamps the greater writer id wins in either arrival order, and this also applies to dormant certificates.
 #[test]
-fn of_two_that_wrote_at_once_one_holds() {
-    let (a, b) = (Entry::value(Number(1), stamp(5), Number(1)), Entry::value(Number(1), stamp(5), Number(2)));
+fn writer_id_breaks_timestamp_ties() {
+    let (a, b) = (Entry::value(Number(1), timestamp(5), Number(1)), Entry::value(Number(1), timestamp(5), Number(2)));
     let [a, b] = [(a, 1), (b, 2)].map(|(entry, by)| Entry { version: entry.version.by(PeerId(by)), ..entry });
     for order in [[&a, &b], [&b, &a]] {
         let mut held = Database::new(PeerId(1), KEEP);
         order.into_iter().for_each(|entry| assert_eq!(held.insert(entry.clone()), entry == &b || order[0] == &a));
         assert_eq!(held.value(Number(1)), Some(&Number(2)));
     }
-    let gone = Entry::deleted(Number(1), stamp(5), &[PeerId(1)]);
+    let gone = Entry::deleted(Number(1), timestamp(5), &[PeerId(1)]);
     let gone = Entry { version: gone.version.by(PeerId(3)), ..gone };
     let mut held: Database<Number, Number> = Database::new(PeerId(1), KEEP);
     held.insert(gone);
     held.expire(Wall(20_000));
-    assert_eq!((held.len(), held.asleep()), (0, 1));
+    assert_eq!((held.len(), held.dormant()), (0, 1));
     assert!(matches!(held.take(b, Wall(20_000)), Taken::Awake(_)));
 }

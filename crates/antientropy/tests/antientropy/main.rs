@@ -3,5 +3,5 @@
 mod behaviour;
 mod certificates;
 mod common;
-mod laws;
+mod conformance;
 mod streams;

@@ -1,13 +1,13 @@
 //! Writes that wait for other replicas.
 
 use crate::common::{Cluster, millis, put};
-use bruit_kv::{Ack, Event, Kv, MAX_CHANGES, MAX_KEY, MAX_VALUE, Order};
+use bruit_kv::{Ack, Event, Kv, MAX_CHANGES, MAX_KEY, MAX_VALUE, Mutation};
 use bruit_proto::{Duration, PeerId, Restored};
 
-/// How long the write takes to be acknowledged by `nodes` disks, which are then checked.
-fn acknowledge(cluster: &mut Cluster, sites: u32, orders: &[Order], nodes: u32) -> Duration {
+/// Returns how long a write takes to be acknowledged by `nodes` nodes, and checks that it is on that many disks.
+fn acknowledge(cluster: &mut Cluster, sites: u32, mutations: &[Mutation], nodes: u32) -> Duration {
     let (start, ack) = (cluster.h.now(), Some(Ack { nodes, within: millis(10_000) }));
-    let accepted = cluster.h.turn(1, |kv, cx| kv.write(cx, orders, ack)).unwrap();
+    let accepted = cluster.h.turn(1, |kv, cx| kv.write(cx, mutations, ack)).unwrap();
     loop {
         cluster.h.run(millis(1));
         for event in cluster.h.events(1) {
@@ -16,7 +16,9 @@ fn acknowledge(cluster: &mut Cluster, sites: u32, orders: &[Order], nodes: u32) 
             {
                 let on_disk = |i: &u32| {
                     let kv = Kv::new(PeerId(0), Default::default(), Restored::new(cluster.h.disk(*i).clone())).unwrap();
-                    orders.iter().all(|order| kv.base().row(&order.key).is_some_and(|row| row.stamp() == accepted.stamp))
+                    mutations
+                        .iter()
+                        .all(|mutation| kv.table().row(&mutation.key).is_some_and(|row| row.version() == accepted.stamp))
                 };
                 assert!(done && (1..=sites).filter(on_disk).count() >= nodes as usize);
                 return cluster.h.now().since(start);
@@ -25,7 +27,7 @@ fn acknowledge(cluster: &mut Cluster, sites: u32, orders: &[Order], nodes: u32) 
     }
 }
 
-fn batch(count: usize, key: usize, value: usize) -> Vec<Order> {
+fn batch(count: usize, key: usize, value: usize) -> Vec<Mutation> {
     (0..count).map(|i| put(&format!("{i:0key$}"), &"x".repeat(value))).collect()
 }
 
@@ -34,9 +36,14 @@ fn an_acknowledgement_takes_a_round_trip_and_no_retry() {
     let mut cluster = Cluster::new(5, 40, 0);
     let sizes = [0, 1, 2000, 40_000].into_iter().chain(1100..1160);
     let singles = sizes.map(|size| batch(1, 1, size));
-    for orders in singles.chain([33, 34, 35, 36, 100, MAX_CHANGES].map(|count| batch(count, 4, 10))) {
-        let took = acknowledge(&mut cluster, 5, &orders, 3);
-        assert!(took < millis(40), "{took:?} for {} values of {:?} bytes", orders.len(), orders[0].value.as_ref().map(Vec::len));
+    for mutations in singles.chain([33, 34, 35, 36, 100, MAX_CHANGES].map(|count| batch(count, 4, 10))) {
+        let took = acknowledge(&mut cluster, 5, &mutations, 3);
+        assert!(
+            took < millis(40),
+            "{took:?} for {} values of {:?} bytes",
+            mutations.len(),
+            mutations[0].value.as_ref().map(Vec::len)
+        );
     }
 }
 

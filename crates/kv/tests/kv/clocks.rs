@@ -1,8 +1,8 @@
 //! Wrong and stepping wall clocks: the order of writes, and TTLs.
 
 use crate::common::{Cluster, del, millis, put};
-use bruit_kit::{Set, Version};
-use bruit_kv::{Message, Name, Order};
+use bruit_kit::{Set, Version as KeyVersion};
+use bruit_kv::{KeyHash, Message, Mutation};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -27,7 +27,7 @@ fn a_write_from_a_fast_clock_does_not_reorder_other_keys() {
     cluster.write(2, &[del("user")]).unwrap();
     cluster.put(2, "unrelated", "2");
     cluster.h.heal();
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     let values = ["flag", "user", "unrelated"].map(|key| cluster.get(1, key));
     assert_eq!(values, [Some("later".into()), None, Some("2".into())]);
 }
@@ -38,7 +38,7 @@ fn with_leases(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(3, seed, 0);
     (1..=3).for_each(|i| cluster.h.set_clock(i, DAY * 2));
     cluster.write(1, &(0..50).map(|i| put(&format!("lease/{i}"), "old")).collect::<Vec<_>>()).unwrap();
-    let lease = |i| Order { ttl: Some(TTL), ..put(&format!("lease/{i}"), "mine") };
+    let lease = |i| Mutation { ttl: Some(TTL), ..put(&format!("lease/{i}"), "mine") };
     cluster.write(1, &(0..100).map(lease).collect::<Vec<_>>()).unwrap();
     cluster.h.run(millis(2000));
     cluster
@@ -47,12 +47,12 @@ fn with_leases(seed: u64) -> Cluster {
 /// Checks that all sites hold all leases with the same time left, and returns that time.
 #[track_caller]
 fn agreed_time_left(cluster: &Cluster) -> Duration {
-    let bases = (1..=3).map(|i| cluster.h.site(i).base());
-    let left: Vec<u64> = bases.flat_map(|base| base.scan("lease/", None).filter_map(|row| base.left(row))).collect();
+    let bases = (1..=3).map(|i| cluster.h.site(i).table());
+    let left: Vec<u64> = bases.flat_map(|table| table.scan("lease/", None).filter_map(|row| table.remaining_ttl(row))).collect();
     assert_eq!(left.len(), 300);
-    let (least, most) = (*left.iter().min().unwrap(), *left.iter().max().unwrap());
-    assert!(most - least <= 2000, "between {least} and {most} ms are left");
-    millis(least)
+    let (shortest, longest) = (*left.iter().min().unwrap(), *left.iter().max().unwrap());
+    assert!(longest - shortest <= 2000, "between {shortest} and {longest} ms are left");
+    millis(shortest)
 }
 
 #[test]
@@ -98,18 +98,18 @@ fn replicas_agree_after_all_restart_and_one_fast_clock_expires_nothing() {
     }
 }
 
-/// As when it waits in the socket buffer of a paused process.
+/// This happens when the update waits in the socket buffer of a paused process.
 #[test]
 fn an_update_that_arrives_late_does_not_extend_its_ttl() {
     let mut cluster = Cluster::new(2, 64, 0);
     cluster.h.cut(1, 2);
-    let stamp = cluster.write(1, &[Order { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
-    let item = cluster.h.site(1).base().get(Version::new(Name::of("lease"), stamp.at).by(stamp.by)).unwrap();
+    let version = cluster.write(1, &[Mutation { ttl: Some(TTL), ..put("lease", "mine") }]).unwrap().stamp;
+    let item = cluster.h.site(1).table().get(KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by)).unwrap();
     cluster.h.run(millis(10_000));
     cluster.h.heal();
     let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
     cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, Message::Tell(PeerId(1), PeerId(2), vec![item])));
     cluster.h.run(millis(100));
-    let base = cluster.h.site(2).base();
-    assert_eq!(base.left(base.row("lease").unwrap()).map(|left| left / 1000), Some(589));
+    let table = cluster.h.site(2).table();
+    assert_eq!(table.remaining_ttl(table.row("lease").unwrap()).map(|left| left / 1000), Some(589));
 }

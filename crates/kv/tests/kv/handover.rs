@@ -21,7 +21,7 @@ fn hand_over(cluster: &mut Cluster, i: u32) -> Option<HandoverState> {
 
 fn keys_on_disk(cluster: &Cluster, i: u32, prefix: &str) -> usize {
     let kv = Kv::new(PeerId(0), Default::default(), Restored::new(cluster.h.disk(i).clone())).unwrap();
-    kv.base().scan(prefix, None).count()
+    kv.table().scan(prefix, None).count()
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn the_last_node_has_nothing_to_hand_over() {
 #[test]
 fn a_node_without_a_disk_does_not_drop_what_it_took_over_while_a_member_is_down() {
     let mut cluster = Cluster::starting(2, 55, 0, Config { disk: false, ..Config::default() });
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.put(1, "a", "1");
     assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
     let mut outlook = Outlook::default();
@@ -77,13 +77,13 @@ fn a_node_without_a_disk_does_not_drop_what_it_took_over_while_a_member_is_down(
 #[test]
 fn a_handover_ends_although_checksums_never_match() {
     let mut cluster = Cluster::new(2, 53, 0);
-    // Site 1 refuses entries from another century, so every range differs for good.
+    // Site 1 refuses entries from another century, so every range differs permanently.
     cluster.h.set_clock(2, Duration::from_secs(200 * 366 * 24 * 3600));
     cluster.write(2, &(0..200).map(|key| put(&format!("2/{key}"), "1")).collect::<Vec<_>>()).unwrap();
     write_unreplicated(&mut cluster, 1, 2);
     cluster.h.heal();
     assert_eq!((hand_over(&mut cluster, 1), keys_on_disk(&cluster, 2, "1/")), (Some(HandoverState::Complete), 300));
-    assert_eq!(cluster.h.site(1).base().len(), 300);
+    assert_eq!(cluster.h.site(1).table().len(), 300);
 }
 
 #[test]

@@ -4,6 +4,6 @@ mod acks;
 mod behaviour;
 mod clocks;
 mod common;
+mod conformance;
 mod handover;
-mod laws;
 mod sync;

@@ -12,33 +12,33 @@ fn awaiting(cluster: &Cluster, i: u32) -> Option<Awaiting> {
     cluster.h.site(i).sync_status(cluster.h.now()).awaiting
 }
 
-/// Site 1 writes a hundred values, which take a while to give.
-fn write_much(cluster: &mut Cluster) {
+/// Writes 100 large values at site 1, enough to make a transfer take noticeable time.
+fn write_large_values(cluster: &mut Cluster) {
     let value = "x".repeat(100_000);
     (0..100).for_each(|i| _ = cluster.put(1, &format!("key/{i}"), &value));
     cluster.h.run(millis(1000));
 }
 
-/// Site 2 begins anew, and site 1 ends while it gives it a hundred values.
-fn donor_goes(cluster: &mut Cluster) {
-    write_much(cluster);
+/// Restarts site 2 with an empty disk, and kills site 1 while it is transferring 100 values to site 2.
+fn interrupt_bootstrap(cluster: &mut Cluster) {
+    write_large_values(cluster);
     cluster.restart_with(2, Restored::default());
-    assert!(cluster.h.run_until(millis(5000), |h| !h.site(2).base().is_empty()).is_some());
+    assert!(cluster.h.run_until(millis(5000), |h| !h.site(2).table().is_empty()).is_some());
     cluster.h.kill(1);
 }
 
-/// Two new ones, of which the first is still filling itself when its donor goes.
+/// Sites 2 and 3 are new, and site 2 is still bootstrapping when its donor fails.
 #[test]
-fn who_has_only_some_of_it_makes_nobody_whole() {
+fn partial_copy_cannot_bootstrap_another_node() {
     let mut cluster = Cluster::new(3, 14, 0);
     cluster.h.kill(2);
     cluster.h.kill(3);
-    donor_goes(&mut cluster);
+    interrupt_bootstrap(&mut cluster);
     assert!(
         matches!(cluster.h.site(2).stage(), Stage::Filling(_)),
         "{:?} {}",
         cluster.h.site(2).stage(),
-        cluster.h.site(2).base().len()
+        cluster.h.site(2).table().len()
     );
     cluster.restart_with(3, Restored::default());
     cluster.h.run(millis(10_000));
@@ -46,32 +46,32 @@ fn who_has_only_some_of_it_makes_nobody_whole() {
         assert!(matches!(cluster.h.site(i).stage(), Stage::Filling(_)), "{i}: {:?}", cluster.h.site(i).stage());
     }
     cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
-    assert_eq!(cluster.h.site(3).base().len(), 100);
+    assert!(cluster.until_converged(millis(20_000)).is_some());
+    assert_eq!(cluster.h.site(3).table().len(), 100);
 }
 
-/// The lab's seed 13117679.
+/// Regression test for simulator seed 13117679.
 #[test]
-fn who_comes_back_with_nothing_makes_nobody_whole() {
+fn stale_empty_replica_cannot_complete_a_bootstrap() {
     let mut cluster = Cluster::new(3, 14, 0);
     cluster.h.run(millis(1_000));
     cluster.h.kill(2);
     cluster.h.kill(3);
-    donor_goes(&mut cluster);
+    interrupt_bootstrap(&mut cluster);
     cluster.restart(3);
     cluster.h.run(millis(10_000));
     assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
     assert!(matches!(cluster.h.site(2).stage(), Stage::Filling(_)), "{:?}", cluster.h.site(2).stage());
     cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
-    assert_eq!(cluster.h.site(2).base().len(), 100);
+    assert!(cluster.until_converged(millis(20_000)).is_some());
+    assert_eq!(cluster.h.site(2).table().len(), 100);
 }
 
 #[test]
-fn what_is_left_is_all_there_is_when_somebody_says_so() {
+fn operator_can_accept_a_partial_copy() {
     let mut cluster = Cluster::new(2, 18, 0);
     cluster.h.kill(2);
-    donor_goes(&mut cluster);
+    interrupt_bootstrap(&mut cluster);
     cluster.h.declare_down(1);
     cluster.h.run(millis(20_000));
     assert_eq!(cluster.write(2, &[put("a", "1")]), Err(Refused::NotWhole));
@@ -83,7 +83,7 @@ fn what_is_left_is_all_there_is_when_somebody_says_so() {
 fn an_incomplete_copy_is_never_synced_by_a_timer() {
     let mut cluster = Cluster::new(2, 20, 0);
     cluster.h.kill(2);
-    donor_goes(&mut cluster);
+    interrupt_bootstrap(&mut cluster);
     cluster.h.declare_down(1);
     cluster.h.run(millis(50_000));
     cluster.h.turn(2, |kv, cx| kv.on_pause(cx, millis(50_000)));
@@ -94,28 +94,28 @@ fn an_incomplete_copy_is_never_synced_by_a_timer() {
     assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
 }
 
-/// The lab's seed 13216190.
+/// Regression test for simulator seed 13216190.
 #[test]
-fn who_comes_back_and_fetches_what_it_missed_does_not_become_whole_again() {
+fn catching_up_by_transfer_does_not_report_readable_again() {
     let mut cluster = Cluster::new(2, 21, 0);
     cluster.h.run(millis(1000));
     cluster.h.kill(2);
-    write_much(&mut cluster);
+    write_large_values(&mut cluster);
     cluster.h.events(2);
     cluster.restart(2);
     cluster.h.run(millis(20_000));
-    assert_eq!((cluster.h.site(2).base().len(), cluster.h.site(2).repairs().whole), (100, 1));
+    assert_eq!((cluster.h.site(2).table().len(), cluster.h.site(2).repairs().whole), (100, 1));
     assert!(!cluster.h.events(2).contains(&Event::Whole));
 }
 
 /// A node that is fetching does not donate, so they must not wait for each other. New nodes need the operator's consent.
 #[test]
-fn two_whose_donor_is_gone_for_good_give_what_they_have_to_a_third() {
+fn nodes_that_lost_their_donor_can_bootstrap_a_third() {
     for are_new in [true, false] {
         let mut cluster = Cluster::new(4, 22, 0);
         cluster.h.run(millis(1000));
         (2..=4).for_each(|i| cluster.h.kill(i));
-        write_much(&mut cluster);
+        write_large_values(&mut cluster);
         cluster.h.cut(2, 3);
         for i in 2..=3 {
             if are_new {
@@ -123,49 +123,49 @@ fn two_whose_donor_is_gone_for_good_give_what_they_have_to_a_third() {
             } else {
                 cluster.restart(i)
             }
-            assert!(cluster.h.run_until(millis(20_000), |h| !h.site(i).base().is_empty()).is_some());
+            assert!(cluster.h.run_until(millis(20_000), |h| !h.site(i).table().is_empty()).is_some());
             cluster.h.cut(1, i);
         }
         cluster.h.heal();
         cluster.h.kill(1);
         cluster.h.declare_down(1);
         cluster.h.run(millis(1000));
-        assert!((2..=3).all(|i| cluster.h.site(i).base().len() < 100));
+        assert!((2..=3).all(|i| cluster.h.site(i).table().len() < 100));
         cluster.h.run(millis(90_000));
         if are_new {
             assert!((2..=3).all(|i| cluster.h.site(i).state() == SyncState::Bootstrapping));
             cluster.h.turn(2, |kv, cx| kv.merge(cx));
         }
         cluster.restart_with(4, Restored::default());
-        assert!(cluster.until_whole(millis(20_000)).is_some(), "new: {are_new}, {:?}", cluster.h.site(4).stage());
+        assert!(cluster.until_converged(millis(20_000)).is_some(), "new: {are_new}, {:?}", cluster.h.site(4).stage());
     }
 }
 
 #[test]
-fn a_disk_that_is_behind_does_not_say_that_it_has_all() {
+fn log_is_not_marked_complete_before_all_data_is_on_disk() {
     let mut cluster = Cluster::new(2, 23, 0);
     cluster.h.kill(2);
-    write_much(&mut cluster);
+    write_large_values(&mut cluster);
     cluster.h.break_disk(2, true);
     cluster.restart_with(2, Restored::default());
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(5000));
     cluster.h.break_disk(2, false);
     assert!(cluster.h.run_until(millis(5000), |h| h.disk(2).len() > 95).is_some());
     cluster.restart(2);
-    assert!(cluster.h.site(2).base().len() < 100);
+    assert!(cluster.h.site(2).table().len() < 100);
     assert_eq!(cluster.h.site(2).stage(), Stage::Filling(0));
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(1000));
     cluster.restart(2);
-    assert_eq!((cluster.h.site(2).stage(), cluster.h.site(2).base().len()), (Stage::Whole, 100));
+    assert_eq!((cluster.h.site(2).stage(), cluster.h.site(2).table().len()), (Stage::Whole, 100));
 }
 
 #[test]
 fn new_nodes_that_start_together_create_one_database() {
     for (nodes, loss_ppm) in [(1, 0), (2, 0), (40, 0), (10, 200_000)] {
         let mut cluster = Cluster::starting(nodes, 24, loss_ppm, Config::default());
-        assert!(cluster.until_whole(millis(20_000)).is_some(), "{nodes} nodes");
+        assert!(cluster.until_converged(millis(20_000)).is_some(), "{nodes} nodes");
     }
 }
 
@@ -176,7 +176,7 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     alone.h.run(millis(HOUR));
     assert_eq!((alone.h.site(1).state(), awaiting(&alone, 1)), (SyncState::Discovering, Some(Awaiting::Seeds)));
     alone.h.turn(1, |kv, _| kv.set_awaiting_seeds(false));
-    assert!(alone.until_whole(millis(5000)).is_some());
+    assert!(alone.until_converged(millis(5000)).is_some());
 
     let mut cluster = Cluster::new(3, 25, 0);
     cluster.put(1, "a", "1");
@@ -187,7 +187,7 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     cluster.h.run(millis(HOUR));
     assert_eq!(cluster.h.site(2).get("a"), Err(Refused::NotWhole));
     cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     assert_eq!(cluster.get(2, "a").as_deref(), Some("1"));
 }
 
@@ -195,14 +195,14 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
 fn a_transfer_has_no_holes_when_the_donor_is_considered_dead_for_a_while() {
     let mut cluster = Cluster::new(2, 26, 0);
     cluster.h.kill(2);
-    write_much(&mut cluster);
+    write_large_values(&mut cluster);
     cluster.restart_with(2, Restored::default());
-    assert!(cluster.h.run_until(millis(5000), |h| h.site(2).base().len() > 10).is_some());
+    assert!(cluster.h.run_until(millis(5000), |h| h.site(2).table().len() > 10).is_some());
     cluster.h.turn(2, |kv, cx| kv.on_peer(cx, PeerId(1), Change::Down));
     cluster.h.run(millis(20));
     cluster.h.turn(2, |kv, cx| kv.on_peer(cx, PeerId(1), Change::Up));
     assert!(cluster.h.run_until(millis(20_000), |h| h.site(2).state().is_readable()).is_some());
-    assert_eq!(cluster.h.site(2).base().len(), 100);
+    assert_eq!(cluster.h.site(2).table().len(), 100);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_restarted_node_is_ready_only_when_it_has_caught_up() {
         (2..=3).for_each(|i| cluster.restart(i));
         assert_eq!((cluster.h.site(3).state(), cluster.get(3, "old/1").is_some()), (SyncState::CatchingUp, true));
         assert!(cluster.h.run_until(millis(10_000), |h| h.site(3).is_ready()).is_some());
-        assert_eq!(cluster.h.site(3).base().len(), 100 + missed);
+        assert_eq!(cluster.h.site(3).table().len(), 100 + missed);
         assert!(cluster.h.site(3).sync_status(cluster.h.now()).last_comparison.is_some());
     }
 }
@@ -258,13 +258,13 @@ fn a_damaged_log_degrades_the_replica_until_a_peer_has_repaired_it() {
     cluster.h.kill(1);
     cluster.restart_with(2, damaged_disk(&cluster, 2));
     cluster.h.run(millis(HOUR));
-    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).base().len()), (SyncState::Degraded(Degradation::DamagedLog), 9));
+    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).table().len()), (SyncState::Degraded(Degradation::DamagedLog), 9));
     assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
     cluster.restart(1);
-    assert!(cluster.until_whole(millis(20_000)).is_some());
+    assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(100));
     cluster.restart(2);
-    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).base().len()), (SyncState::CatchingUp, 10));
+    assert_eq!((cluster.h.site(2).state(), cluster.h.site(2).table().len()), (SyncState::CatchingUp, 10));
 }
 
 #[test]
@@ -281,14 +281,14 @@ fn a_rewrite_persists_every_entry_before_it_clears_the_damage() {
     cluster.h.turn(1, |kv, cx| kv.rewrite_log(cx));
     assert!(cluster.h.run_until(millis(5000), |h| !h.disk(1).contains_key(&b"d"[..])).is_some());
     cluster.restart(1);
-    assert_eq!((cluster.h.site(1).state(), cluster.h.site(1).base().len()), (SyncState::Synced, 2700));
+    assert_eq!((cluster.h.site(1).state(), cluster.h.site(1).table().len()), (SyncState::Synced, 2700));
 }
 
 #[test]
 fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
     let mut cluster = Cluster::new(3, 31, 0);
     (2..=3).for_each(|i| cluster.h.kill(i));
-    write_much(&mut cluster);
+    write_large_values(&mut cluster);
     let small = Arc::new(Config { max: 1 << 20, ..Config::default() });
     cluster.h.restart(2, Kv::new(PeerId(2), small, Restored::default()).unwrap());
     cluster.h.run(millis(2000));
@@ -311,7 +311,7 @@ fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
 
     cluster.write(1, &(5..100).map(|i| del(&format!("key/{i}"))).collect::<Vec<_>>()).unwrap();
     assert!(cluster.h.run_until(millis(HOUR), |h| h.site(2).state() == SyncState::Synced).is_some());
-    assert_eq!(cluster.h.site(2).base().len(), 5);
+    assert_eq!(cluster.h.site(2).table().len(), 5);
 }
 
 #[test]

@@ -24,18 +24,18 @@ pub(crate) type Item = Entry<Number, Number>;
 pub(crate) const ALL: [Compare; 5] =
     [Compare::Full, Compare::Recent { within: Duration::from_secs(60) }, Compare::PeelBack, Compare::Merkle, Compare::Sketch];
 
-/// Item `i`, written in its own millisecond after the start of the clocks.
+/// Returns item `i`, with a timestamp of `i` milliseconds.
 pub(crate) fn item(i: u64) -> Item {
-    Entry::value(Number(i), stamp(i), Number(i))
+    Entry::value(Number(i), timestamp(i), Number(i))
 }
 
-pub(crate) fn stamp(millis: u64) -> Hlc {
+pub(crate) fn timestamp(millis: u64) -> Hlc {
     Hlc::at(Wall(millis))
 }
 
 pub(crate) fn node(me: PeerId, config: &Config) -> Node {
-    let keep = Keep { sketch: config.compare == Compare::Sketch, ..Keep::default() };
-    AntiEntropy::new(Arc::new(config.clone()), Database::new(me, keep)).expect("settings in their bounds")
+    let retention = Keep { sketch: config.compare == Compare::Sketch, ..Keep::default() };
+    AntiEntropy::new(Arc::new(config.clone()), Database::new(me, retention)).expect("the config is valid")
 }
 
 pub(crate) fn cluster(n: u32, seed: u64, config: &Config) -> Harness<Node> {
@@ -51,17 +51,17 @@ pub(crate) fn write(net: &mut Harness<Node>, site: u32, items: impl IntoIterator
     });
 }
 
-/// The sum of all that a site holds.
+/// Returns the checksum of all items at a site.
 pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_kit::Sum {
     net.site(site).ledger().sum(Order::Place, Span::ALL)
 }
 
-/// Whether all hold the same.
+/// Returns `true` if all sites hold the same items.
 pub(crate) fn equal(net: &Harness<Node>, n: u32) -> bool {
     (2..=n).all(|i| sum(net, i) == sum(net, 1))
 }
 
-/// Text as a value.
+/// A variable-length text value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Text(pub(crate) String);
 

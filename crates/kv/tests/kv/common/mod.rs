@@ -1,6 +1,6 @@
-//! Nodes that share a database, and what a user does to it.
+//! A simulated cluster of replicas, with helpers to read and write.
 
-use bruit_kv::{Accepted, Ack, Config, Event, Expected, Kv, Order, Refused, Stamp};
+use bruit_kv::{Accepted, Ack, Config, Event, Expected, Kv, Mutation, Refused, Version};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Restored};
 use std::sync::Arc;
@@ -9,12 +9,12 @@ pub(crate) fn millis(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-pub(crate) fn put(key: &str, value: &str) -> Order {
-    Order { key: key.into(), value: Some(value.into()), ttl: None, only_if: None }
+pub(crate) fn put(key: &str, value: &str) -> Mutation {
+    Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None }
 }
 
-pub(crate) fn del(key: &str) -> Order {
-    Order { value: None, ..put(key, "") }
+pub(crate) fn del(key: &str) -> Mutation {
+    Mutation { value: None, ..put(key, "") }
 }
 
 pub(crate) struct Cluster {
@@ -24,10 +24,10 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// They have met, and the database is empty.
+    /// Creates a cluster whose nodes have completed their handshakes and share an empty database.
     pub(crate) fn new(n: u32, seed: u64, loss_ppm: u32) -> Cluster {
         let mut cluster = Cluster::starting(n, seed, loss_ppm, Config::default());
-        assert!(cluster.until_whole(millis(20_000)).is_some());
+        assert!(cluster.until_converged(millis(20_000)).is_some());
         cluster
     }
 
@@ -38,35 +38,35 @@ impl Cluster {
         Cluster { h, n, config }
     }
 
-    /// Until all that run have the whole database, the same, and know each other.
-    pub(crate) fn until_whole(&mut self, most: Duration) -> Option<Duration> {
+    /// Runs until all live nodes are readable, hold the same data and are replicas of each other.
+    pub(crate) fn until_converged(&mut self, timeout: Duration) -> Option<Duration> {
         let n = self.n;
-        self.h.run_until(most, |h| {
+        self.h.run_until(timeout, |h| {
             let up = || (1..=n).filter(|i| h.is_up(*i)).map(|i| h.site(i));
-            let first = up().next().map(|kv| (kv.id(), kv.base().sum()));
+            let first = up().next().map(|kv| (kv.id(), kv.table().checksum()));
             up().all(|kv| {
                 kv.stage() == bruit_kv::Stage::Whole
-                    && Some((kv.id(), kv.base().sum())) == first
-                    && kv.friends().len() + 1 >= up().count()
+                    && Some((kv.id(), kv.table().checksum())) == first
+                    && kv.replicas().len() + 1 >= up().count()
             })
         })
     }
 
-    pub(crate) fn write(&mut self, i: u32, orders: &[Order]) -> Result<Accepted, Refused> {
-        self.h.turn(i, |kv, cx| kv.write(cx, orders, None))
+    pub(crate) fn write(&mut self, i: u32, mutations: &[Mutation]) -> Result<Accepted, Refused> {
+        self.h.turn(i, |kv, cx| kv.write(cx, mutations, None))
     }
 
-    pub(crate) fn put(&mut self, i: u32, key: &str, value: &str) -> Stamp {
+    pub(crate) fn put(&mut self, i: u32, key: &str, value: &str) -> Version {
         self.write(i, &[put(key, value)]).unwrap().stamp
     }
 
-    /// What a node says that a key has.
+    /// Reads a key at site `i`.
     pub(crate) fn get(&self, i: u32, key: &str) -> Option<String> {
         let row = self.h.site(i).get(key).unwrap()?;
         Some(String::from_utf8(row.value().to_vec()).unwrap())
     }
 
-    /// A new process at a site, with what the old one left on its disk.
+    /// Restarts site `i` from its disk.
     pub(crate) fn restart(&mut self, i: u32) {
         self.restart_with(i, Restored::new(self.h.disk(i).clone()));
     }
@@ -77,11 +77,11 @@ impl Cluster {
         self.h.restart(i, kv);
     }
 
-    /// What became of a write that was to be safe at so many nodes.
-    pub(crate) fn write_safely(&mut self, i: u32, order: Order, nodes: u32) -> Option<Event> {
+    /// Makes a write that waits for `nodes` acknowledgements, and returns its outcome.
+    pub(crate) fn write_with_acks(&mut self, i: u32, mutation: Mutation, nodes: u32) -> Option<Event> {
         let ack = Some(Ack { nodes, within: millis(2000) });
         self.h.events(i);
-        let id = self.h.turn(i, |kv, cx| kv.write(cx, &[order], ack)).unwrap().id;
+        let id = self.h.turn(i, |kv, cx| kv.write(cx, &[mutation], ack)).unwrap().id;
         (0..2500).find_map(|_| {
             self.h.run(millis(1));
             self.h.events(i).into_iter().find(|event| matches!(event, Event::Written { id: of, .. } if *of == id))
@@ -89,6 +89,6 @@ impl Cluster {
     }
 }
 
-pub(crate) fn only_if(order: Order, expected: Expected) -> Order {
-    Order { only_if: Some(expected), ..order }
+pub(crate) fn only_if(mutation: Mutation, expected: Expected) -> Mutation {
+    Mutation { only_if: Some(expected), ..mutation }
 }

@@ -1,22 +1,22 @@
-//! The laws that every protocol must pass.
+//! Protocol conformance tests and message encoding.
 
 use crate::common::{Cluster, del, millis, put};
 use bruit_kit::Hlc;
-use bruit_kv::{Ack, Config, Item, Kv, Message, Name, Origin, Stamp};
+use bruit_kv::{Ack, Config, Item, KeyHash, Kv, Message, Origin, Version};
 use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Restored, Wire};
 use std::sync::Arc;
 
-/// What nodes really say, and a few words that they seldom have to.
+/// Returns one message of each kind, with items taken from a real replica.
 fn samples() -> Vec<Message> {
     let mut cluster = Cluster::new(2, 1, 0);
     let mut lease = put("lease", "mine");
     lease.ttl = Some(Duration::from_secs(30));
     let mut items = Vec::new();
-    for order in [put("bucket/photos", "n_val=3"), lease, put("gone", ""), del("gone")] {
-        let stamp = cluster.write(1, std::slice::from_ref(&order)).unwrap().stamp;
-        let version = bruit_kit::Version::new(Name::of(&order.key), stamp.at).by(stamp.by);
-        items.extend(bruit_kit::Set::get(cluster.h.site(1).base(), version));
+    for mutation in [put("bucket/photos", "n_val=3"), lease, put("gone", ""), del("gone")] {
+        let version = cluster.write(1, std::slice::from_ref(&mutation)).unwrap().stamp;
+        let id = bruit_kit::Version::new(KeyHash::of(&mutation.key), version.at).by(version.by);
+        items.extend(bruit_kit::Set::get(cluster.h.site(1).table(), id));
     }
     assert!(matches!(items[..], [Item::Value(_), Item::Value(_), Item::Value(_), Item::Gone(..)]));
     let versions = items.iter().map(Item::version).collect();
@@ -25,16 +25,16 @@ fn samples() -> Vec<Message> {
         Message::Have(300, versions),
         Message::Kept(1, true),
         Message::Meet(Origin { id: 7, age: 100_000, filled: true, whole: true, merged: vec![3, 4] }, true),
-        Message::Repair(bruit_antientropy::Message::Want(bruit_kit::Version::new(Name::of("a"), Hlc(5)))),
+        Message::Repair(bruit_antientropy::Message::Want(bruit_kit::Version::new(KeyHash::of("a"), Hlc(5)))),
     ]
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let config = Arc::new(Config::default());
     let greet = |site: u32, kv: &mut Kv, cx: &mut Context<'_, Kv>| {
         if site < 3 {
-            // Refused while it looks for others; the laws go on long after that.
+            // The write may be refused during discovery. The conformance tests run long after that.
             let _ = kv.write(cx, &[put("a", "1")], Some(Ack { nodes: 2, within: millis(500) }));
         }
     };
@@ -45,37 +45,38 @@ fn all_laws_hold() {
         greet: &greet,
         arbitrary: &|rng| corrupted(&samples, rng),
         timers: 4,
-        holds: &Kv::holds,
+        holds: &Kv::tracked_entries,
         most: 1024 + 1024 + 2 * 5,
     };
     subject.check();
 }
 
 #[test]
-fn messages_are_read_as_they_were_written() {
+fn messages_round_trip() {
     round_trips(&samples());
 }
 
 #[test]
-fn what_is_read_is_written_alike() {
+fn decoded_messages_encode_consistently() {
     reads_alike(&samples());
 }
 
 #[test]
-fn a_stamp_of_another_century_is_refused() {
+fn version_from_another_century_is_refused() {
     let mut cluster = Cluster::new(2, 3, 0);
-    let stamp = cluster.put(1, "a", "1");
-    let far = Stamp { at: Hlc(u64::MAX), ..stamp };
+    let version = cluster.put(1, "a", "1");
+    let far = Version { at: Hlc(u64::MAX), ..version };
     let mut bytes = Vec::new();
-    let Some(item) = bruit_kit::Set::get(cluster.h.site(1).base(), bruit_kit::Version::new(Name::of("a"), stamp.at).by(stamp.by))
+    let Some(item) =
+        bruit_kit::Set::get(cluster.h.site(1).table(), bruit_kit::Version::new(KeyHash::of("a"), version.at).by(version.by))
     else {
-        panic!("it was just written");
+        panic!("the item was just written");
     };
     item.encode(&mut bytes);
     bytes[1..9].copy_from_slice(&far.at.0.to_be_bytes());
     let item = Item::decode(&mut Reader::new(&bytes)).unwrap();
     let from = bruit_proto::Origin { peer: Some(PeerId(2)), path: bruit_proto::Path::new(2, None) };
-    let tell = Message::Tell(PeerId(2), PeerId(1), vec![item]);
-    cluster.h.turn(1, |kv, cx| bruit_proto::Protocol::on_message(kv, cx, from, tell));
-    assert_eq!((cluster.h.site(1).base().refused(), cluster.get(1, "a").as_deref()), (1, Some("1")));
+    let update = Message::Tell(PeerId(2), PeerId(1), vec![item]);
+    cluster.h.turn(1, |kv, cx| bruit_proto::Protocol::on_message(kv, cx, from, update));
+    assert_eq!((cluster.h.site(1).table().refused(), cluster.get(1, "a").as_deref()), (1, Some("1")));
 }

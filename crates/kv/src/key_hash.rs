@@ -1,0 +1,63 @@
+use bruit_kit::Mark;
+use bruit_proto::{Malformed, Reader, Wire};
+use siphasher::sip128::{Hasher128, SipHasher24};
+use std::fmt;
+use std::hash::Hasher;
+
+/// The 128-bit hash of a key, which identifies the key compactly in anti-entropy and in tombstones.
+///
+/// The hash is stable across nodes and releases: SipHash-2-4-128 with an all-zero key (Aumasson and Bernstein 2012). The chance
+/// of any collision among ten billion keys is about one in 10^18.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyHash(pub u128);
+
+impl KeyHash {
+    /// Returns the hash of `key`.
+    pub fn of(key: &str) -> KeyHash {
+        let mut hasher = SipHasher24::new();
+        hasher.write(key.as_bytes());
+        KeyHash(hasher.finish128().as_u128())
+    }
+
+    /// Returns the position of this key in hash order.
+    pub(crate) fn mark(self) -> Mark {
+        Mark((self.0 >> 64) as u64, self.0 as u64)
+    }
+
+    pub(crate) fn at(mark: Mark) -> KeyHash {
+        KeyHash(u128::from(mark.0) << 64 | u128::from(mark.1))
+    }
+}
+
+impl Wire for KeyHash {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0.to_be_bytes());
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<KeyHash, Malformed> {
+        Ok(KeyHash(u128::from_be_bytes(input.array()?)))
+    }
+
+    fn size(&self) -> usize {
+        16
+    }
+}
+
+impl fmt::Debug for KeyHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hash_is_deterministic_and_round_trips_through_a_mark() {
+        assert_eq!(format!("{:?}", KeyHash::of("bucket/photos")), format!("{:?}", KeyHash::of("bucket/photos")));
+        assert_ne!(KeyHash::of("a"), KeyHash::of("b"));
+        let hash = KeyHash::of("a");
+        assert_eq!(KeyHash::at(hash.mark()), hash);
+    }
+}

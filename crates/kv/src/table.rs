@@ -1,0 +1,537 @@
+use crate::changes::{Changes, Cursor, Journal};
+use crate::clock::Clock;
+use crate::item::{Gone, Item, KeyVersion, key_version};
+use crate::key_hash::KeyHash;
+use crate::keys::KeyIndex;
+use crate::row::{Lifetime, NEVER, Row};
+use crate::shared::{LastWrite, SHARED_PREFIX};
+use crate::unsaved::Unsaved;
+use crate::version::Version;
+use bruit_kit::{Ledger, Order, Set, Sketch, Span, Sum, Sums, Symbol, Taken};
+use bruit_proto::{PeerId, Wall, mutant};
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// The bytes accounted for a row besides its key and value: a 36-byte header and its entries in two indexes.
+const ROW_OVERHEAD: u64 = 160;
+/// The bytes accounted for a tombstone.
+const TOMBSTONE_SIZE: u64 = 64;
+/// How long the tombstone of an expired value is kept, in milliseconds. Without it, a node with a slow clock would resurrect the
+/// value. Clocks whose rates differ by 100 ppm take ten weeks to drift ten minutes apart.
+const TOMBSTONE_GRACE_MS: u64 = 600_000;
+/// The maximum number of entries expired in one turn.
+const MAX_EXPIRIES_PER_TURN: usize = 1000;
+
+/// The local state of one key.
+#[derive(Clone, Debug)]
+enum Entry {
+    Value(Row),
+    Tombstone(Version),
+    /// A tombstone that is dropped at the given node time.
+    ExpiringTombstone(Box<(Version, u64)>),
+}
+
+impl Entry {
+    fn version(&self) -> Version {
+        match self {
+            Entry::Value(row) => row.version(),
+            Entry::Tombstone(version) => *version,
+            Entry::ExpiringTombstone(tombstone) => tombstone.0,
+        }
+    }
+
+    fn row(&self) -> Option<&Row> {
+        match self {
+            Entry::Value(row) => Some(row),
+            _ => None,
+        }
+    }
+
+    /// Returns the node time at which the value expires or the tombstone is dropped.
+    fn until(&self) -> Option<u64> {
+        match self {
+            Entry::Value(row) => row.lifetime().map(|lifetime| lifetime.until),
+            Entry::Tombstone(_) => None,
+            Entry::ExpiringTombstone(tombstone) => Some(tombstone.1),
+        }
+    }
+
+    /// Returns the node time until which a stale replica could still resurrect this version or an older one.
+    fn horizon(&self) -> u64 {
+        match self {
+            Entry::Value(row) => row.lifetime().map_or(NEVER, |lifetime| lifetime.until.max(lifetime.horizon)),
+            Entry::Tombstone(_) => NEVER,
+            Entry::ExpiringTombstone(tombstone) => tombstone.1,
+        }
+    }
+
+    fn cost(&self) -> u64 {
+        match self {
+            Entry::Value(row) => ROW_OVERHEAD + row.key_bytes().len() as u64 + row.value().len() as u64,
+            _ => TOMBSTONE_SIZE,
+        }
+    }
+}
+
+/// Creates a tombstone that outlasts `horizon` by the grace period, or a permanent one if `horizon` is [`NEVER`].
+fn tombstone(version: Version, horizon: u64) -> Entry {
+    if horizon == NEVER {
+        Entry::Tombstone(version)
+    } else {
+        Entry::ExpiringTombstone(Box::new((version, horizon.saturating_add(TOMBSTONE_GRACE_MS))))
+    }
+}
+
+/// The in-memory data of a replica, indexed by key hash and by key, with its checksums, TTLs and change journal.
+#[derive(Debug)]
+pub struct Table {
+    rows: Sums<Entry>,
+    sketch: Sketch,
+    keys: KeyIndex,
+    /// The deadlines of values with a TTL and of expiring tombstones, in node time.
+    deadlines: BTreeSet<(u64, KeyHash)>,
+    pub(crate) clock: Clock,
+    /// Node time in milliseconds, in which deadlines are kept.
+    pub(crate) now: u64,
+    /// Milliseconds that the entry being received is known to have spent in transit.
+    pub(crate) transit: u64,
+    pub(crate) unsaved: Unsaved,
+    journal: Journal,
+    bytes: u64,
+    /// The number of shared keys that have a value, and the number of changes to shared keys.
+    shared: (usize, u64),
+    /// The sizes above which local and replicated writes are refused.
+    write_limit: u64,
+    replication_limit: u64,
+    refused: u64,
+    /// Whether a replicated entry did not fit since the last [`take_overflow`](Table::take_overflow).
+    overflowed: bool,
+    /// The peers that rows were received from. A row stores a one-based index into this list.
+    peers: Vec<PeerId>,
+    /// The one-based index of the peer whose message is being handled, or zero for a local write.
+    sender: u16,
+    /// The keys that the TTL audit has requested, and the copies of their current versions that have arrived.
+    audited: BTreeSet<KeyHash>,
+    duplicates: Vec<Item>,
+}
+
+impl Table {
+    pub(crate) fn new(max: u64) -> Table {
+        Table {
+            rows: Sums::default(),
+            sketch: Sketch::default(),
+            keys: KeyIndex::default(),
+            deadlines: BTreeSet::new(),
+            clock: Clock::default(),
+            now: 0,
+            transit: 0,
+            unsaved: Unsaved::default(),
+            journal: Journal::default(),
+            bytes: 0,
+            shared: (0, 0),
+            write_limit: max,
+            // Nodes that accept writes concurrently can exceed the limit together, and must still converge.
+            replication_limit: max.saturating_mul(2),
+            refused: 0,
+            overflowed: false,
+            peers: Vec::new(),
+            sender: 0,
+            audited: BTreeSet::new(),
+            duplicates: Vec::new(),
+        }
+    }
+
+    pub(crate) fn limit_memory(&mut self, bytes: u64) {
+        self.write_limit = self.write_limit.min(bytes - bytes / 10);
+        self.replication_limit = self.replication_limit.min(bytes);
+    }
+
+    pub(crate) fn write_limit(&self) -> u64 {
+        self.write_limit
+    }
+
+    pub(crate) fn take_overflow(&mut self) -> bool {
+        std::mem::take(&mut self.overflowed)
+    }
+
+    /// Sets the peer that subsequently inserted rows are attributed to; `None` for local writes.
+    pub(crate) fn set_sender(&mut self, peer: Option<PeerId>) {
+        let Some(peer) = peer else { return self.sender = 0 };
+        let known = self.peers.iter().position(|known| *known == peer);
+        let at = known.unwrap_or(self.peers.len());
+        // Peers beyond the first 65,535 get no index, so their rows have no recorded sender.
+        self.sender = u16::try_from(at + 1).unwrap_or(0);
+        if known.is_none() && self.sender != 0 {
+            self.peers.push(peer);
+        }
+    }
+
+    /// Returns the last writer whose timestamp was more than a minute ahead of the local clock, and its lead in milliseconds. One
+    /// of the two clocks is wrong.
+    pub fn fast_clock(&self) -> Option<(PeerId, u64)> {
+        self.clock.fast_writer()
+    }
+
+    /// Returns the peer that a row was received from, or `None` if it was written locally or restored from disk.
+    pub fn received_from(&self, row: &Row) -> Option<PeerId> {
+        self.peers.get(usize::from(row.sender()).checked_sub(1)?).copied()
+    }
+
+    /// Returns a row's remaining TTL in milliseconds, or `None` if it does not expire.
+    pub fn remaining_ttl(&self, row: &Row) -> Option<u64> {
+        row.lifetime().map(|lifetime| lifetime.until.saturating_sub(self.now))
+    }
+
+    /// Restores node time and wall time as they were when the disk was last written.
+    pub(crate) fn restore_time(&mut self, now: u64, wall: u64) {
+        self.now = now;
+        self.clock.restore_wall(Wall(wall));
+    }
+
+    /// Advances node time by the downtime, as measured by the wall clock.
+    pub(crate) fn start(&mut self, process: u32, wall: Wall) {
+        self.now = self.now.saturating_add(wall.0.saturating_sub(self.clock.wall().0));
+        self.clock.set_wall(wall);
+        self.journal.begin(process);
+    }
+
+    /// Returns the number of keys that have a value.
+    pub fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Returns `true` if no key has a value.
+    pub fn is_empty(&self) -> bool {
+        self.keys.len() == 0
+    }
+
+    /// Returns the number of tombstones.
+    pub fn tombstones(&self) -> usize {
+        self.rows.len() - self.keys.len()
+    }
+
+    /// Returns the part of [`bytes`](Table::bytes) that tombstones take.
+    pub fn tombstone_bytes(&self) -> u64 {
+        self.tombstones() as u64 * TOMBSTONE_SIZE
+    }
+
+    /// Returns the accounted size of the data in bytes, which [`Config::max`](crate::Config::max) limits.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the number of replicated items that were refused because they exceeded the replication size limit or had a
+    /// timestamp more than a century ahead.
+    pub fn refused(&self) -> u64 {
+        self.refused
+    }
+
+    /// Returns a checksum of all versions. Replicas with the same data have the same checksum.
+    pub fn checksum(&self) -> u64 {
+        Ledger::sum(self, Order::Place, Span::ALL).prints
+    }
+
+    fn entry(&self, hash: KeyHash) -> Option<&Entry> {
+        self.rows.at(hash.mark()).next()
+    }
+
+    /// Returns the version of a key's value or tombstone.
+    pub(crate) fn version_of(&self, hash: KeyHash) -> Option<KeyVersion> {
+        self.entry(hash).map(|entry| key_version(hash, entry.version()))
+    }
+
+    pub(crate) fn size_of(&self, hash: KeyHash) -> usize {
+        self.entry(hash).map_or(0, Entry::cost) as usize
+    }
+
+    /// Returns a key's remaining TTL in milliseconds, with the conventions of [`Item::remaining`].
+    pub(crate) fn remaining(&self, hash: KeyHash) -> u64 {
+        self.entry(hash).and_then(Entry::row).map_or(0, |row| self.remaining_ttl(row).unwrap_or(u64::MAX))
+    }
+
+    /// Returns the keys whose values have a TTL, ordered by deadline.
+    pub(crate) fn expiring(&self) -> impl DoubleEndedIterator<Item = KeyHash> {
+        self.deadlines.iter().map(|(_, hash)| *hash).filter(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_some()))
+    }
+
+    /// Starts retaining the first duplicate that arrives of the current version of each of these keys.
+    pub(crate) fn collect_duplicates(&mut self, hashes: BTreeSet<KeyHash>) {
+        self.audited = hashes;
+    }
+
+    pub(crate) fn take_duplicates(&mut self) -> Vec<Item> {
+        std::mem::take(&mut self.duplicates)
+    }
+
+    /// Replaces an entry with a peer's copy of the same version, in order to adopt the peer's deadline.
+    pub(crate) fn correct(&mut self, item: Item) {
+        let hash = item.version().key;
+        self.set(hash, Some(self.entry_from_wire(item)));
+        self.unsaved.add(hash);
+    }
+
+    /// Returns the row of a key, or `None` if the key has no value.
+    pub fn row(&self, key: &str) -> Option<&Row> {
+        self.keys.get(key.as_bytes())
+    }
+
+    /// Returns the last put or delete of a key, or `None` if the key has neither a value nor a tombstone.
+    pub fn last_write(&self, key: &str) -> Option<LastWrite> {
+        let entry = self.entry(KeyHash::of(key))?;
+        Some(LastWrite { key: key.to_owned(), stamp: entry.version(), value: entry.row().map(|row| row.value().to_vec()) })
+    }
+
+    /// Returns the number of [shared keys](SHARED_PREFIX) that have a value, and the number of changes to shared keys so far.
+    pub fn shared(&self) -> (usize, u64) {
+        self.shared
+    }
+
+    /// Returns the rows whose keys start with `prefix`, in byte order. If `after` is given, only greater keys are returned.
+    pub fn scan<'a>(&'a self, prefix: &'a str, after: Option<&'a str>) -> impl Iterator<Item = &'a Row> {
+        let from = match after {
+            Some(after) if after >= prefix => Bound::Excluded(after.as_bytes()),
+            _ => Bound::Included(prefix.as_bytes()),
+        };
+        self.keys.from(from).take_while(move |row| row.key().starts_with(prefix))
+    }
+
+    /// Returns up to `limit` changes after the cursor `from` to keys that start with `prefix`.
+    pub fn changes(&self, from: Cursor, prefix: &str, limit: usize) -> Changes {
+        self.journal.since(from, prefix, limit, |hash| self.entry(hash).and_then(Entry::row).cloned())
+    }
+
+    /// Returns the cursor just after the latest change.
+    pub fn cursor(&self) -> Cursor {
+        self.journal.end()
+    }
+
+    /// Returns the change in accounted size if `key` were set to a value of `value_len` bytes.
+    pub(crate) fn size_change(&self, key: &str, value_len: usize) -> i64 {
+        let old_size = self.entry(KeyHash::of(key)).map_or(0, Entry::cost);
+        (ROW_OVERHEAD + key.len() as u64 + value_len as u64) as i64 - old_size as i64
+    }
+
+    /// Applies a local put with a TTL in milliseconds. Returns the new version and its log position.
+    pub(crate) fn put(&mut self, version: Version, key: &str, value: &[u8], ttl: Option<u64>) -> (KeyVersion, u64) {
+        let lifetime = ttl.map(|ttl| Lifetime { until: self.now.saturating_add(ttl), horizon: 0 });
+        let row = Row::new(version, lifetime, key, value);
+        let hash = row.key_hash();
+        (key_version(hash, version), self.replace(hash, Entry::Value(row)))
+    }
+
+    /// Applies a local delete of a key that has a value. Returns the tombstone's version and its log position.
+    pub(crate) fn delete(&mut self, version: Version, key: &str) -> (KeyVersion, u64) {
+        let hash = KeyHash::of(key);
+        let horizon = self.entry(hash).map_or(NEVER, Entry::horizon);
+        (key_version(hash, version), self.replace(hash, tombstone(version, horizon)))
+    }
+
+    /// Replaces a key's entry and returns the log position of the change. The new entry inherits the old one's horizon, so that
+    /// older versions cannot be resurrected after it expires.
+    fn replace(&mut self, hash: KeyHash, mut entry: Entry) -> u64 {
+        if let Some(horizon) = self.entry(hash).map(Entry::horizon) {
+            entry = match entry {
+                Entry::Value(row) => {
+                    let lifetime = row.lifetime().map(|lifetime| Lifetime { horizon: lifetime.horizon.max(horizon), ..lifetime });
+                    Entry::Value(row.with_lifetime(lifetime))
+                }
+                Entry::ExpiringTombstone(expiring) if horizon == NEVER => Entry::Tombstone(expiring.0),
+                Entry::ExpiringTombstone(expiring) => Entry::ExpiringTombstone(Box::new((expiring.0, expiring.1.max(horizon)))),
+                other => other,
+            };
+        }
+        let is_forgotten = entry.row().is_none() && mutant("delete forgotten at once");
+        self.set(hash, Some(entry).filter(|_| !is_forgotten));
+        self.unsaved.add(hash)
+    }
+
+    /// Sets or removes a key's entry and updates all indexes. Every change to the data goes through here.
+    fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
+        let old = self.rows.remove(hash.mark(), |_, _| true);
+        let value = old.as_ref().and_then(Entry::row);
+        let is_shared = |row: Option<&Row>| row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()));
+        let (was_shared, now_shared) = (is_shared(value), is_shared(entry.as_ref().and_then(Entry::row)));
+        self.shared = (
+            self.shared.0 + usize::from(now_shared) - usize::from(was_shared),
+            self.shared.1 + u64::from(was_shared || now_shared),
+        );
+        if let Some(old) = &old {
+            self.bytes -= old.cost();
+            self.sketch.remove(Table::symbol(&key_version(hash, old.version())));
+            if let Some(until) = old.until() {
+                self.deadlines.remove(&(until, hash));
+            }
+        }
+        match entry.as_ref().map(|entry| (entry.row(), entry.version())) {
+            Some((Some(row), version)) => {
+                let existed = self.keys.replace(row.clone());
+                if !(existed && mutant("change of a known key not journaled")) {
+                    self.journal.put(hash, version);
+                }
+            }
+            other => {
+                if let Some(row) = value {
+                    self.keys.remove(row.key().as_bytes());
+                    self.journal.delete(row.key(), other.map_or(row.version(), |other| other.1));
+                }
+            }
+        }
+        if let Some(entry) = entry {
+            self.bytes += entry.cost();
+            if let Some(until) = entry.until() {
+                self.deadlines.insert((until, hash));
+            }
+            let fingerprint = key_version(hash, entry.version()).print(hash.mark().0);
+            self.sketch.insert(Symbol::new(hash.mark().0, fingerprint));
+            self.rows.insert(hash.mark(), fingerprint, entry);
+        }
+    }
+
+    /// Returns the milliseconds until the next entry expires.
+    pub(crate) fn next_expiry(&self) -> Option<u64> {
+        self.deadlines.first().map(|(until, _)| until.saturating_sub(self.now))
+    }
+
+    /// Advances node time and expires up to [`MAX_EXPIRIES_PER_TURN`] entries that are due.
+    pub(crate) fn expire(&mut self, now: u64) {
+        (self.now, self.transit) = (self.now.max(now), 0);
+        for _ in 0..MAX_EXPIRIES_PER_TURN {
+            let Some(&(until, hash)) = self.deadlines.first() else { break };
+            if until > self.now {
+                break;
+            }
+            let entry = self.entry(hash).and_then(|entry| match entry {
+                Entry::Value(row) if !mutant("expired value forgotten at once") => {
+                    Some(tombstone(row.version(), entry.horizon()))
+                }
+                _ => None,
+            });
+            self.set(hash, entry);
+            self.unsaved.add(hash);
+        }
+    }
+
+    /// Returns a key's entry in its on-disk form, or `None` if its record must be deleted.
+    pub(crate) fn disk_item(&self, hash: KeyHash) -> Option<Item> {
+        self.entry(hash).map(|entry| match entry {
+            Entry::Value(row) => Item::Value(row.clone()),
+            Entry::Tombstone(version) => Item::Gone(hash, Gone { stamp: *version, until: None }),
+            Entry::ExpiringTombstone(tombstone) => Item::Gone(hash, Gone { stamp: tombstone.0, until: Some(tombstone.1) }),
+        })
+    }
+
+    /// Inserts an item that was read from disk.
+    pub(crate) fn restore(&mut self, item: Item) {
+        let id = item.version();
+        self.clock.on_restored(id.at);
+        let entry = match item {
+            Item::Value(row) => Entry::Value(row),
+            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
+            Item::Gone(_, Gone { stamp: version, until: Some(until) }) => Entry::ExpiringTombstone(Box::new((version, until))),
+        };
+        self.set(id.key, Some(entry));
+    }
+
+    /// Converts an entry to its wire form, in which deadlines are remaining durations.
+    fn wire_item(&self, hash: KeyHash, entry: &Entry) -> Item {
+        let remaining_ms = |until: u64| until.saturating_sub(self.now);
+        match entry {
+            Entry::Value(row) => {
+                let horizon = |horizon| if horizon == NEVER { NEVER } else { remaining_ms(horizon) };
+                Item::Value(
+                    row.with_lifetime(
+                        row.lifetime()
+                            .map(|lifetime| Lifetime { until: remaining_ms(lifetime.until), horizon: horizon(lifetime.horizon) }),
+                    ),
+                )
+            }
+            Entry::Tombstone(version) => Item::Gone(hash, Gone { stamp: *version, until: None }),
+            Entry::ExpiringTombstone(tombstone) => {
+                Item::Gone(hash, Gone { stamp: tombstone.0, until: Some(remaining_ms(tombstone.1)) })
+            }
+        }
+    }
+
+    /// Converts a received item to an entry with deadlines in node time, deducting the time in transit.
+    fn entry_from_wire(&self, item: Item) -> Entry {
+        let until = |remaining_ms: u64| self.now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1);
+        match item {
+            Item::Value(row) => {
+                let horizon = |horizon| if horizon == NEVER { NEVER } else { until(horizon) };
+                let lifetime =
+                    row.lifetime().map(|lifetime| Lifetime { until: until(lifetime.until), horizon: horizon(lifetime.horizon) });
+                Entry::Value(row.with_lifetime(lifetime).with_sender(self.sender))
+            }
+            Item::Gone(_, Gone { stamp: version, until: None }) => Entry::Tombstone(version),
+            Item::Gone(_, Gone { stamp: version, until: Some(remaining_ms) }) => {
+                Entry::ExpiringTombstone(Box::new((version, until(remaining_ms))))
+            }
+        }
+    }
+}
+
+impl Set for Table {
+    type Id = KeyVersion;
+    type Item = Item;
+
+    fn id(item: &Item) -> KeyVersion {
+        item.version()
+    }
+
+    fn has(&self, id: KeyVersion) -> bool {
+        let is_later = |entry: &Entry| entry.version() >= Version { at: id.at, by: id.by };
+        self.entry(id.key).is_some_and(|entry| is_later(entry) || mutant("earlier of two writes wins"))
+    }
+
+    fn get(&self, id: KeyVersion) -> Option<Item> {
+        let entry = self.entry(id.key).filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
+        Some(self.wire_item(id.key, entry))
+    }
+
+    fn insert(&mut self, item: Item) -> bool {
+        let id = item.version();
+        if self.has(id) {
+            if self.audited.contains(&id.key) && self.version_of(id.key) == Some(id) {
+                self.audited.remove(&id.key);
+                self.duplicates.push(item);
+            }
+            return false;
+        }
+        let entry = self.entry_from_wire(item);
+        let growth = entry.cost().saturating_sub(self.entry(id.key).map_or(0, Entry::cost));
+        let overflows = growth > 0 && self.bytes + growth > self.replication_limit;
+        self.overflowed |= overflows;
+        if overflows || !self.clock.observe(id.at, id.by) {
+            self.refused += 1;
+            return false;
+        }
+        self.replace(id.key, entry);
+        true
+    }
+}
+
+impl Ledger for Table {
+    type Key = KeyHash;
+
+    fn place(hash: KeyHash) -> u64 {
+        hash.mark().0
+    }
+
+    /// The table has no time index. Only the total can be requested in time order; comparisons use key hash order.
+    fn sum(&self, order: Order, span: Span) -> Sum {
+        if order == Order::Place || span == Span::ALL { self.rows.sum(span) } else { Sum::default() }
+    }
+
+    fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = KeyVersion> {
+        let spans = (order == Order::Place).then_some(span).into_iter();
+        spans.flat_map(|span| self.rows.iter(span)).map(|(mark, entry)| key_version(KeyHash::at(mark), entry.version()))
+    }
+
+    fn sketch(&self) -> Option<&Sketch> {
+        Some(&self.sketch)
+    }
+
+    fn take(&mut self, item: Item, _: Wall) -> Taken<Item> {
+        if self.insert(item) { Taken::News } else { Taken::Known }
+    }
+}
