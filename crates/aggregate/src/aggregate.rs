@@ -1,8 +1,8 @@
 use crate::config::Config;
 use crate::counters::Counters;
+use crate::gauge::{GaugeFn, Gauges, Refused};
 use crate::message::{Ask, Message};
-use crate::number::{Numbers, Read, Refused};
-use crate::question::Question;
+use crate::query::Query;
 use crate::replies::Reply;
 use crate::standing_query::StandingQuery;
 use crate::task::{Requester, Task, TaskContext, digest};
@@ -13,59 +13,59 @@ use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, S
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// The most questions of this node's own at once: 32.
-pub const MAX_ASKED: usize = 32;
-/// The most unfinished queries of peers. A request beyond that is dropped, and its sender retries.
+/// The maximum number of concurrent one-off queries that a node can start: 32.
+pub const MAX_QUERIES: usize = 32;
+/// The maximum number of unfinished queries of peers. Further requests are dropped, and their senders retry.
 const MAX_PEER_TASKS: usize = 96;
-/// The longest that somebody may wait for an answer.
+/// The maximum timeout of a query.
 pub const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// The answer to a question that was asked once.
+/// The result of a one-off query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Answer {
-    /// The question's number.
+    /// The id that [`Aggregate::query`] returned.
     pub id: u32,
-    /// What was asked.
-    pub question: Arc<Question>,
-    /// Who was asked, this node included.
+    /// The query.
+    pub question: Arc<Query>,
+    /// The nodes that were queried, including the local node. Under partial membership, only its neighbours are listed.
     pub asked: Vec<PeerId>,
-    /// What they add up to, and who did not answer.
+    /// The aggregated values, and the nodes that did not respond.
     pub totals: Totals,
-    /// How long it took.
+    /// The time from the start of the query to its result.
     pub took: Duration,
 }
 
-/// What this node's user is told.
+/// An event reported to the application.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// A question is answered.
+    /// A one-off query has completed or timed out.
     Answered(Box<Answer>),
-    /// What a question that is kept has found this second.
+    /// A standing query has a new result, normally once a second.
     Found {
-        /// What is asked.
-        question: Arc<Question>,
-        /// What all add up to.
+        /// The standing query.
+        question: Arc<Query>,
+        /// The result of its latest round.
         totals: Arc<Totals>,
     },
 }
 
-/// The only timer: something is due.
+/// The protocol's only timer, which fires at the earliest deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timer;
 
-/// One node's numbers, and its part in adding up those of all.
+/// The aggregation protocol on one node. It holds the local gauges, starts queries and takes part in those of its peers.
 #[derive(Debug)]
 pub struct Aggregate {
     pub(crate) task_cx: TaskContext,
-    /// Whose name and tags decide in which groups it is.
+    /// The local node's record. Its name and tags are matched against a query's filter.
     record: Arc<Record>,
-    numbers: Numbers,
+    gauges: Gauges,
     pub(crate) tasks: Vec<Task>,
-    /// Oldest first.
+    /// Cached reports, oldest first.
     pub(crate) replies: VecDeque<Reply>,
-    pub(crate) kept: Vec<StandingQuery>,
-    /// Where its peers are its neighbours alone.
-    pub(crate) near: Option<Waves>,
+    pub(crate) standing: Vec<StandingQuery>,
+    /// The wave state; present only under partial membership.
+    pub(crate) waves: Option<Waves>,
     pub(crate) counters: Counters,
     /// When the timer is due.
     armed: Option<Time>,
@@ -74,120 +74,123 @@ pub struct Aggregate {
 pub(crate) type Cx<'a, 'b> = &'a mut Context<'b, Aggregate>;
 
 impl Aggregate {
-    /// One node.
+    /// Creates the protocol for the node that `record` describes.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// Returns [`Invalid`] if a setting in `config` is out of range.
     pub fn new(record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
-        Aggregate::at(record.id(), record, config)
+        Aggregate::with_id(record.id(), record, config)
     }
 
-    /// As [`new`](Aggregate::new), under another id than its name's: the lab numbers its nodes.
+    /// Creates the protocol with an explicit id instead of the record's. The simulator uses this to number its nodes.
     ///
     /// # Errors
-    /// As there.
-    pub fn at(me: PeerId, record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
+    /// Returns [`Invalid`] if a setting in `config` is out of range.
+    pub fn with_id(me: PeerId, record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
         config.check()?;
-        let numbers = Numbers::new(config.schemas.clone());
+        let gauges = Gauges::new(config.schemas.clone());
         let task_cx = TaskContext::new(me, config);
-        let (tasks, kept, counters) = (Vec::new(), Vec::new(), Counters::default());
-        Ok(Aggregate { task_cx, record, numbers, tasks, replies: VecDeque::new(), kept, near: None, counters, armed: None })
+        let (tasks, standing, counters) = (Vec::new(), Vec::new(), Counters::default());
+        Ok(Aggregate { task_cx, record, gauges, tasks, replies: VecDeque::new(), standing, waves: None, counters, armed: None })
     }
 
-    /// Who it is.
+    /// Returns the id of the local node.
     pub fn me(&self) -> PeerId {
         self.task_cx.me
     }
 
-    /// This node's name or tags may have changed.
+    /// Updates the local node's record after its name or tags have changed.
     pub fn set_record(&mut self, record: &Arc<Record>) {
         if !Arc::ptr_eq(&self.record, record) {
             self.record = Arc::clone(record);
         }
     }
 
-    /// Says a number of this node's own; it goes when the process ends.
+    /// Sets a local gauge. Gauges are not persisted.
     ///
     /// # Errors
-    /// [`Refused`]; the number is what it was.
+    /// Returns [`Refused`] if the name or value is invalid or there are too many gauges. The gauge is unchanged.
     pub fn set(&mut self, now: Time, name: &str, value: f64) -> Result<(), Refused> {
-        self.numbers.set(now, name, value)
+        self.gauges.set(now, name, value)
     }
 
-    /// As [`set`](Aggregate::set), read when somebody asks. `read` must return at once: the node does nothing else meanwhile. What
-    /// is not finite, or breaks its schema, counts as no number.
+    /// Registers a gauge whose value is obtained by calling `read` for each query.
+    ///
+    /// `read` must return immediately, because it blocks the node. A value that is not finite or violates the gauge's schema is
+    /// treated as absent.
     ///
     /// # Errors
-    /// [`Refused`]; the number is what it was.
-    pub fn offer(&mut self, name: &str, read: Read) -> Result<(), Refused> {
-        self.numbers.offer(name, read)
+    /// Returns [`Refused`] if the name is invalid or there are too many gauges. The gauge is unchanged.
+    pub fn set_with(&mut self, name: &str, read: GaugeFn) -> Result<(), Refused> {
+        self.gauges.set_with(name, read)
     }
 
-    /// Takes a number back.
+    /// Removes a local gauge.
     ///
     /// # Errors
-    /// [`Refused::Unknown`].
+    /// Returns [`Refused::Unknown`] if there is no such gauge.
     pub fn remove(&mut self, name: &str) -> Result<(), Refused> {
-        self.numbers.remove(name)
+        self.gauges.remove(name)
     }
 
-    /// The names of this node's numbers.
+    /// Returns the names of the local gauges.
     pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.numbers.names()
+        self.gauges.names()
     }
 
-    /// What this node's number of this name was when it was last said or read; nothing if there is none, or none was read yet.
+    /// Returns the value that a local gauge had when it was last set or read, or `None` if it is unknown or has not been read.
     pub fn last(&self, name: &str) -> Option<f64> {
-        self.numbers.last(name)
+        self.gauges.last(name)
     }
 
-    /// Other schemas hold from now on.
+    /// Replaces the schemas that gauge values are validated against.
     pub fn set_schemas(&mut self, schemas: BTreeMap<Arc<str>, Schema>) {
-        self.numbers.set_schemas(schemas);
+        self.gauges.set_schemas(schemas);
     }
 
-    /// What it did so far.
+    /// Returns the protocol's counters.
     pub fn counters(&self) -> Counters {
         Counters { sent: self.task_cx.sent, ..self.counters }
     }
 
-    /// What it is busy with: questions, and nodes that were asked.
-    pub fn holds(&self) -> usize {
-        let waves = self.near.as_ref().map_or(0, |waves| waves.seen.len());
-        self.tasks.len() + self.replies.len() + self.task_cx.open + self.kept.len() + waves
+    /// Returns the number of tracked queries, requests, cached reports and waves. Conformance tests check that it stays bounded.
+    pub fn tracked_entries(&self) -> usize {
+        let waves = self.waves.as_ref().map_or(0, |waves| waves.seen.len());
+        self.tasks.len() + self.replies.len() + self.task_cx.outstanding + self.standing.len() + waves
     }
 
-    /// Asks all peers once. [`Event::Answered`] comes with this number when all have answered, or after `wait`, of which
-    /// [`MAX_WAIT`] is the most.
+    /// Starts a one-off query and returns its id.
+    ///
+    /// [`Event::Answered`] is emitted when all nodes have responded, or after `wait`, which is capped at [`MAX_WAIT`].
     ///
     /// # Errors
-    /// [`Refused::Busy`]; nobody was asked.
-    pub fn ask(&mut self, cx: &mut Context<'_, Self>, question: Question, wait: Duration) -> Result<u32, Refused> {
-        if self.tasks.iter().filter(|task| matches!(task.whose, Requester::User(_))).count() >= MAX_ASKED {
+    /// Returns [`Refused::Busy`] if [`MAX_QUERIES`] queries are already running.
+    pub fn query(&mut self, cx: &mut Context<'_, Self>, query: Query, wait: Duration) -> Result<u32, Refused> {
+        if self.tasks.iter().filter(|task| matches!(task.requester, Requester::User(_))).count() >= MAX_QUERIES {
             return Err(Refused::Busy);
         }
-        self.task_cx.last = self.task_cx.last.wrapping_add(1);
-        let id = self.task_cx.last;
+        self.task_cx.last_id = self.task_cx.last_id.wrapping_add(1);
+        let id = self.task_cx.last_id;
         let times = (cx.now, cx.now + wait.min(MAX_WAIT));
-        self.set_out(cx, Task::new(Requester::User(id), Arc::new(question), self.task_cx.me, cx.now, times));
+        self.start_task(cx, Task::new(Requester::User(id), Arc::new(query), self.task_cx.me, cx.now, times));
         self.counters.asked += 1;
-        self.go_on(cx);
+        self.flush(cx);
         Ok(id)
     }
 
-    /// Cancels a query that [`ask`](Aggregate::ask) started, and frees its slot. No [`Event::Answered`] follows. Does nothing if
-    /// the query has ended.
+    /// Cancels a query that [`query`](Aggregate::query) started, and frees its slot. No [`Event::Answered`] follows. Does nothing
+    /// if the query has ended.
     pub fn cancel(&mut self, cx: &mut Context<'_, Self>, id: u32) {
-        if let Some(task) = self.tasks.iter_mut().find(|task| task.whose == Requester::User(id)) {
+        if let Some(task) = self.tasks.iter_mut().find(|task| task.requester == Requester::User(id)) {
             task.abandon(&mut self.task_cx);
-            self.go_on(cx);
+            self.flush(cx);
         }
     }
 
-    /// Whether there is a slot for another query of a peer. A full table drops a query that its sender no longer retries, because
-    /// it was cancelled or the sender has failed.
+    /// Returns `true` if there is a slot for another query of a peer. A full table evicts a query that its sender no longer
+    /// retries, because it was cancelled or the sender has failed.
     pub(crate) fn make_room(&mut self, now: Time) -> bool {
-        let of_peer = |task: &Task| matches!(task.whose, Requester::Peer(..)) && !task.over;
+        let of_peer = |task: &Task| matches!(task.requester, Requester::Peer(..)) && !task.is_finished;
         if self.tasks.iter().filter(|task| of_peer(task)).count() < MAX_PEER_TASKS {
             return true;
         }
@@ -202,17 +205,17 @@ impl Aggregate {
         true
     }
 
-    fn on_ask(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
+    fn on_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
         if self.answer_retry(cx, peer, &ask, None) || !self.make_room(cx.now) {
             return;
         }
         let wait = ask.kept.as_ref().map_or(0, |round| round.due);
         let due = cx.now + Duration::from_millis(wait.into()).min(MAX_WAIT);
-        let until = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
+        let deadline = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
         let root = ask.below.map_or(self.task_cx.me, |below| below.root);
-        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, until));
+        let mut task = Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, deadline));
         if let Some(round) = ask.kept {
-            self.on_round(cx, &task.question, &round);
+            self.on_round(cx, &task.query, &round);
             task.round = Some(round);
         }
         if let Some(below) = ask.below {
@@ -232,19 +235,19 @@ impl Aggregate {
         self.tasks.push(task);
     }
 
-    /// Adds this node's own number to a task that is due.
+    /// Adds the local gauge value to a task that is due.
     fn sample(&mut self, now: Time, i: usize) {
         let (task, me) = (&mut self.tasks[i], self.task_cx.me);
-        let inside = task.question.group().matches(self.record.name(), self.record.tags());
-        let value = task.question.number().filter(|_| inside).and_then(|name| self.numbers.read(now, name));
-        let mut own = Totals::of(me, inside, value, &task.question);
-        if inside && task.question.number().is_none() {
-            own.names = self.numbers.names().map(|name| (name.clone(), 1)).collect();
+        let matches_filter = task.query.group().matches(self.record.name(), self.record.tags());
+        let value = task.query.gauge().filter(|_| matches_filter).and_then(|name| self.gauges.read(now, name));
+        let mut own = Totals::of(me, matches_filter, value, &task.query);
+        if matches_filter && task.query.gauge().is_none() {
+            own.names = self.gauges.names().map(|name| (name.clone(), 1)).collect();
         }
         if task.wave.is_some() && value.is_some() {
             own.called.insert(me, self.record.name().into());
         }
-        task.totals.add(&own, &task.question.clone());
+        task.totals.add(&own, &task.query.clone());
         task.sampled = true;
     }
 
@@ -253,14 +256,14 @@ impl Aggregate {
             match task.on_report(cx, &mut self.task_cx, (peer, id), totals) {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(why) => {
+                Err(reason) => {
                     self.counters.rejected += 1;
-                    return cx.reject(from, why);
+                    return cx.reject(from, reason);
                 }
             }
         }
-        // What was asked again may be answered twice.
-        if (1..=self.task_cx.last).contains(&id) {
+        // A retransmitted request may be answered twice.
+        if (1..=self.task_cx.last_id).contains(&id) {
             self.counters.late += 1;
         } else {
             self.counters.rejected += 1;
@@ -268,29 +271,29 @@ impl Aggregate {
         }
     }
 
-    /// All that is due, then the timer. Every entry ends here.
-    pub(crate) fn go_on(&mut self, cx: Cx<'_, '_>) {
+    /// Runs everything that is due and sets the timer. Every turn ends here.
+    pub(crate) fn flush(&mut self, cx: Cx<'_, '_>) {
         for i in 0..self.tasks.len() {
-            if self.tasks[i].over {
+            if self.tasks[i].is_finished {
                 continue;
             }
             self.start_wave(cx, i);
             let task = &self.tasks[i];
             if cx.now >= task.due && !task.sampled {
                 self.sample(cx.now, i);
-                self.tasks[i].spread(cx, &mut self.task_cx);
+                self.tasks[i].flood(cx, &mut self.task_cx);
             }
             let task = &mut self.tasks[i];
-            task.press(cx, &mut self.task_cx);
+            task.retry_or_expire(cx, &mut self.task_cx);
             if task.is_complete() {
                 self.finish(cx, i);
             }
         }
-        self.tasks.retain(|task| !task.over);
+        self.tasks.retain(|task| !task.is_finished);
         self.replies.retain(|reply| reply.expiry() > cx.now);
-        self.tend(cx);
+        self.maintain_standing_queries(cx);
         let next = self.tasks.iter().map(Task::next).chain(self.replies.iter().map(Reply::expiry));
-        let next = next.chain(self.kept.iter().filter_map(|kept| kept.next())).min();
+        let next = next.chain(self.standing.iter().filter_map(|standing| standing.next())).min();
         if next != self.armed {
             self.armed = next;
             match next {
@@ -303,30 +306,30 @@ impl Aggregate {
     fn finish(&mut self, cx: Cx<'_, '_>, i: usize) {
         let task = &mut self.tasks[i];
         let totals = task.take_totals(self.task_cx.me);
-        match task.whose {
+        match task.requester {
             Requester::Peer(peer, id) => {
-                task.over = true;
-                let reply = Reply::new(peer, id, task, totals.renamed(self.task_cx.me, PeerId::NONE));
+                task.is_finished = true;
+                let reply = Reply::new(peer, id, task, totals.with_id_replaced(self.task_cx.me, PeerId::NONE));
                 self.reply(cx, reply);
             }
             Requester::User(id) => {
                 let mut asked = std::mem::take(&mut task.members);
                 asked.push(self.task_cx.me);
-                let answer = Answer { id, question: task.question.clone(), asked, totals, took: cx.now.since(task.begun) };
-                task.over = true;
+                let answer = Answer { id, question: task.query.clone(), asked, totals, took: cx.now.since(task.started) };
+                task.is_finished = true;
                 cx.notify(Event::Answered(Box::new(answer)));
             }
-            Requester::All(home) => {
+            Requester::Standing(hash) => {
                 let due = task.due;
-                task.over = true;
-                self.end_round(cx, home, due, totals);
+                task.is_finished = true;
+                self.end_round(cx, hash, due, totals);
             }
         }
     }
 }
 
-/// All peers, in order of their ids.
-pub(crate) fn everybody(cx: Cx<'_, '_>) -> Vec<PeerId> {
+/// Returns all peers, sorted by id.
+pub(crate) fn sorted_peers(cx: Cx<'_, '_>) -> Vec<PeerId> {
     let mut members: Vec<PeerId> = (0..cx.peers.len()).map(|i| cx.peers.get(i)).collect();
     members.sort_unstable();
     members
@@ -338,48 +341,48 @@ impl Protocol for Aggregate {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        // Neighbours change while a question is under way.
-        let peer = from.peer.filter(|peer| *peer != self.task_cx.me && (self.near.is_some() || cx.peers.is_member(*peer)));
+        // Under partial membership the sender need not be a peer, since neighbours change while a query is in flight.
+        let peer = from.peer.filter(|peer| *peer != self.task_cx.me && (self.waves.is_some() || cx.peers.is_member(*peer)));
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             if !matches!(message, Message::Report(..)) {
                 return cx.reject(from, "a question on a stream");
             }
         }
-        // Who has just joined is not known to all: it asks again.
+        // A node that has just joined may be unknown here. It will retry.
         let Some(peer) = peer else { return self.counters.strangers += 1 };
-        self.task_cx.excuse(peer);
+        self.task_cx.mark_responsive(peer);
         match message {
-            Message::Ask(ask) => self.on_ask(cx, peer, ask),
+            Message::Ask(ask) => self.on_request(cx, peer, ask),
             Message::Report(id, totals) => self.on_report(cx, from, (peer, id), &totals),
-            Message::Heard(id) => self.tasks.iter_mut().for_each(|task| task.on_heard(cx.now, &mut self.task_cx, (peer, id))),
-            Message::Keep(question) => self.on_keep(cx, question),
+            Message::Heard(id) => self.tasks.iter_mut().for_each(|task| task.on_ack(cx.now, &mut self.task_cx, (peer, id))),
+            Message::Keep(query) => self.on_renewal(cx, query),
             Message::Wave(wave, ask) => self.on_wave(cx, peer, wave, ask),
         }
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, _: Timer) {
         self.armed = None;
-        self.go_on(cx);
+        self.flush(cx);
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         // A former neighbour may still be alive, so a wave keeps waiting for its report.
-        if matches!(change, Change::Down | Change::Left) && self.near.is_none() {
-            self.tasks.iter_mut().for_each(|task| task.on_gone(cx, &mut self.task_cx, peer));
+        if matches!(change, Change::Down | Change::Left) && self.waves.is_none() {
+            self.tasks.iter_mut().for_each(|task| task.on_peer_down(cx, &mut self.task_cx, peer));
         }
         if matches!(change, Change::Up | Change::Down | Change::Left) {
-            self.task_cx.excuse(peer);
+            self.task_cx.mark_responsive(peer);
         }
-        self.go_on(cx);
+        self.flush(cx);
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        self.on_reply_stream(cx, stream, what);
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+        self.on_reply_stream(cx, stream, event);
     }
 }

@@ -1,18 +1,20 @@
-//! Averages by gossip, without a tree.
+//! Gossip-based averaging, without a tree.
 //!
-//! Each node has a value and an estimate of the average of all values. Once a cycle it contacts a random peer, and the two
-//! estimates move towards each other. What differs is in the [`Method`]:
+//! Each node has a value and an estimate of the average of all values. Once per cycle it contacts a random peer, and the two
+//! estimates move towards each other. The protocols differ in their [`Method`]:
 //!
-//! | | what travels | a lost message |
+//! | protocol | message content | effect of a lost message |
 //! |---|---|---|
-//! | [`PushSum`] | half of what a node has, one way | takes its share of the sum with it, for good |
-//! | [`PushPull`] | both estimates | the same, if it was the answer |
-//! | [`FlowUpdating`] | what has flowed between two nodes in all | is made good by the next |
+//! | [`PushSum`] | half of the sender's sum and weight, one way | that share is lost permanently |
+//! | [`PushPull`] | an estimate, and a correction in reply | a lost reply changes the total permanently |
+//! | [`FlowUpdating`] | the cumulative flow between two nodes | repaired by the next message |
 
 mod flow_updating;
 mod push_pull;
 mod push_sum;
 
+#[allow(deprecated)]
+pub use crate::deprecated::MOST;
 pub use flow_updating::{Flow, Flows};
 pub use push_pull::{Exchange, Half};
 pub use push_sum::Mass;
@@ -28,86 +30,86 @@ pub type PushPull = Averaging<Exchange>;
 /// Flow Updating, by Jesus, Baquero, Almeida 2009: *Fault-Tolerant Aggregation by Flow Updating*.
 pub type FlowUpdating = Averaging<Flows>;
 
-/// The greatest value of a node, and minus that the least.
-pub const MOST: f64 = 1e100;
-/// The greatest number that is believed: estimates may leave the range of the values while exchanges overlap.
-const BELIEVED: f64 = 1e3 * MOST;
+/// The maximum absolute value of a node.
+pub const MAX_VALUE: f64 = 1e100;
+/// The maximum absolute number accepted from a peer. Estimates may leave the range of the values while exchanges overlap.
+const MAX_ACCEPTED: f64 = 1e3 * MAX_VALUE;
 
-/// What a node has for its estimate, and how two of them come together.
+/// An averaging algorithm: the state behind a node's estimate, and the rule by which two nodes update theirs.
 pub trait Method: Debug + Sized {
-    /// What nodes say to each other.
+    /// The message type of the algorithm.
     type Message: Clone + Debug + PartialEq + Wire;
 
-    /// What a node with this value begins with.
+    /// Returns the initial state of a node with this value.
     fn new(value: f64) -> Self;
-    /// The average, as far as a node with this value knows.
+    /// Returns the current estimate of the average, given the node's own value.
     fn estimate(&self, value: f64) -> f64;
-    /// Begins a contact: with whom, and what is said. None if there is nobody, or nothing to say.
+    /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer or nothing to send.
     fn open(&mut self, value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Self::Message)>;
-    /// Hears a message, and says what is answered.
+    /// Handles a message and returns the reply, if any.
     ///
     /// # Errors
-    /// Why it was not believed; then nothing has changed.
+    /// Returns the reason why the message was rejected. The state is unchanged.
     fn hear(&mut self, value: f64, from: Option<PeerId>, message: Self::Message) -> Result<Option<Self::Message>, &'static str>;
-    /// A peer is gone.
+    /// Discards any state for a peer that has failed or left.
     fn forget(&mut self, _peer: PeerId) {}
 }
 
-/// The names of its timers.
+/// The timers of [`Averaging`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A cycle begins.
+    /// Starts the next cycle.
     Cycle,
 }
 
-/// It tells nothing: its estimate is there to be [read](Averaging::estimate) at any time.
+/// The events of [`Averaging`]. There are none: read the [estimate](Averaging::estimate) at any time instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {}
 
-/// A node that averages by a method.
+/// The averaging protocol on one node, using the method `M`.
 #[derive(Debug)]
 pub struct Averaging<M> {
     every: Duration,
     value: f64,
     method: M,
-    told: u64,
+    sent: u64,
 }
 
 impl<M: Method> Averaging<M> {
-    /// A node with this value, which contacts a peer each `every`.
+    /// Creates a node with this value that contacts one peer per `every` interval.
     ///
     /// # Errors
-    /// If a cycle takes no time, or the value is not from -[`MOST`] to [`MOST`].
+    /// Returns [`Invalid`] if the interval is zero, or the value is not between -[`MAX_VALUE`] and [`MAX_VALUE`].
     pub fn new(every: Duration, value: f64) -> Result<Self, Invalid> {
-        Invalid::unless(!every.is_zero(), "a cycle must take some time")?;
-        Invalid::unless(value.abs() <= MOST, "a value is a number from -1e100 to 1e100")?;
-        Ok(Averaging { every, value, method: M::new(value), told: 0 })
+        Invalid::unless(!every.is_zero(), "the cycle interval must be greater than zero")?;
+        Invalid::unless(value.abs() <= MAX_VALUE, "the value must be between -1e100 and 1e100")?;
+        Ok(Averaging { every, value, method: M::new(value), sent: 0 })
     }
 
-    /// What it adds to the sum.
+    /// Returns the node's own value.
     pub fn value(&self) -> f64 {
         self.value
     }
 
-    /// The average, as far as it knows.
+    /// Returns the node's current estimate of the average.
     pub fn estimate(&self) -> f64 {
         self.method.estimate(self.value)
     }
 
-    /// What it has for its estimate.
+    /// Returns the state of the averaging method.
     pub fn method(&self) -> &M {
         &self.method
     }
 
-    /// Messages that it has sent.
-    pub fn told(&self) -> u64 {
-        self.told
+    /// Returns the number of messages sent.
+    pub fn messages_sent(&self) -> u64 {
+        self.sent
     }
 
-    /// Contacts a peer, as it does by itself in each cycle.
+    /// Starts an exchange with a peer now. The timer does this once per cycle.
     pub fn contact(&mut self, cx: &mut Context<'_, Self>) {
         if let Some((peer, message)) = self.method.open(self.value, cx.peers, cx.rng) {
-            self.told += 1;
+            self.sent += 1;
             cx.send(peer, message);
         }
     }
@@ -118,7 +120,7 @@ impl<M: Method> Protocol for Averaging<M> {
     type Timer = Timer;
     type Event = Event;
 
-    /// Nodes that start together spread their contacts over the cycle: exchanges that overlap converge more slowly.
+    /// Staggers the first cycle of nodes that start together, because overlapping exchanges converge more slowly.
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         let first = cx.rng.between(Duration::ZERO, self.every);
         cx.set(Timer::Cycle, first);
@@ -127,11 +129,11 @@ impl<M: Method> Protocol for Averaging<M> {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: M::Message) {
         match self.method.hear(self.value, from.peer, message) {
             Ok(None) => {}
-            Ok(Some(answer)) => {
-                self.told += 1;
-                cx.reply(from.path, answer);
+            Ok(Some(reply)) => {
+                self.sent += 1;
+                cx.reply(from.path, reply);
             }
-            Err(why) => cx.reject(from, why),
+            Err(reason) => cx.reject(from, reason),
         }
     }
 
@@ -147,17 +149,17 @@ impl<M: Method> Protocol for Averaging<M> {
     }
 }
 
-/// A number as it is written: IEEE 754, eight bytes, big-endian.
+/// Encodes a number as an eight-byte, big-endian IEEE 754 double.
 fn put(out: &mut Vec<u8>, number: f64) {
     out.extend(number.to_bits().to_be_bytes());
 }
 
-/// Reads a number that may be believed.
+/// Decodes a number, rejecting it if it is not finite or exceeds [`MAX_ACCEPTED`].
 fn number(input: &mut Reader<'_>) -> Result<f64, Malformed> {
     let number = f64::from_bits(input.u64()?);
     match number.is_finite() {
         false => Err(Malformed("not a finite number")),
-        true if number.abs() > BELIEVED => Err(Malformed("a number beyond all values")),
+        true if number.abs() > MAX_ACCEPTED => Err(Malformed("a number beyond all values")),
         true => Ok(number),
     }
 }

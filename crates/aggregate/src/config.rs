@@ -3,15 +3,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a question travels.
+/// The settings of the aggregation protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// The most that one node asks on behalf of another. Eight make 1,000 nodes five deep, and nobody waits for many.
+    /// The fan-out of the query tree. With the default of 8, a tree of 1,000 nodes is five levels deep and each node waits for
+    /// few children.
     pub fan_out: u32,
-    /// When a silent node is asked again, at the soonest: 20 ms unless set. On links that take longer nodes learn to wait. Later
-    /// tries are further apart, up to three times this.
+    /// The minimum interval before an unanswered request is retried. Defaults to 20 ms.
+    ///
+    /// The interval adapts to the round-trip time on slower links, and later retries back off to three times the interval.
     pub again: Duration,
-    /// What a number of this node's may be, by its name.
+    /// The schemas that local gauge values must satisfy, by gauge name.
     pub schemas: BTreeMap<Arc<str>, Schema>,
 }
 
@@ -22,13 +24,15 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns [`Invalid`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
-        Invalid::unless((2..=64).contains(&self.fan_out), "a node asks from 2 to 64 others")?;
-        let again = Duration::from_millis(1)..=Duration::from_secs(2);
-        Invalid::unless(again.contains(&self.again), "a silent node is asked again after 1 ms to 2 s")?;
+        Invalid::unless((2..=64).contains(&self.fan_out), "the aggregation fan-out must be between 2 and 64")?;
+        let allowed = Duration::from_millis(1)..=Duration::from_secs(2);
+        Invalid::unless(allowed.contains(&self.again), "the aggregation retry interval must be between 1 ms and 2 s")?;
         let numeric = |schema: &Schema| matches!(schema, Schema::F64 { .. } | Schema::Int { .. });
-        Invalid::unless(self.schemas.values().all(numeric), "what is added up is a number: its schema is of f64 or int")
+        Invalid::unless(self.schemas.values().all(numeric), "the schema of a gauge must have the type f64 or int")
     }
 }

@@ -1,18 +1,18 @@
-/// What a node did.
+/// The cumulative counters of the aggregation protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Messages sent by datagram.
     pub sent: u64,
-    /// Questions of its own.
+    /// One-off queries started by this node.
     pub asked: u64,
-    /// Answers that could not be true, or that belong to no question.
+    /// Reports rejected because they were inconsistent or matched no request.
     pub rejected: u64,
-    /// Answers that came again, or after the end.
+    /// Reports that were duplicates or arrived after their query had ended.
     pub late: u64,
-    /// Questions for which there was no room.
+    /// Requests refused because a table was full or their wave could no longer be joined.
     pub refused: u64,
-    /// Questions about members of whom this node knew others: it answered for itself alone.
+    /// Requests whose member list differed from the local one, so that this node reported only its own value.
     pub differing: u64,
-    /// Messages of nodes that are not known here.
+    /// Messages from unknown peers.
     pub strangers: u64,
 }

@@ -1,4 +1,4 @@
-//! A node's own numbers: their names, what they may be, how they are written.
+//! The local node's gauges: storage, validation and the wire encoding of their values.
 
 use bruit_kit::{Breach, Schema};
 use bruit_proto::{Duration, Malformed, Reader, Time, put_varint, varint_size};
@@ -6,88 +6,91 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// The most numbers of a node: 64.
-pub const MAX_NUMBERS: usize = 64;
-/// The longest name of a number, in bytes.
+/// The maximum number of gauges on a node: 64.
+pub const MAX_GAUGES: usize = 64;
+/// The maximum length of a gauge name, in bytes.
 pub const MAX_NAME: usize = 64;
-/// The greatest size of a number. What 200,000 nodes add up to stays finite.
-const LARGEST: f64 = 1e300;
+/// The maximum absolute value of a gauge. The sum over 200,000 nodes stays finite.
+const MAX_VALUE: f64 = 1e300;
 
-/// The caller's mistake; nothing was changed.
+/// The reason why a call was refused. A refused call changes nothing.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Refused {
-    /// A name has 1 to [`MAX_NAME`] bytes without spaces.
+    /// The gauge name is invalid. A name must be 1 to [`MAX_NAME`] bytes without whitespace or control characters.
     Name(String),
-    /// There are [`MAX_NUMBERS`] already.
+    /// The node already has [`MAX_GAUGES`] gauges.
     Full,
-    /// Not a number, not finite, or above 1e300.
+    /// The value is NaN or infinite, or its magnitude exceeds 1e300.
     Value(f64),
-    /// It breaks its schema.
+    /// The value violates the gauge's schema.
     Breach(Breach),
-    /// This node has no such number.
+    /// The local node has no gauge with this name.
     Unknown(String),
-    /// [`MAX_ASKED`](crate::MAX_ASKED) questions are under way.
+    /// The limit on concurrent [one-off](crate::MAX_QUERIES) or [standing](crate::MAX_STANDING_QUERIES) queries is reached.
     Busy,
-    /// A list of the top is longer than [`MAX_TOP`](crate::MAX_TOP).
+    /// The requested top-k length exceeds [`MAX_TOP`](crate::MAX_TOP).
     Top(usize),
-    /// Quantiles, lists and names are too long to be told to all each second: they are asked for once.
+    /// A standing query cannot include quantiles, a top-k list or gauge names. Such results are too large to send to every node
+    /// each second.
     Long,
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(name) => write!(f, "{name:?} is no name of a number: give 1 to {MAX_NAME} bytes without spaces"),
-            Refused::Full => write!(f, "this node has {MAX_NUMBERS} numbers, the most that there is room for"),
-            Refused::Value(value) if value.is_finite() => write!(f, "{value:e} is too large to be added up"),
-            Refused::Value(value) => write!(f, "{value} is no number that can be added up"),
+            Refused::Name(name) => write!(f, "invalid gauge name {name:?}: must be 1 to {MAX_NAME} bytes without spaces"),
+            Refused::Full => write!(f, "the limit of {MAX_GAUGES} gauges per node is reached: remove one first"),
+            Refused::Value(value) if value.is_finite() => write!(f, "gauge value {value:e} is too large: the limit is 1e300"),
+            Refused::Value(value) => write!(f, "invalid gauge value {value}: must be a finite number"),
             Refused::Breach(breach) => write!(f, "the value {breach}"),
-            Refused::Unknown(name) => write!(f, "this node has no number {name:?}"),
-            Refused::Busy => write!(f, "the limit of {} concurrent queries is reached: wait for one to end", crate::MAX_ASKED),
-            Refused::Top(n) => write!(f, "a list of {n}; ask for at most {}", crate::MAX_TOP),
-            Refused::Long => f.write_str("quantiles and lists are asked for once, not kept"),
+            Refused::Unknown(name) => write!(f, "gauge {name:?} not found on this node"),
+            Refused::Busy => write!(f, "the limit of {} concurrent queries is reached: wait for one to end", crate::MAX_QUERIES),
+            Refused::Top(n) => write!(f, "cannot list the top {n} nodes: the limit is {}", crate::MAX_TOP),
+            Refused::Long => f.write_str("a standing query cannot include quantiles or lists: use a one-off query"),
         }
     }
 }
 
 impl std::error::Error for Refused {}
 
+/// Validates a gauge name.
+///
 /// # Errors
-/// [`Refused::Name`].
+/// Returns [`Refused::Name`] if the name is invalid.
 pub(crate) fn check_name(name: &str) -> Result<(), Refused> {
     let plain = name.chars().all(|c| !c.is_whitespace() && !c.is_control());
     if (1..=MAX_NAME).contains(&name.len()) && plain { Ok(()) } else { Err(Refused::Name(name.into())) }
 }
 
-/// How a number is found when somebody asks.
-pub type Read = Box<dyn FnMut() -> f64 + Send>;
+/// A callback that returns the current value of a gauge when it is queried.
+pub type GaugeFn = Box<dyn FnMut() -> f64 + Send>;
 
 enum Source {
-    Said(f64),
-    Read(Read),
+    Value(f64),
+    Callback(GaugeFn),
 }
 
-struct Number {
+struct Gauge {
     source: Source,
-    /// What it was when it last passed its schema, and when.
+    /// The last value that passed validation, and its time.
     last: Option<(f64, Time)>,
 }
 
-/// What this node adds to the cluster's.
-pub(crate) struct Numbers {
-    held: BTreeMap<Arc<str>, Number>,
+/// The local node's gauges and their schemas.
+pub(crate) struct Gauges {
+    by_name: BTreeMap<Arc<str>, Gauge>,
     schemas: BTreeMap<Arc<str>, Schema>,
 }
 
-impl fmt::Debug for Numbers {
+impl fmt::Debug for Gauges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.held.keys()).finish()
+        f.debug_list().entries(self.by_name.keys()).finish()
     }
 }
 
-impl Numbers {
-    pub(crate) fn new(schemas: BTreeMap<Arc<str>, Schema>) -> Numbers {
-        Numbers { held: BTreeMap::new(), schemas }
+impl Gauges {
+    pub(crate) fn new(schemas: BTreeMap<Arc<str>, Schema>) -> Gauges {
+        Gauges { by_name: BTreeMap::new(), schemas }
     }
 
     pub(crate) fn set_schemas(&mut self, schemas: BTreeMap<Arc<str>, Schema>) {
@@ -96,42 +99,42 @@ impl Numbers {
 
     pub(crate) fn set(&mut self, now: Time, name: &str, value: f64) -> Result<(), Refused> {
         self.admit(name)?;
-        let last = self.held.get(name).and_then(|held| held.last);
+        let last = self.by_name.get(name).and_then(|gauge| gauge.last);
         check(self.schemas.get(name), value, last, now)?;
-        self.held.insert(name.into(), Number { source: Source::Said(value), last: Some((value, now)) });
+        self.by_name.insert(name.into(), Gauge { source: Source::Value(value), last: Some((value, now)) });
         Ok(())
     }
 
-    pub(crate) fn offer(&mut self, name: &str, read: Read) -> Result<(), Refused> {
+    pub(crate) fn set_with(&mut self, name: &str, read: GaugeFn) -> Result<(), Refused> {
         self.admit(name)?;
-        self.held.insert(name.into(), Number { source: Source::Read(read), last: None });
+        self.by_name.insert(name.into(), Gauge { source: Source::Callback(read), last: None });
         Ok(())
     }
 
     fn admit(&self, name: &str) -> Result<(), Refused> {
         check_name(name)?;
-        if self.held.len() >= MAX_NUMBERS && !self.held.contains_key(name) { Err(Refused::Full) } else { Ok(()) }
+        if self.by_name.len() >= MAX_GAUGES && !self.by_name.contains_key(name) { Err(Refused::Full) } else { Ok(()) }
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), Refused> {
-        self.held.remove(name).map(|_| ()).ok_or_else(|| Refused::Unknown(name.into()))
+        self.by_name.remove(name).map(|_| ()).ok_or_else(|| Refused::Unknown(name.into()))
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.held.keys()
+        self.by_name.keys()
     }
 
-    /// What it was when it was last said or read.
+    /// Returns the value that a gauge had when it was last set or read.
     pub(crate) fn last(&self, name: &str) -> Option<f64> {
-        self.held.get(name)?.last.map(|(value, _)| value)
+        self.by_name.get(name)?.last.map(|(value, _)| value)
     }
 
-    /// What it is now; nothing if there is none, or if what was read is none or breaks its schema.
+    /// Returns a gauge's current value, or `None` if the gauge does not exist or its callback returns an invalid value.
     pub(crate) fn read(&mut self, now: Time, name: &str) -> Option<f64> {
-        let Number { source, last } = self.held.get_mut(name)?;
+        let Gauge { source, last } = self.by_name.get_mut(name)?;
         match source {
-            Source::Said(value) => Some(*value),
-            Source::Read(read) => {
+            Source::Value(value) => Some(*value),
+            Source::Callback(read) => {
                 let value = read();
                 check(self.schemas.get(name), value, *last, now).ok()?;
                 *last = Some((value, now));
@@ -142,7 +145,7 @@ impl Numbers {
 }
 
 fn check(schema: Option<&Schema>, value: f64, last: Option<(f64, Time)>, now: Time) -> Result<(), Refused> {
-    if !value.is_finite() || value.abs() > LARGEST {
+    if !value.is_finite() || value.abs() > MAX_VALUE {
         return Err(Refused::Value(value));
     }
     let Some(schema) = schema else { return Ok(()) };
@@ -157,21 +160,21 @@ fn check(schema: Option<&Schema>, value: f64, last: Option<(f64, Time)>, now: Ti
     Ok(())
 }
 
-/// Powers of ten that a double holds exactly.
-const TENS: [f64; 8] = [1.0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7];
-/// The first byte of a number that is no short decimal: its eight bytes follow.
-const WHOLE: u8 = 0xFF;
+/// Powers of ten that a double represents exactly.
+const POWERS_OF_TEN: [f64; 8] = [1.0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7];
+/// The tag of a number that is not a short decimal. The eight bytes of the double follow.
+const RAW_DOUBLE: u8 = 0xFF;
 const NEGATIVE: u8 = 8;
-/// Below this a decimal is shorter than eight bytes.
-const SHORT: f64 = (1u64 << 49) as f64;
+/// The bound below which a decimal's digits encode in fewer than eight bytes.
+const MAX_DIGITS: f64 = (1u64 << 49) as f64;
 
-/// The number's decimal digits, if that is exact and short, as it is of loads, sizes and counts: how many of them stand behind
-/// the point, and all of them.
+/// Returns the number of decimal places and the digits of `value`, if it has a short, exact decimal form. Loads, sizes and counts
+/// usually do.
 fn decimal(value: f64) -> Option<(u8, u64)> {
     let size = value.abs();
-    (0..TENS.len()).find_map(|places| {
-        let digits = (size * TENS[places]).round();
-        let exact = digits < SHORT && (digits / TENS[places]).to_bits() == size.to_bits();
+    (0..POWERS_OF_TEN.len()).find_map(|places| {
+        let digits = (size * POWERS_OF_TEN[places]).round();
+        let exact = digits < MAX_DIGITS && (digits / POWERS_OF_TEN[places]).to_bits() == size.to_bits();
         exact.then_some((places as u8, digits as u64))
     })
 }
@@ -183,7 +186,7 @@ pub(crate) fn put_number(out: &mut Vec<u8>, value: f64) {
             put_varint(out, digits);
         }
         None => {
-            out.push(WHOLE);
+            out.push(RAW_DOUBLE);
             out.extend_from_slice(&value.to_bits().to_be_bytes());
         }
     }
@@ -193,13 +196,13 @@ pub(crate) fn number_size(value: f64) -> usize {
     1 + decimal(value).map_or(8, |(_, digits)| varint_size(digits))
 }
 
-/// A number that may be added up.
+/// Decodes a number, rejecting it if it is not finite.
 pub(crate) fn take_number(input: &mut Reader<'_>) -> Result<f64, Malformed> {
     let first = input.u8()?;
-    let value = if first == WHOLE {
+    let value = if first == RAW_DOUBLE {
         f64::from_bits(input.u64()?)
     } else {
-        let size = TENS.get(usize::from(first & !NEGATIVE)).ok_or(Malformed("a number of unknown form"))?;
+        let size = POWERS_OF_TEN.get(usize::from(first & !NEGATIVE)).ok_or(Malformed("a number of unknown form"))?;
         let value = input.varint()? as f64 / size;
         if first & NEGATIVE == 0 { value } else { -value }
     };
@@ -211,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read_as_they_were_written() {
+    fn numbers_round_trip() {
         let numbers = [0.0, -0.0, 0.52, -3.25, 17.0, 8_589_934_592.0, 1.0 / 3.0, 1e300, -1e-300, 0.1 + 0.2, f64::MIN_POSITIVE];
         for value in numbers {
             let mut out = Vec::new();
@@ -228,10 +231,10 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_added_up_is_refused() {
+    fn invalid_names_and_values_are_refused() {
         let load = Schema::F64 { min: 0.0, max: 100.0, max_change_per_s: Some(10.0) };
-        let mut numbers = Numbers::new(BTreeMap::from([("load".into(), load)]));
-        let mut set = |name: &str, value, s| numbers.set(Time::ZERO + Duration::from_secs(s), name, value);
+        let mut gauges = Gauges::new(BTreeMap::from([("load".into(), load)]));
+        let mut set = |name: &str, value, s| gauges.set(Time::ZERO + Duration::from_secs(s), name, value);
         for name in ["", "two words", "line\n", &"n".repeat(65)] {
             assert_eq!(set(name, 1.0, 0), Err(Refused::Name(name.into())));
         }
@@ -247,13 +250,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_held_to_its_schema() {
+    fn callback_values_are_checked_against_the_schema() {
         let schemas = BTreeMap::from([("load".into(), Schema::F64 { min: 0.0, max: 1.0, max_change_per_s: None })]);
-        let mut numbers = Numbers::new(schemas);
+        let mut gauges = Gauges::new(schemas);
         let mut next = [0.5, 2.0, f64::NAN, 0.25].into_iter();
-        numbers.offer("load", Box::new(move || next.next().unwrap())).unwrap();
-        let read: Vec<_> = (0..4).map(|_| numbers.read(Time::ZERO, "load")).collect();
+        gauges.set_with("load", Box::new(move || next.next().unwrap())).unwrap();
+        let read: Vec<_> = (0..4).map(|_| gauges.read(Time::ZERO, "load")).collect();
         assert_eq!(read, [Some(0.5), None, None, Some(0.25)]);
-        assert_eq!((numbers.last("load"), numbers.last("other")), (Some(0.25), None));
+        assert_eq!((gauges.last("load"), gauges.last("other")), (Some(0.25), None));
     }
 }

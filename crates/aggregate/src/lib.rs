@@ -1,28 +1,28 @@
-//! What a whole cluster adds up to: count, sum, average, least and greatest, quantiles, the top of a number that each node
-//! says.
+//! Cluster-wide aggregation of gauges that each node publishes: count, sum, average, minimum, maximum, quantiles and top k.
 //!
-//! [`Aggregate`] asks down a tree, and answers are merged on the way up. There is no tree to keep: whoever asks cuts the ring of
-//! ids into segments and asks the first member of each for all of it, and so on, as in k-ary search ([`bruit_kit::Ring`]).
+//! [`Aggregate`] sends a query down a tree and merges the reports on the way up. The tree needs no maintenance: the origin splits
+//! the ring of ids into segments and delegates each to its first member, recursively, as in k-ary search ([`bruit_kit::Ring`]).
 //!
-//! * **Nobody is counted twice, and who is left out is named.** A question says which members a segment has, by a hash. Who knows
-//!   others answers for itself alone, and the asker cuts the rest of the segment anew by its own table. So an answer is always
-//!   about the members that the asker knew when it asked.
-//! * **What is lost is asked for again**, each 20 ms at first. Whoever stays silent is passed over: the asker asks those below it.
-//! * **Where nobody knows all members** ([`among_neighbours`](Aggregate::among_neighbours)) a question goes from neighbour to neighbour,
-//!   and the answers come back the way it came: Chang's echo algorithm (1982).
-//! * **A question that is kept** is asked each second by the member next to its place on the ring, and what it found goes out with
-//!   the next round: two messages a node and second, and none if nobody wants to know.
+//! * **No node is counted twice, and missing nodes are listed.** A request carries a digest of the members in its segment. A node
+//!   whose member list differs reports only its own value, and the requester splits the rest of the segment by its own list. A
+//!   result therefore always covers the members that the origin knew at the start of the query.
+//! * **Lost messages are retried**, initially every 20 ms. An unresponsive node is bypassed: its parent queries its children.
+//! * **Under partial membership** ([`among_neighbours`](Aggregate::among_neighbours)) a query floods from neighbour to neighbour,
+//!   and the reports return along the same paths. This is Chang's echo algorithm (1982).
+//! * **A standing query** is run every second by a coordinator, the first member after the query's hash on the ring. Each round
+//!   distributes the result of the previous one. It costs two messages per node and second, and none without subscribers.
 //!
-//! [`averaging`] has the gossip protocols that average without a tree.
+//! [`averaging`] contains the gossip protocols that compute an average without a tree.
 
 mod aggregate;
 pub mod averaging;
 mod config;
 mod counters;
+mod deprecated;
+mod gauge;
 mod message;
-mod number;
 mod overload;
-mod question;
+mod query;
 mod replies;
 mod seen;
 mod sketch;
@@ -31,13 +31,15 @@ mod task;
 mod totals;
 mod waves;
 
-pub use aggregate::{Aggregate, Answer, Event, MAX_ASKED, MAX_WAIT, Timer};
+pub use aggregate::{Aggregate, Answer, Event, MAX_QUERIES, MAX_WAIT, Timer};
 pub use bruit_kit::{Breach, Schema};
 pub use config::Config;
 pub use counters::Counters;
-pub use message::{Ask, Below, Message, Round, Wave};
-pub use number::{MAX_NAME, MAX_NUMBERS, Read, Refused};
-pub use question::{MAX_TOP, Question};
-pub use sketch::{MAX_SKETCH, Sketch};
-pub use standing_query::MAX_KEPT;
-pub use totals::{Held, MAX_MISSING, MAX_NAMES, Totals};
+#[allow(deprecated)]
+pub use deprecated::{Below, Held, MAX_ASKED, MAX_KEPT, MAX_NUMBERS, Question, Read, Sketch};
+pub use gauge::{GaugeFn, MAX_GAUGES, MAX_NAME, Refused};
+pub use message::{Ask, Message, Round, Subtree, Wave};
+pub use query::{MAX_TOP, Query};
+pub use sketch::{MAX_SKETCH, QuantileSketch};
+pub use standing_query::MAX_STANDING_QUERIES;
+pub use totals::{MAX_MISSING, MAX_NAMES, Sample, Totals};

@@ -1,72 +1,72 @@
-use crate::question::Question;
-use crate::totals::{Totals, small};
+use crate::query::Query;
+use crate::totals::{Totals, take_node_count};
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_varint, varint_size};
 use std::sync::Arc;
 
-/// A question, to one node or to all of a segment of the ring that begins with it.
+/// A request for a report on one node, or on the ring segment that starts at that node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ask {
-    /// The asker's number for it; the answer has it, too.
+    /// The request id, chosen by the sender and echoed in the report.
     pub id: u32,
-    /// When the answer is wanted at the latest, in milliseconds after it is due.
+    /// The time allowed for the report, in milliseconds after the gauges are due to be read.
     pub within: u32,
-    /// What is asked.
-    pub question: Arc<Question>,
-    /// Whom to ask as well; nobody, for who is asked alone.
-    pub below: Option<Below>,
-    /// If it is asked each second.
+    /// The query to evaluate.
+    pub question: Arc<Query>,
+    /// The members that the receiver must query in turn, or `None` if it reports only on itself.
+    pub below: Option<Subtree>,
+    /// The current round, if this is a standing query.
     pub kept: Option<Round>,
 }
 
-/// Members to ask on behalf of another.
+/// The ring segment that the receiver of a request queries on the sender's behalf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Below {
-    /// Where the ring begins.
+pub struct Subtree {
+    /// The id at which the ring starts.
     pub root: PeerId,
-    /// The last of them on it.
+    /// The last id of the segment.
     pub last: PeerId,
-    /// How many there are after who is asked.
+    /// The number of members in the segment, excluding the receiver.
     pub count: u32,
-    /// A hash of them: whoever knows others answers for itself alone.
+    /// A hash of those members. A receiver whose member list differs reports only on itself.
     pub digest: u32,
 }
 
-/// A question that goes from neighbour to neighbour, where nobody knows all members.
+/// The header of a query that floods from neighbour to neighbour under partial membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wave {
-    /// Who asked first.
+    /// The node that started the query.
     pub origin: PeerId,
-    /// The number that it drew for this question.
+    /// The origin's sequence number for this wave.
     pub number: u32,
-    /// In how many milliseconds nobody asks it any more.
+    /// The remaining lifetime of the wave, in milliseconds.
     pub left: u32,
 }
 
-/// One of the rounds of a question that is kept.
+/// One round of a standing query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Round {
-    /// Its number.
+    /// The sequence number of the round.
     pub number: u32,
-    /// In how many milliseconds the answer is due.
+    /// The delay until the gauges are to be read, in milliseconds.
     pub due: u32,
-    /// How many seconds it goes on unless somebody still wants it.
+    /// The seconds until the standing query ends unless a subscriber renews it.
     pub lease: u8,
-    /// What the last round found.
+    /// The result of the previous round.
     pub found: Option<Arc<Totals>>,
 }
 
-/// What nodes say to each other.
+/// A message of the aggregation protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// A question.
+    /// A request that travels down the tree.
     Ask(Ask),
-    /// The answer to the question of this number: by datagram, or on a stream of its own if it is too long.
+    /// The report for the request with this id. It is sent in a datagram, or on a dedicated stream if it is too large.
     Report(u32, Arc<Totals>),
-    /// The question of this number was heard, and others are being asked.
+    /// Acknowledges that the request with this id was received and is still being processed.
     Heard(u32),
-    /// Somebody wants this to be asked each second, by who is told so.
-    Keep(Arc<Question>),
-    /// A question to a neighbour, which asks its other neighbours.
+    /// Starts or renews a standing query, with the receiver as its coordinator.
+    Keep(Arc<Query>),
+    /// A request to a neighbour, which forwards it to its other neighbours.
     Wave(Wave, Ask),
 }
 
@@ -96,9 +96,9 @@ impl Wire for Message {
                 out.push(HEARD);
                 put_varint(out, (*id).into());
             }
-            Message::Keep(question) => {
+            Message::Keep(query) => {
                 out.push(KEEP);
-                question.encode(out);
+                query.encode(out);
             }
             Message::Wave(wave, ask) => {
                 out.push(WAVE);
@@ -115,7 +115,7 @@ impl Wire for Message {
             ASK => Message::Ask(Ask::decode(input)?),
             REPORT => Message::Report(number(input)?, Arc::new(Totals::decode(input)?)),
             HEARD => Message::Heard(number(input)?),
-            KEEP => Message::Keep(Arc::new(Question::decode(input)?)),
+            KEEP => Message::Keep(Arc::new(Query::decode(input)?)),
             WAVE => {
                 let wave = Wave { origin: PeerId(input.u64()?), number: input.u32()?, left: number(input)? };
                 Message::Wave(wave, Ask::decode(input)?)
@@ -129,7 +129,7 @@ impl Wire for Message {
             Message::Ask(ask) => ask.size(),
             Message::Report(id, totals) => varint_size((*id).into()) + totals.size(),
             Message::Heard(id) => varint_size((*id).into()),
-            Message::Keep(question) => question.size(),
+            Message::Keep(query) => query.size(),
             Message::Wave(wave, ask) => 12 + varint_size(wave.left.into()) + ask.size(),
         }
     }
@@ -158,7 +158,9 @@ impl Ask {
             put_varint(out, round.due.into());
             out.push(round.lease);
         }
-        found.iter().for_each(|totals| totals.encode(out));
+        if let Some(totals) = found {
+            totals.encode(out);
+        }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Ask, Malformed> {
@@ -166,12 +168,12 @@ impl Ask {
         if flags & !(BELOW | KEPT | FOUND) != 0 || flags & (KEPT | FOUND) == FOUND {
             return Err(Malformed("a question of unknown form"));
         }
-        let (id, within, question) = (number(input)?, number(input)?, Arc::new(Question::decode(input)?));
+        let (id, within, query) = (number(input)?, number(input)?, Arc::new(Query::decode(input)?));
         let below = if flags & BELOW == 0 {
             None
         } else {
             let (root, last) = (PeerId(input.u64()?), PeerId(input.u64()?));
-            Some(Below { root, last, count: small(input)?, digest: input.u32()? })
+            Some(Subtree { root, last, count: take_node_count(input)?, digest: input.u32()? })
         };
         let kept = if flags & KEPT == 0 {
             None
@@ -180,7 +182,7 @@ impl Ask {
             let found = if flags & FOUND == 0 { None } else { Some(Arc::new(Totals::decode(input)?)) };
             Some(Round { number, due, lease, found })
         };
-        Ok(Ask { id, within, question, below, kept })
+        Ok(Ask { id, within, question: query, below, kept })
     }
 
     fn size(&self) -> usize {
@@ -207,7 +209,7 @@ impl Notation for Message {
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
-        let of = |question: &Question| question.number().map_or("names".into(), |number| number.to_string());
+        let of = |query: &Query| query.gauge().map_or("names".into(), |number| number.to_string());
         let asked = |ask: &Ask| {
             let below = ask.below.map_or(String::new(), |below| format!(", and {} up to {}", below.count, name(below.last)));
             let round = ask.kept.as_ref().map_or(String::new(), |round| format!(", round {}", round.number));
@@ -219,7 +221,7 @@ impl Notation for Message {
                 format!("report {id}: {} of {} nodes, sum {}", totals.count, totals.nodes(), totals.sum)
             }
             Message::Heard(id) => format!("heard {id}"),
-            Message::Keep(question) => format!("keep {}", of(question)),
+            Message::Keep(query) => format!("keep {}", of(query)),
             Message::Wave(wave, ask) => format!("{}, for {} and its neighbours", asked(ask), name(wave.origin)),
         }
     }

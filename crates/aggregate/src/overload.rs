@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 /// The retries that a neighbour may be sent at once, after a quiet period.
 const RETRY_BURST: u32 = 32;
-/// The most refused requests that are remembered: 4,096 of 40 bytes.
+/// The maximum number of refused requests that are tracked, at 40 bytes each.
 const MAX_REFUSALS: usize = 4096;
 
 /// A token bucket for each neighbour, stored as the time at which it is full again.
@@ -35,7 +35,7 @@ pub(crate) struct Refusals(BTreeMap<(PeerId, u32, PeerId), Refusal>);
 
 #[derive(Debug)]
 struct Refusal {
-    /// When the sender wanted the report.
+    /// The sender's deadline for the report.
     deadline: Time,
     /// When the wave ends.
     end: Time,
@@ -56,7 +56,7 @@ impl Refusals {
         self.0.range(keys).map(|(key, refusal)| (key.2, refusal))
     }
 
-    /// Whether a sender may have given up on this node.
+    /// Returns `true` if a sender may already have reported this node as missing.
     pub(crate) fn is_too_late(&self, now: Time, wave: &Wave) -> bool {
         self.of(wave).any(|(_, refusal)| refusal.deadline <= now)
     }

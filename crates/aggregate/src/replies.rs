@@ -1,20 +1,20 @@
-//! Reports that this node has sent, cached in case they were lost and the peer asks again.
+//! Reports that this node has sent, cached in case they were lost and the peer retries.
 //!
 //! A finished query holds no task slot. Its report waits here, where a newer report may displace it.
 
 use crate::aggregate::{Aggregate, Cx};
 use crate::message::{Ask, Message, Wave};
-use crate::question::Question;
+use crate::query::Query;
 use crate::task::Task;
 use crate::totals::Totals;
 use bruit_proto::{Class, Duration, PeerId, StreamId, StreamNews, Time, Wire};
 use std::sync::Arc;
 
-/// The most cached reports. Most take 300 bytes; the largest, 256 names, take 30 kB.
+/// The maximum number of cached reports. A typical one takes 300 bytes; the largest, with 256 names, takes 30 kB.
 const MAX_REPLIES: usize = 256;
 /// How long after the deadline of its query a report may still be requested.
 const LINGER: Duration = Duration::from_millis(500);
-/// The longest report that is sent in a datagram, which has 1,200 bytes by default. A longer one takes a stream.
+/// The maximum size of a report sent in a datagram, which holds 1,200 bytes by default. Larger reports use a stream.
 const MAX_DATAGRAM_REPORT: usize = 1000;
 
 /// The report for one request of a peer.
@@ -22,18 +22,18 @@ const MAX_DATAGRAM_REPORT: usize = 1000;
 pub(crate) struct Reply {
     peer: PeerId,
     id: u32,
-    question: Arc<Question>,
+    query: Arc<Query>,
     wave: Option<Wave>,
     totals: Arc<Totals>,
     deadline: Time,
-    /// The stream on which it is being sent.
+    /// The stream on which the report is being sent, if any.
     stream: Option<StreamId>,
 }
 
 impl Reply {
     pub(crate) fn new(peer: PeerId, id: u32, task: &Task, totals: Totals) -> Reply {
-        let (question, wave) = (task.question.clone(), task.wave.map(|(wave, _)| wave));
-        Reply { peer, id, question, wave, totals: Arc::new(totals), deadline: task.until, stream: None }
+        let (query, wave) = (task.query.clone(), task.wave.map(|(wave, _)| wave));
+        Reply { peer, id, query, wave, totals: Arc::new(totals), deadline: task.deadline, stream: None }
     }
 
     pub(crate) fn expiry(&self) -> Time {
@@ -44,12 +44,10 @@ impl Reply {
         self.wave.is_some_and(|own| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
-    /// A peer that restarts uses the same ids again, so the query is compared too.
+    /// Returns `true` if this is the report for the request. A restarted peer reuses its ids, so the query is compared too.
     fn answers(&self, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);
-        (self.peer, self.id) == (peer, ask.id)
-            && self.question == ask.question
-            && self.wave.as_ref().map(number) == wave.map(number)
+        (self.peer, self.id) == (peer, ask.id) && self.query == ask.question && self.wave.as_ref().map(number) == wave.map(number)
     }
 }
 
@@ -68,7 +66,7 @@ impl Aggregate {
     pub(crate) fn answer_retry(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
         if let Some(task) = self.tasks.iter_mut().find(|task| task.serves(peer, ask.id)) {
             task.requested = task.requested.max(cx.now);
-            self.task_cx.say(cx, peer, Message::Heard(ask.id));
+            self.task_cx.send(cx, peer, Message::Heard(ask.id));
         } else if let Some(i) = self.replies.iter().rposition(|reply| reply.answers(peer, ask, wave)) {
             self.send_reply(cx, i);
         } else {
@@ -81,19 +79,19 @@ impl Aggregate {
         let reply = &mut self.replies[i];
         let report = Message::Report(reply.id, reply.totals.clone());
         if reply.stream.is_some() {
-            self.task_cx.say(cx, reply.peer, Message::Heard(reply.id));
+            self.task_cx.send(cx, reply.peer, Message::Heard(reply.id));
         } else if report.size() <= MAX_DATAGRAM_REPORT {
-            self.task_cx.say(cx, reply.peer, report);
+            self.task_cx.send(cx, reply.peer, report);
         } else {
             reply.stream = Some(cx.open(reply.peer, Class::Ask, reply.deadline.since(cx.now).max(Duration::from_secs(1))));
         }
     }
 
-    pub(crate) fn on_reply_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, what: StreamNews) {
+    pub(crate) fn on_reply_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamNews) {
         let reply = self.replies.iter_mut().find(|reply| reply.stream == Some(stream));
-        match (what, reply) {
+        match (event, reply) {
             (StreamNews::Opened, reply) => {
-                // If the report is gone or does not fit, the stream ends empty and the peer asks again.
+                // If the report was evicted or does not fit, the stream ends empty and the peer retries.
                 if let Some(reply) = reply {
                     let _ = cx.write(stream, Message::Report(reply.id, reply.totals.clone()));
                 }

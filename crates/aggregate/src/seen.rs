@@ -6,7 +6,7 @@ use crate::message::Wave;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
-/// The most runs: 1,024 of 48 bytes. Nodes of earlier releases number their waves at random, and take one for each.
+/// The maximum number of runs, at 48 bytes each. Earlier releases number their waves at random, so each wave takes a run.
 const MAX_RUNS: usize = 1024;
 
 /// How long a wave is remembered after its end. Its remaining time is relative, so a copy that was delayed looks current.
@@ -19,18 +19,18 @@ pub(crate) struct SeenWaves(BTreeMap<(PeerId, u32), Run>);
 #[derive(Clone, Copy, Debug)]
 struct Run {
     last: u32,
-    /// When all of its waves have ended.
+    /// When all waves in the run have ended.
     end: Time,
     /// The highest number whose report was dropped before the wave ended.
     forgotten: Option<u32>,
 }
 
-/// What is known of a wave.
+/// Whether a wave has passed this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     No,
     Yes,
-    /// It has passed, and the report for it may have been dropped.
+    /// The wave has passed, and its report may have been dropped.
     Forgotten,
 }
 
@@ -55,7 +55,7 @@ impl SeenWaves {
         self.0.retain(|_, run| run.end > now);
     }
 
-    /// The key of the run that contains a number.
+    /// Returns the key of the run that contains a wave number.
     fn find(&self, origin: PeerId, number: u32) -> Option<(PeerId, u32)> {
         let (key, run) = self.0.range((origin, 0)..=(origin, number)).next_back()?;
         (number <= run.last).then_some(*key)

@@ -1,21 +1,21 @@
 use bruit_proto::{Malformed, Reader, put_varint, varint_size};
 use std::collections::BTreeMap;
 
-/// The logarithm of what one bucket's values are apart at most: (1 + a) / (1 - a), where a is the 1 % that a quantile may be off.
-const STEP: f64 = 0.020_000_666_706_669_435;
-/// The longest sketch, in bytes. Values across six powers of ten fit with room to spare.
+/// The logarithm of the ratio between a bucket's bounds, (1 + a) / (1 - a), where a is the relative error of 1%.
+const LOG_GAMMA: f64 = 0.020_000_666_706_669_435;
+/// The maximum encoded size of a quantile sketch, in bytes. Values spanning six orders of magnitude fit easily.
 pub const MAX_SKETCH: usize = 2048;
-/// Buckets of a size up to 1, so that keys rise with the values.
-const ZERO: i32 = 40_000;
-/// Below the key of any double.
-const FIRST: i32 = -2 * ZERO;
+/// The offset added to bucket indexes. It keeps those of magnitudes up to 1 positive, so that keys sort like their values.
+const KEY_OFFSET: i32 = 40_000;
+/// A key below that of any double, from which the delta encoding starts.
+const MIN_KEY: i32 = -2 * KEY_OFFSET;
 
-/// How many values there are of each size, within 1 %, from which quantiles follow; sketches add up to the sketch of all (Masson,
-/// Rim, Lee 2019, "DDSketch: a fast and fully-mergeable quantile sketch with relative-error guarantees").
+/// A mergeable histogram that estimates quantiles with a relative error of at most 1% (Masson, Rim, Lee 2019, "DDSketch: a fast
+/// and fully-mergeable quantile sketch with relative-error guarantees").
 ///
-/// If it would be longer than [`MAX_SKETCH`], the lowest buckets become one: the low quantiles lose their accuracy first.
+/// If the encoded size would exceed [`MAX_SKETCH`], the lowest buckets are collapsed, so the low quantiles lose accuracy first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sketch {
+pub struct QuantileSketch {
     buckets: BTreeMap<i32, u32>,
 }
 
@@ -23,7 +23,7 @@ fn key(value: f64) -> i32 {
     if value == 0.0 {
         return 0;
     }
-    let size = libm::ceil(libm::log(value.abs()) / STEP) as i32 + ZERO;
+    let size = libm::ceil(libm::log(value.abs()) / LOG_GAMMA) as i32 + KEY_OFFSET;
     if value < 0.0 { -size } else { size }
 }
 
@@ -31,20 +31,20 @@ fn value(key: i32) -> f64 {
     if key == 0 {
         return 0.0;
     }
-    // In the middle of its bucket, so that neither end is more than 1 % away.
-    let size = libm::exp(f64::from(key.abs() - ZERO) * STEP) * 2.0 / (1.0 + libm::exp(STEP));
+    // Use the middle of the bucket, so that neither bound is more than 1% away.
+    let size = libm::exp(f64::from(key.abs() - KEY_OFFSET) * LOG_GAMMA) * 2.0 / (1.0 + libm::exp(LOG_GAMMA));
     if key < 0 { -size } else { size }
 }
 
-impl Sketch {
-    pub(crate) fn of(value: f64) -> Sketch {
-        Sketch { buckets: BTreeMap::from([(key(value), 1)]) }
+impl QuantileSketch {
+    pub(crate) fn of(value: f64) -> QuantileSketch {
+        QuantileSketch { buckets: BTreeMap::from([(key(value), 1)]) }
     }
 
-    pub(crate) fn merge(&mut self, other: &Sketch) {
+    pub(crate) fn merge(&mut self, other: &QuantileSketch) {
         for (key, count) in &other.buckets {
-            let held = self.buckets.entry(*key).or_default();
-            *held = held.saturating_add(*count);
+            let total = self.buckets.entry(*key).or_default();
+            *total = total.saturating_add(*count);
         }
         while self.size() > MAX_SKETCH {
             let Some((_, lowest)) = self.buckets.pop_first() else { return };
@@ -54,25 +54,27 @@ impl Sketch {
         }
     }
 
-    /// How many values it is of.
+    /// Returns the number of values in the sketch.
     pub fn count(&self) -> u64 {
         self.buckets.values().map(|count| u64::from(*count)).sum()
     }
 
-    /// The least value that this share of all lies below or at, from 0 to 1: 0.5 is the median. Nothing without values.
+    /// Returns the smallest value that at least the fraction `share` of all values does not exceed; 0.5 gives the median.
+    ///
+    /// `share` is clamped to the range 0 to 1. Returns `None` if the sketch is empty.
     pub fn quantile(&self, share: f64) -> Option<f64> {
-        // 7 % of 100 are 7, and a little more in doubles.
+        // The epsilon offsets rounding: 0.07 * 100 is slightly above 7 in floating point.
         let rank = libm::ceil(share.clamp(0.0, 1.0) * self.count() as f64 - 1e-6).max(1.0) as u64 - 1;
         let mut below = 0;
-        let found = self.buckets.iter().find(|(_, count)| {
+        let estimate = self.buckets.iter().find(|(_, count)| {
             below += u64::from(**count);
             below > rank
         });
-        found.map(|(key, _)| value(*key))
+        estimate.map(|(key, _)| value(*key))
     }
 
     fn steps(&self) -> impl Iterator<Item = (u64, u32)> {
-        let mut last = FIRST;
+        let mut last = MIN_KEY;
         self.buckets
             .iter()
             .map(move |(key, count)| (i64::from(*key).abs_diff(i64::from(std::mem::replace(&mut last, *key))), *count))
@@ -94,19 +96,20 @@ impl Sketch {
         }
     }
 
-    pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Sketch, Malformed> {
+    pub(crate) fn decode(input: &mut Reader<'_>) -> Result<QuantileSketch, Malformed> {
         let mut bytes = Reader::new(input.bytes(MAX_SKETCH)?);
-        let (mut buckets, mut key) = (BTreeMap::new(), i64::from(FIRST));
+        let (mut buckets, mut key) = (BTreeMap::new(), i64::from(MIN_KEY));
         while !bytes.is_empty() {
             let (step, count) = (bytes.varint()?, bytes.varint()?);
             key = i64::try_from(step).ok().and_then(|step| key.checked_add(step)).ok_or(Malformed("a bucket of no size"))?;
-            let place = i32::try_from(key).ok().filter(|key| key.abs() < 2 * ZERO).ok_or(Malformed("a bucket of no size"))?;
+            let bucket =
+                i32::try_from(key).ok().filter(|key| key.abs() < 2 * KEY_OFFSET).ok_or(Malformed("a bucket of no size"))?;
             let count = u32::try_from(count).ok().filter(|count| *count > 0).ok_or(Malformed("a bucket of no count"))?;
-            if buckets.insert(place, count).is_some() {
+            if buckets.insert(bucket, count).is_some() {
                 return Err(Malformed("a bucket comes twice"));
             }
         }
-        Ok(Sketch { buckets })
+        Ok(QuantileSketch { buckets })
     }
 }
 
@@ -119,31 +122,31 @@ mod tests {
     fn quantiles_are_within_one_percent() {
         let mut rng = Rng::seeded(1);
         let mut values: Vec<f64> = (0..5000).map(|_| libm::exp(f64::from(rng.below(13_000)) / 1000.0) - 20.0).collect();
-        let mut sketch = Sketch::default();
-        values.iter().for_each(|value| sketch.merge(&Sketch::of(*value)));
+        let mut sketch = QuantileSketch::default();
+        values.iter().for_each(|value| sketch.merge(&QuantileSketch::of(*value)));
         values.sort_by(f64::total_cmp);
         for share in [0.0, 0.1, 0.25, 0.5, 0.9, 0.99, 1.0] {
-            let (truth, found) = (values[(share * 4999.0) as usize], sketch.quantile(share).unwrap());
-            assert!((found - truth).abs() <= truth.abs() * 0.0101, "{share}: {found} for {truth}");
+            let (exact, estimate) = (values[(share * 4999.0) as usize], sketch.quantile(share).unwrap());
+            assert!((estimate - exact).abs() <= exact.abs() * 0.0101, "{share}: {estimate} for {exact}");
         }
-        assert_eq!(Sketch::default().quantile(0.5), None);
-        assert_eq!(Sketch::of(0.0).quantile(0.5), Some(0.0));
-        // Of a few, the one at or above which nobody is missing.
-        let mut few = Sketch::of(10.0);
-        [20.0, 60.0].iter().for_each(|value| few.merge(&Sketch::of(*value)));
-        for (share, truth) in [(0.0, 10.0), (0.33, 10.0), (0.5, 20.0), (0.67, 60.0), (0.95, 60.0), (1.0, 60.0)] {
-            let found = few.quantile(share).unwrap();
-            assert!((found / truth - 1.0).abs() < 0.0101, "{share}: {found} for {truth}");
+        assert_eq!(QuantileSketch::default().quantile(0.5), None);
+        assert_eq!(QuantileSketch::of(0.0).quantile(0.5), Some(0.0));
+        // With few values, the quantile is the nearest rank, without interpolation.
+        let mut few = QuantileSketch::of(10.0);
+        [20.0, 60.0].iter().for_each(|value| few.merge(&QuantileSketch::of(*value)));
+        for (share, exact) in [(0.0, 10.0), (0.33, 10.0), (0.5, 20.0), (0.67, 60.0), (0.95, 60.0), (1.0, 60.0)] {
+            let estimate = few.quantile(share).unwrap();
+            assert!((estimate / exact - 1.0).abs() < 0.0101, "{share}: {estimate} for {exact}");
         }
     }
 
-    /// Values of all sizes that a double has: the top stays as good.
+    /// With values across the whole range of a double, the high quantiles keep their accuracy.
     #[test]
-    fn what_is_too_long_loses_its_low_end() {
-        let mut sketch = Sketch::default();
-        (0..4000).for_each(|i| sketch.merge(&Sketch::of(libm::exp(f64::from(i) / 6.0))));
+    fn oversized_sketch_collapses_its_lowest_buckets() {
+        let mut sketch = QuantileSketch::default();
+        (0..4000).for_each(|i| sketch.merge(&QuantileSketch::of(libm::exp(f64::from(i) / 6.0))));
         assert!(sketch.wire_size() <= MAX_SKETCH + 2 && sketch.count() == 4000);
-        let (truth, found) = (libm::exp(3959.0 / 6.0), sketch.quantile(0.99).unwrap());
-        assert!((found / truth - 1.0).abs() < 0.0101, "{found} for {truth}");
+        let (exact, estimate) = (libm::exp(3959.0 / 6.0), sketch.quantile(0.99).unwrap());
+        assert!((estimate / exact - 1.0).abs() < 0.0101, "{estimate} for {exact}");
     }
 }

@@ -1,220 +1,234 @@
-//! Questions that are asked each second while somebody wants to know.
+//! Standing queries, which a coordinator runs every second for as long as any node is subscribed.
 
 use crate::aggregate::{Aggregate, Cx, Event};
+use crate::gauge::Refused;
 use crate::message::{Message, Round};
-use crate::number::Refused;
-use crate::question::Question;
+use crate::query::Query;
 use crate::task::{Requester, Task};
 use crate::totals::Totals;
 use bruit_kit::Ring;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
 
-/// The most questions that are kept at once: 32.
-pub const MAX_KEPT: usize = 32;
-/// How often they are asked.
-const EVERY: Duration = Duration::from_secs(1);
-/// How long a question goes on after somebody last said that it is wanted.
+/// The maximum number of concurrent standing queries: 32.
+pub const MAX_STANDING_QUERIES: usize = 32;
+/// The interval between rounds.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a standing query continues after its last renewal.
 const LEASE: Duration = Duration::from_secs(10);
-/// Who wants to know and hears nothing for so long says so again.
-pub(crate) const QUIET: Duration = Duration::from_millis(2500);
+/// How long a subscriber waits for a round before it renews its subscription or takes over as coordinator.
+pub(crate) const ROUND_SILENCE_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// A question that is kept, as far as this node knows.
+/// The local state of a standing query.
 #[derive(Debug)]
 pub(crate) struct StandingQuery {
-    question: Arc<Question>,
-    pub(crate) home: PeerId,
-    /// How often this node's user wants to know.
-    pub(crate) wanted: u32,
-    /// Where nobody knows all members: who keeps it, and until when that is believed.
-    pub(crate) keeper: Option<(PeerId, Time)>,
-    /// What the last round found, and when that was told here.
-    found: Option<(Arc<Totals>, Time)>,
+    query: Arc<Query>,
+    pub(crate) hash: PeerId,
+    /// The number of local subscriptions.
+    pub(crate) subscribers: u32,
+    /// Under partial membership, the current coordinator and the time until which it is presumed alive.
+    pub(crate) coordinator: Option<(PeerId, Time)>,
+    /// The latest result and the time at which it arrived.
+    result: Option<(Arc<Totals>, Time)>,
     round: u32,
-    /// Somebody wants to know until then.
+    /// When the query ends unless it is renewed.
     lease: Time,
-    /// When this node says again that it wants to know, or keeps it itself.
-    pub(crate) call: Option<Time>,
+    /// When this node next renews its subscription, or takes over as coordinator.
+    pub(crate) next_action: Option<Time>,
 }
 
 impl StandingQuery {
     pub(crate) fn next(&self) -> Option<Time> {
-        self.call
+        self.next_action
     }
 }
 
 impl Aggregate {
-    /// Has this asked each second, by one node for all, until [`release`](Aggregate::release): [`Event::Found`] comes each time.
+    /// Subscribes to a standing query until [`unsubscribe`](Aggregate::unsubscribe) is called.
+    ///
+    /// One node runs the query every second on behalf of all subscribers, and each result is reported as [`Event::Found`].
     ///
     /// # Errors
-    /// [`Refused::Long`] if its answer may be too long to be told to all, [`Refused::Busy`] if [`MAX_KEPT`] are kept.
-    pub fn keep(&mut self, cx: &mut Context<'_, Self>, question: Question) -> Result<(), Refused> {
-        if !question.is_short() {
+    /// Returns [`Refused::Long`] if the result could be too large to send to every node, and [`Refused::Busy`] if there are
+    /// already [`MAX_STANDING_QUERIES`] standing queries.
+    pub fn subscribe(&mut self, cx: &mut Context<'_, Self>, query: Query) -> Result<(), Refused> {
+        if !query.has_small_result() {
             return Err(Refused::Long);
         }
-        let i = self.entry(cx.now, &Arc::new(question)).ok_or(Refused::Busy)?;
-        self.kept[i].wanted += 1;
-        self.go_on(cx);
+        let i = self.find_or_insert(cx.now, &Arc::new(query)).ok_or(Refused::Busy)?;
+        self.standing[i].subscribers += 1;
+        self.flush(cx);
         Ok(())
     }
 
-    /// Takes one [`keep`](Aggregate::keep) back. Others may want to know, at this node and elsewhere.
-    pub fn release(&mut self, question: &Question) {
-        if let Some(kept) = self.kept.iter_mut().find(|kept| *kept.question == *question) {
-            kept.wanted = kept.wanted.saturating_sub(1);
-            kept.call = kept.call.filter(|_| kept.wanted > 0);
+    /// Undoes one call to [`subscribe`](Aggregate::subscribe). The query continues while it has subscribers on any node.
+    pub fn unsubscribe(&mut self, query: &Query) {
+        if let Some(standing) = self.standing.iter_mut().find(|standing| *standing.query == *query) {
+            standing.subscribers = standing.subscribers.saturating_sub(1);
+            standing.next_action = standing.next_action.filter(|_| standing.subscribers > 0);
         }
     }
 
-    /// The number of calls to [`keep`](Aggregate::keep) that have not been released.
+    /// Returns the number of local subscriptions to standing queries.
     pub fn watchers(&self) -> u32 {
-        self.kept.iter().map(|kept| kept.wanted).sum()
+        self.standing.iter().map(|standing| standing.subscribers).sum()
     }
 
-    /// What is kept, what it found last, and when that was told here.
-    pub fn found(&self) -> impl Iterator<Item = (&Arc<Question>, &Arc<Totals>, Time)> {
-        self.kept.iter().filter_map(|kept| kept.found.as_ref().map(|(totals, at)| (&kept.question, totals, *at)))
+    /// Returns each standing query that has a result, with its latest result and the time at which that arrived.
+    pub fn standing_results(&self) -> impl Iterator<Item = (&Arc<Query>, &Arc<Totals>, Time)> {
+        self.standing.iter().filter_map(|standing| standing.result.as_ref().map(|(totals, at)| (&standing.query, totals, *at)))
     }
 
-    /// Whether it is this node that asks for all, anything.
-    pub fn is_keeping(&self) -> bool {
-        self.tasks.iter().any(|task| matches!(task.whose, Requester::All(_)))
+    /// Returns `true` if this node is the coordinator of any standing query.
+    pub fn is_coordinator(&self) -> bool {
+        self.tasks.iter().any(|task| matches!(task.requester, Requester::Standing(_)))
     }
 
-    pub(crate) fn entry(&mut self, now: Time, question: &Arc<Question>) -> Option<usize> {
-        self.kept.retain(|kept| kept.wanted > 0 || kept.lease > now);
-        let home = question.home();
-        if let Some(i) = self.kept.iter().position(|kept| kept.home == home) {
+    pub(crate) fn find_or_insert(&mut self, now: Time, query: &Arc<Query>) -> Option<usize> {
+        self.standing.retain(|standing| standing.subscribers > 0 || standing.lease > now);
+        let hash = query.hash();
+        if let Some(i) = self.standing.iter().position(|standing| standing.hash == hash) {
             return Some(i);
         }
-        if self.kept.len() >= MAX_KEPT {
+        if self.standing.len() >= MAX_STANDING_QUERIES {
             self.counters.refused += 1;
             return None;
         }
-        let question = Arc::clone(question);
-        self.kept.push(StandingQuery { question, home, wanted: 0, keeper: None, found: None, round: 0, lease: now, call: None });
-        Some(self.kept.len() - 1)
+        let query = Arc::clone(query);
+        self.standing.push(StandingQuery {
+            query,
+            hash,
+            subscribers: 0,
+            coordinator: None,
+            result: None,
+            round: 0,
+            lease: now,
+            next_action: None,
+        });
+        Some(self.standing.len() - 1)
     }
 
-    /// Somebody wants to know.
-    pub(crate) fn on_keep(&mut self, cx: Cx<'_, '_>, question: Arc<Question>) {
-        if question.is_short()
-            && let Some(i) = self.entry(cx.now, &question)
+    /// Starts or renews the lease of a standing query for a remote subscriber.
+    pub(crate) fn on_renewal(&mut self, cx: Cx<'_, '_>, query: Arc<Query>) {
+        if query.has_small_result()
+            && let Some(i) = self.find_or_insert(cx.now, &query)
         {
-            self.kept[i].lease = cx.now + LEASE;
+            self.standing[i].lease = cx.now + LEASE;
         }
     }
 
-    /// A round of it reaches this node, with what the last one found.
-    pub(crate) fn on_round(&mut self, cx: Cx<'_, '_>, question: &Arc<Question>, round: &Round) {
-        if !question.is_short() {
+    /// Handles a round of a standing query, which carries the result of the previous round.
+    pub(crate) fn on_round(&mut self, cx: Cx<'_, '_>, query: &Arc<Query>, round: &Round) {
+        if !query.has_small_result() {
             return;
         }
-        let Some(i) = self.entry(cx.now, question) else { return };
-        let (home, wanted) = (self.kept[i].home, self.kept[i].wanted > 0);
-        let keeper = self.keeper(cx, home);
-        if keeper != self.task_cx.me {
-            // Of two that kept it one stops.
-            self.abandon(home);
-            if wanted && wants_to_say(cx, round.lease) {
-                self.task_cx.say(cx, keeper, Message::Keep(question.clone()));
+        let Some(i) = self.find_or_insert(cx.now, query) else { return };
+        let (hash, is_subscribed) = (self.standing[i].hash, self.standing[i].subscribers > 0);
+        let coordinator = self.coordinator(cx, hash);
+        if coordinator != self.task_cx.me {
+            // If this node was also acting as coordinator, it stops.
+            self.abandon(hash);
+            if is_subscribed && should_renew(cx, round.lease) {
+                self.task_cx.send(cx, coordinator, Message::Keep(query.clone()));
             }
         }
-        self.hear(cx, i, round);
+        self.apply_round(cx, i, round);
     }
 
-    /// What the last round found, and that this one is under way.
-    pub(crate) fn hear(&mut self, cx: Cx<'_, '_>, i: usize, round: &Round) {
-        let kept = &mut self.kept[i];
-        kept.round = kept.round.max(round.number);
-        kept.lease = cx.now + Duration::from_secs(round.lease.into());
-        kept.call = (kept.wanted > 0).then(|| cx.now + QUIET);
+    /// Updates a standing query from a received round, and reports the previous round's result.
+    pub(crate) fn apply_round(&mut self, cx: Cx<'_, '_>, i: usize, round: &Round) {
+        let standing = &mut self.standing[i];
+        standing.round = standing.round.max(round.number);
+        standing.lease = cx.now + Duration::from_secs(round.lease.into());
+        standing.next_action = (standing.subscribers > 0).then(|| cx.now + ROUND_SILENCE_TIMEOUT);
         if let Some(totals) = &round.found {
-            kept.found = Some((totals.clone(), cx.now));
-            cx.notify(Event::Found { question: kept.question.clone(), totals: totals.clone() });
+            standing.result = Some((totals.clone(), cx.now));
+            cx.notify(Event::Found { question: standing.query.clone(), totals: totals.clone() });
         }
     }
 
-    /// Who asks it for all: the member next to its home, as each sees it.
-    fn keeper(&self, cx: Cx<'_, '_>, home: PeerId) -> PeerId {
-        Ring { peers: cx.peers, me: self.task_cx.me, root: home, fan_out: self.task_cx.config.fan_out }.top()
+    /// Returns the coordinator of a query: the first member after its hash, according to the local member list.
+    fn coordinator(&self, cx: Cx<'_, '_>, hash: PeerId) -> PeerId {
+        Ring { peers: cx.peers, me: self.task_cx.me, root: hash, fan_out: self.task_cx.config.fan_out }.top()
     }
 
-    /// Whether this node asks it for all.
-    pub(crate) fn keeps(&self, home: PeerId) -> bool {
-        self.tasks.iter().any(|task| task.whose == Requester::All(home))
+    /// Returns `true` if this node is running the standing query with this hash.
+    pub(crate) fn coordinates(&self, hash: PeerId) -> bool {
+        self.tasks.iter().any(|task| task.requester == Requester::Standing(hash))
     }
 
-    pub(crate) fn abandon(&mut self, home: PeerId) {
-        for task in self.tasks.iter_mut().filter(|task| task.whose == Requester::All(home)) {
+    pub(crate) fn abandon(&mut self, hash: PeerId) {
+        for task in self.tasks.iter_mut().filter(|task| task.requester == Requester::Standing(hash)) {
             task.abandon(&mut self.task_cx);
         }
     }
 
-    /// Begins to ask what falls to this node, and says what it wants to know.
-    pub(crate) fn tend(&mut self, cx: Cx<'_, '_>) {
-        for i in 0..self.kept.len() {
-            let StandingQuery { home, wanted, lease, call, .. } = self.kept[i];
-            let wanted = wanted > 0;
-            if !wanted && lease <= cx.now || self.keeps(home) {
+    /// Starts the rounds that this node must coordinate, and renews its own subscriptions.
+    pub(crate) fn maintain_standing_queries(&mut self, cx: Cx<'_, '_>) {
+        for i in 0..self.standing.len() {
+            let StandingQuery { hash, subscribers, lease, next_action, .. } = self.standing[i];
+            let is_subscribed = subscribers > 0;
+            if !is_subscribed && lease <= cx.now || self.coordinates(hash) {
                 continue;
             }
-            if self.near.is_some() {
-                match call.filter(|_| wanted) {
-                    Some(call) if call <= cx.now => self.begin_round(cx, i, cx.now),
-                    None if wanted => self.wait_for_others(cx, i, Duration::ZERO),
+            if self.waves.is_some() {
+                match next_action.filter(|_| is_subscribed) {
+                    Some(next_action) if next_action <= cx.now => self.begin_round(cx, i, cx.now),
+                    None if is_subscribed => self.schedule_takeover(cx, i, Duration::ZERO),
                     _ => {}
                 }
                 continue;
             }
-            let keeper = self.keeper(cx, home);
-            if keeper == self.task_cx.me {
+            let coordinator = self.coordinator(cx, hash);
+            if coordinator == self.task_cx.me {
                 self.begin_round(cx, i, cx.now);
-            } else if wanted && call.is_none_or(|call| call <= cx.now) {
-                self.kept[i].call = Some(cx.now + EVERY);
-                let question = self.kept[i].question.clone();
-                self.task_cx.say(cx, keeper, Message::Keep(question));
+            } else if is_subscribed && next_action.is_none_or(|next_action| next_action <= cx.now) {
+                self.standing[i].next_action = Some(cx.now + ROUND_INTERVAL);
+                let query = self.standing[i].query.clone();
+                self.task_cx.send(cx, coordinator, Message::Keep(query));
             }
         }
     }
 
     fn begin_round(&mut self, cx: Cx<'_, '_>, i: usize, due: Time) {
-        let kept = &mut self.kept[i];
-        if kept.wanted > 0 {
-            kept.lease = cx.now + LEASE;
+        let standing = &mut self.standing[i];
+        if standing.subscribers > 0 {
+            standing.lease = cx.now + LEASE;
         }
-        kept.round = kept.round.wrapping_add(1);
-        kept.call = None;
-        let found = kept.found.as_ref().map(|found| found.0.clone());
-        let lease = kept.lease.since(cx.now).as_secs() as u8;
-        let timeout = match self.near {
+        standing.round = standing.round.wrapping_add(1);
+        standing.next_action = None;
+        let result = standing.result.as_ref().map(|result| result.0.clone());
+        let lease = standing.lease.since(cx.now).as_secs() as u8;
+        let timeout = match self.waves {
             Some(_) => self.task_cx.wave_round_timeout(cx.peers.cluster_size()),
             None => self.task_cx.tree_round_timeout(),
         };
-        let mut task = Task::new(Requester::All(kept.home), kept.question.clone(), self.task_cx.me, cx.now, (due, due + timeout));
-        task.round = Some(Round { number: kept.round, due: 0, lease, found });
-        self.set_out(cx, task);
+        let mut task =
+            Task::new(Requester::Standing(standing.hash), standing.query.clone(), self.task_cx.me, cx.now, (due, due + timeout));
+        task.round = Some(Round { number: standing.round, due: 0, lease, found: result });
+        self.start_task(cx, task);
     }
 
-    /// A round of this node's is over. What it found goes out with the next one.
-    pub(crate) fn end_round(&mut self, cx: Cx<'_, '_>, home: PeerId, due: Time, totals: Totals) {
-        let Some(i) = self.kept.iter().position(|kept| kept.home == home) else { return };
-        let (kept, totals) = (&mut self.kept[i], Arc::new(totals));
-        kept.found = Some((totals.clone(), cx.now));
-        cx.notify(Event::Found { question: kept.question.clone(), totals });
-        if kept.wanted > 0 || kept.lease > cx.now {
-            self.begin_round(cx, i, (due + EVERY).max(cx.now));
+    /// Completes a round that this node coordinated. The result is distributed with the next round.
+    pub(crate) fn end_round(&mut self, cx: Cx<'_, '_>, hash: PeerId, due: Time, totals: Totals) {
+        let Some(i) = self.standing.iter().position(|standing| standing.hash == hash) else { return };
+        let (standing, totals) = (&mut self.standing[i], Arc::new(totals));
+        standing.result = Some((totals.clone(), cx.now));
+        cx.notify(Event::Found { question: standing.query.clone(), totals });
+        if standing.subscribers > 0 || standing.lease > cx.now {
+            self.begin_round(cx, i, (due + ROUND_INTERVAL).max(cx.now));
         }
     }
 }
 
-/// Whether one of those who want to know says so, with so many seconds left: a few of all, more as time runs out.
-fn wants_to_say(cx: Cx<'_, '_>, left: u8) -> bool {
-    let few = match left {
+/// Decides whether this subscriber renews a lease with `seconds_left` remaining. Only a few subscribers in the cluster do at
+/// first, and more as the lease runs out.
+fn should_renew(cx: Cx<'_, '_>, seconds_left: u8) -> bool {
+    let renewers_ppm = match seconds_left {
         0..=1 => return true,
         2..=3 => 64_000_000,
         4..=6 => 4_000_000,
         _ => return false,
     };
-    cx.rng.chance((few / (cx.peers.cluster_size() + 1)).min(1_000_000))
+    cx.rng.chance((renewers_ppm / (cx.peers.cluster_size() + 1)).min(1_000_000))
 }

@@ -1,102 +1,102 @@
-use crate::aggregate::{Cx, everybody};
+use crate::aggregate::{Cx, sorted_peers};
 use crate::config::Config;
-use crate::message::{Ask, Below, Message, Round, Wave};
+use crate::message::{Ask, Message, Round, Subtree, Wave};
 use crate::overload::RetryBudget;
-use crate::question::Question;
+use crate::query::Query;
 use crate::totals::Totals;
 use bruit_kit::{Ring, Segment};
 use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Nodes that are asked at once, over all questions: each costs a packet a turn, which must stay below 10,000.
-pub(crate) const MAX_OPEN: usize = 2048;
-/// Questions without any answer after which a node's children are asked by whoever asked it. At 20 % loss each way a node that
-/// lives is silent so often once in 3,000 times, and then nothing but packets is lost.
-const SILENT: u32 = 8;
+/// The maximum number of outstanding requests over all queries. Each can cost a packet per turn, and a turn allows 10,000.
+pub(crate) const MAX_OUTSTANDING: usize = 2048;
+/// The number of unanswered attempts after which a node is bypassed and its children are queried directly. At 20% loss each way
+/// this happens to a live node once in 3,000 times, and costs only extra packets.
+const MAX_ATTEMPTS: u32 = 8;
 /// Retries of an unacknowledged request that need no budget, so that a busy link still recovers from a lost packet.
 const FREE_RETRIES: u32 = 2;
-/// The shortest timeout of a round of a standing query. At 20 % loss each way a node three levels down has been asked eleven
-/// times by then, and one in 80,000 has not answered.
+/// The minimum timeout of a round of a standing query. At 20% loss each way, a node three levels down has been tried eleven
+/// times by then, and one in 80,000 has not responded.
 pub(crate) const MIN_ROUND_TIMEOUT: Duration = Duration::from_millis(700);
-/// The longest, with full membership.
+/// The maximum timeout of a round under full membership.
 const MAX_TREE_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest with partial membership, where paths have many more hops.
+/// The maximum timeout of a round under partial membership, where paths have many more hops.
 const MAX_WAVE_ROUND_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// For whom something is found out.
+/// The recipient of a task's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// This node's user, under this number.
+    /// The local application, with the query id.
     User(u32),
-    /// A peer, under its number.
+    /// A peer, with its request id.
     Peer(PeerId, u32),
-    /// All, each second; the question's home on the ring.
-    All(PeerId),
+    /// The subscribers of the standing query with this hash.
+    Standing(PeerId),
 }
 
-/// A question that this node was asked, and the answers so far.
+/// A query in progress on this node, with its outstanding requests and partial result.
 #[derive(Debug)]
 pub(crate) struct Task {
-    pub(crate) whose: Requester,
-    pub(crate) question: Arc<Question>,
-    pub(crate) begun: Time,
-    /// When the nodes' numbers are read.
+    pub(crate) requester: Requester,
+    pub(crate) query: Arc<Query>,
+    pub(crate) started: Time,
+    /// When the gauges are to be read.
     pub(crate) due: Time,
-    /// When it ends, whoever is silent.
-    pub(crate) until: Time,
-    /// If it is asked each second.
+    /// When the task ends, even if reports are missing.
+    pub(crate) deadline: Time,
+    /// The current round, for a standing query.
     pub(crate) round: Option<Round>,
-    /// If it goes from neighbour to neighbour, and when that ends everywhere.
+    /// For a wave, its header and the time at which it ends on all nodes.
     pub(crate) wave: Option<(Wave, Time)>,
-    /// Whom it is about, but for this node: as they were when it began, in order of their ids. Where nobody knows all, its neighbours.
+    /// The other members that the task covers, as of its start, sorted by id. Under partial membership, the neighbours.
     pub(crate) members: Vec<PeerId>,
     pub(crate) totals: Totals,
-    /// This node's own number is in there.
+    /// Whether the local gauge value has been added to `totals`.
     pub(crate) sampled: bool,
-    /// When the requester last asked for it.
+    /// When the requester last sent or retried its request.
     pub(crate) requested: Time,
-    /// Nobody waits for it any more.
-    pub(crate) over: bool,
+    /// Whether the task has completed or been abandoned.
+    pub(crate) is_finished: bool,
     /// Neighbours whose copies of the wave were refused before this task began. They report elsewhere.
     pub(crate) earlier_senders: Vec<PeerId>,
-    /// Neighbours whose numbers are in `totals`, for a wave.
+    /// For a wave, the neighbours whose values are included in `totals`.
     counted: Vec<PeerId>,
     root: PeerId,
-    open: Vec<Outstanding>,
+    outstanding: Vec<Outstanding>,
 }
 
-/// Somebody who was asked and has not answered.
+/// A request that has not been answered with a report.
 #[derive(Debug)]
 struct Outstanding {
     id: u32,
     peer: PeerId,
-    /// The part of the ring that it asks on our behalf; nothing, if it is asked alone.
-    held: Option<Segment>,
-    asked: Time,
-    /// When it was asked again, first.
-    again: Option<Time>,
-    tries: u32,
-    /// It said that it asks others.
-    heard: bool,
-    /// It sent the same wave to this node, so it reports to another neighbour.
+    /// The ring segment delegated to the peer, or `None` if it reports only on itself.
+    subtree: Option<Segment>,
+    sent_at: Time,
+    /// When the request was first retried.
+    retried_at: Option<Time>,
+    attempts: u32,
+    /// Whether the peer has acknowledged the request.
+    acked: bool,
+    /// Whether the peer sent the same wave to this node, which means that it reports to another neighbour.
     has_other_parent: bool,
     next: Time,
 }
 
-/// What all tasks of a node share.
+/// The state shared by all tasks of a node.
 #[derive(Debug)]
 pub(crate) struct TaskContext {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
-    /// The last number given to a question.
-    pub(crate) last: u32,
-    /// How many are open, over all tasks.
-    pub(crate) open: usize,
-    /// How long an answer takes that is not lost.
+    /// The last id assigned to a query or request.
+    pub(crate) last_id: u32,
+    /// The number of outstanding requests over all tasks.
+    pub(crate) outstanding: usize,
+    /// The estimated round-trip time without loss.
     pub(crate) round_trip: Duration,
-    /// Who did not answer last time: asked alone, and seldom.
-    silent: BTreeSet<PeerId>,
+    /// The peers that failed to respond to an earlier query. They are not delegated a segment, and are retried less often.
+    unresponsive: BTreeSet<PeerId>,
     /// Limits the retries of one-off waves.
     retries: RetryBudget,
     /// Messages sent.
@@ -108,97 +108,96 @@ impl TaskContext {
         TaskContext {
             me,
             config,
-            last: 0,
-            open: 0,
+            last_id: 0,
+            outstanding: 0,
             round_trip: Duration::ZERO,
-            silent: BTreeSet::new(),
+            unresponsive: BTreeSet::new(),
             retries: RetryBudget::default(),
             sent: 0,
         }
     }
 
-    /// How long to wait before a silent node is asked again: on slow links, until an answer has had time to come.
-    fn again(&self) -> Duration {
+    /// Returns the base retry interval: the configured minimum, or two round trips on slow links.
+    fn base_interval(&self) -> Duration {
         self.config.again.max(self.round_trip * 2)
     }
 
-    /// The time that each hop sets aside for the request to travel down and the report to return.
+    /// Returns the time that each hop reserves for the request to travel down and the report to return.
     fn hop_allowance(&self) -> Duration {
         (self.config.again * 2).max(self.round_trip * 3 / 2)
     }
 
-    /// The timeout of a round of a standing query that travels down a tree: a few attempts at each level.
+    /// Returns the round timeout of a standing query that travels down a tree. It allows a few attempts at each level.
     pub(crate) fn tree_round_timeout(&self) -> Duration {
         (self.round_trip * 24).clamp(MIN_ROUND_TIMEOUT, MAX_TREE_ROUND_TIMEOUT)
     }
 
-    /// The same for a wave. Its paths are shorter than log2 of the cluster's size; twice that allows for detours around losses.
+    /// Returns the round timeout of a wave. Paths are shorter than log2 of the cluster size; twice that allows for detours.
     pub(crate) fn wave_round_timeout(&self, cluster_size: u32) -> Duration {
         let hops = 2 * cluster_size.max(1).ilog2() + 6;
         (self.hop_allowance() * hops).clamp(MIN_ROUND_TIMEOUT, MAX_WAVE_ROUND_TIMEOUT)
     }
 
-    /// A requester that is still waiting retries every third interval. After four missed retries it is presumed gone.
+    /// Returns the time after which a requester is presumed gone: four missed retries, which are three intervals apart.
     pub(crate) fn idle_timeout(&self) -> Duration {
-        self.again() * 12
+        self.base_interval() * 12
     }
 
-    /// An answer came so long after the first question. It may have been lost and asked for again, which can only make it later:
-    /// sooner ones count for more.
-    fn answered(&mut self, after: Duration) {
-        let after = after.min(Duration::from_secs(2));
-        self.round_trip = match after.checked_sub(self.round_trip) {
-            Some(more) => self.round_trip + more / 32,
-            None => (self.round_trip + after) / 2,
+    /// Updates the round-trip estimate with a sample. Loss and retries can only inflate a sample, so low ones weigh more.
+    fn sample_round_trip(&mut self, sample: Duration) {
+        let sample = sample.min(Duration::from_secs(2));
+        self.round_trip = match sample.checked_sub(self.round_trip) {
+            Some(excess) => self.round_trip + excess / 32,
+            None => (self.round_trip + sample) / 2,
         };
     }
 
-    /// A peer is there again, or is no member any more.
-    pub(crate) fn excuse(&mut self, peer: PeerId) {
-        self.silent.remove(&peer);
+    /// Clears a peer's unresponsive mark, because it has responded or its membership has changed.
+    pub(crate) fn mark_responsive(&mut self, peer: PeerId) {
+        self.unresponsive.remove(&peer);
     }
 
-    /// When somebody who has been asked so often is asked again, in multiples of the shortest wait.
-    fn pace(open: &Outstanding, was_silent: bool) -> u32 {
-        match open.tries {
-            _ if open.heard => 3,
-            // Once more in a while, if it was silent before.
-            tries if was_silent => 1 << (2 * tries).min(10),
-            tries if tries < SILENT => (1 + tries / 3).min(3),
-            tries => 3 << (tries - SILENT).min(10),
+    /// Returns the delay before the next retry, as a multiple of the base interval.
+    fn backoff_factor(request: &Outstanding, was_unresponsive: bool) -> u32 {
+        match request.attempts {
+            _ if request.acked => 3,
+            // Back off quickly from a peer that was already unresponsive.
+            attempts if was_unresponsive => 1 << (2 * attempts).min(10),
+            attempts if attempts < MAX_ATTEMPTS => (1 + attempts / 3).min(3),
+            attempts => 3 << (attempts - MAX_ATTEMPTS).min(10),
         }
     }
 
-    pub(crate) fn say(&mut self, cx: Cx<'_, '_>, to: PeerId, message: Message) {
+    pub(crate) fn send(&mut self, cx: Cx<'_, '_>, to: PeerId, message: Message) {
         self.sent += 1;
         cx.send(to, message);
     }
 }
 
-/// A hash of members, whatever their order.
+/// Returns the number of members and an order-independent hash of their ids.
 pub(crate) fn digest(members: impl Iterator<Item = PeerId>) -> (u32, u32) {
     members.fold((0, 0), |(count, sum), peer| (count + 1, sum.wrapping_add((mix(peer.0) >> 32) as u32)))
 }
 
 impl Task {
-    pub(crate) fn new(whose: Requester, question: Arc<Question>, root: PeerId, now: Time, times: (Time, Time)) -> Task {
+    pub(crate) fn new(requester: Requester, query: Arc<Query>, root: PeerId, now: Time, times: (Time, Time)) -> Task {
         Task {
-            whose,
-            question,
-            begun: now,
+            requester,
+            query,
+            started: now,
             due: times.0,
-            until: times.1,
+            deadline: times.1,
             round: None,
             wave: None,
             members: Vec::new(),
             totals: Totals::default(),
             sampled: false,
             requested: times.0,
-            over: false,
+            is_finished: false,
             earlier_senders: Vec::new(),
             counted: Vec::new(),
             root,
-            open: Vec::new(),
+            outstanding: Vec::new(),
         }
     }
 
@@ -210,119 +209,120 @@ impl Task {
         self.wave.is_some() && self.round.is_none()
     }
 
-    /// The shortest interval between retries. An estimate of the round trip that dates from an overload must leave time for some.
+    /// Returns the shortest interval between retries. It is capped so that a round-trip estimate from an overload still leaves
+    /// time for several.
     fn retry_interval(&self, task_cx: &TaskContext) -> Duration {
-        let limit = if self.is_one_off_wave() { self.until.since(self.due) / 8 } else { Duration::MAX };
-        task_cx.again().min(limit).max(task_cx.config.again)
+        let limit = if self.is_one_off_wave() { self.deadline.since(self.due) / 8 } else { Duration::MAX };
+        task_cx.base_interval().min(limit).max(task_cx.config.again)
     }
 
-    /// How much of the time that is `left` a peer gets for its report. The rest is for the way there and back.
+    /// Returns how much of the `left` time a peer gets for its report. The rest is reserved for the round trip.
     ///
     /// The estimate of the round trip may date from an overload, so it never takes more than a third.
     fn time_for_peer(&self, task_cx: &TaskContext, left: Duration) -> Duration {
-        let least = if self.wave.is_some() { left / 8 } else { (left / 8).max(task_cx.config.again * 2) };
-        left.saturating_sub(task_cx.hop_allowance().min(left / 3).max(least))
+        let minimum = if self.wave.is_some() { left / 8 } else { (left / 8).max(task_cx.config.again * 2) };
+        left.saturating_sub(task_cx.hop_allowance().min(left / 3).max(minimum))
     }
 
-    /// Asks this node's children in its own segment.
+    /// Sends requests to this node's children in its own segment.
     pub(crate) fn begin(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment) {
         let me = task_cx.me;
-        self.hand_out(cx, task_cx, segment, me);
+        self.delegate(cx, task_cx, segment, me);
     }
 
-    /// Asks all neighbours but the one that asked, if it goes from one to the other.
-    pub(crate) fn spread(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
+    /// For a wave, sends requests to all neighbours except the requester.
+    pub(crate) fn flood(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
         if self.wave.is_some() {
-            let from = if let Requester::Peer(peer, _) = self.whose { Some(peer) } else { None };
-            let others = everybody(cx).into_iter().filter(|peer| Some(*peer) != from);
-            others.for_each(|peer| self.ask(cx, task_cx, peer, None));
+            let from = if let Requester::Peer(peer, _) = self.requester { Some(peer) } else { None };
+            let others = sorted_peers(cx).into_iter().filter(|peer| Some(*peer) != from);
+            others.for_each(|peer| self.start_request(cx, task_cx, peer, None));
         }
     }
 
-    /// Asks the children of a segment's holder.
-    pub(crate) fn hand_out(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment, holder: PeerId) {
+    /// Sends requests to the children of `holder` in `segment`, bypassing those known to be unresponsive.
+    pub(crate) fn delegate(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment, holder: PeerId) {
         let members = std::mem::take(&mut self.members);
-        let below = self.ring(task_cx, &Sorted(&members)).below(segment, holder);
+        let children = self.ring(task_cx, &Sorted(&members)).below(segment, holder);
         self.members = members;
-        for (peer, held) in below {
-            let alone = self.size(task_cx, peer, Some(held)) == 1;
-            let silent = task_cx.silent.contains(&peer);
-            self.ask(cx, task_cx, peer, Some(held).filter(|_| !alone && !silent));
-            if silent && !alone {
-                self.hand_out(cx, task_cx, held, peer);
+        for (peer, subtree) in children {
+            let is_single = self.size(task_cx, peer, Some(subtree)) == 1;
+            let unresponsive = task_cx.unresponsive.contains(&peer);
+            self.start_request(cx, task_cx, peer, Some(subtree).filter(|_| !is_single && !unresponsive));
+            if unresponsive && !is_single {
+                self.delegate(cx, task_cx, subtree, peer);
             }
         }
     }
 
-    fn ask(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId, held: Option<Segment>) {
-        if task_cx.open >= MAX_OPEN {
-            return self.give_up(task_cx, peer, held);
+    fn start_request(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId, subtree: Option<Segment>) {
+        if task_cx.outstanding >= MAX_OUTSTANDING {
+            return self.give_up(task_cx, peer, subtree);
         }
-        task_cx.last = task_cx.last.wrapping_add(1);
-        task_cx.open += 1;
-        // Who asks others needs the time of a hop more.
-        let timeout = self.retry_interval(task_cx) * if held.is_some() { 2 } else { 1 };
-        let asked = cx.now.max(self.due);
-        let open = Outstanding {
-            id: task_cx.last,
+        task_cx.last_id = task_cx.last_id.wrapping_add(1);
+        task_cx.outstanding += 1;
+        // A peer that queries a subtree needs time for one more hop.
+        let timeout = self.retry_interval(task_cx) * if subtree.is_some() { 2 } else { 1 };
+        let sent_at = cx.now.max(self.due);
+        let request = Outstanding {
+            id: task_cx.last_id,
             peer,
-            held,
-            asked,
-            again: None,
-            tries: 0,
-            heard: false,
+            subtree,
+            sent_at,
+            retried_at: None,
+            attempts: 0,
+            acked: false,
             has_other_parent: self.earlier_senders.contains(&peer),
-            next: asked + timeout,
+            next: sent_at + timeout,
         };
-        self.send(cx, task_cx, &open);
-        self.open.push(open);
+        self.send_request(cx, task_cx, &request);
+        self.outstanding.push(request);
     }
 
-    fn send(&self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, open: &Outstanding) {
+    fn send_request(&self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, request: &Outstanding) {
         let members = Sorted(&self.members);
         let ring = self.ring(task_cx, &members);
-        let below = open.held.map(|held| {
-            let (count, digest) = digest(ring.among(held, open.peer));
-            let last = PeerId(self.root.0.wrapping_add(held.last()));
-            Below { root: self.root, last, count, digest }
+        let below = request.subtree.map(|subtree| {
+            let (count, digest) = digest(ring.among(subtree, request.peer));
+            let last = PeerId(self.root.0.wrapping_add(subtree.last()));
+            Subtree { root: self.root, last, count, digest }
         });
-        // All read their numbers at about the same moment: the question is on its way for half a round trip.
+        // Deduct the request's transit time, so that all nodes read their gauges at about the same moment.
         let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
-        let within = self.time_for_peer(task_cx, self.until.since(cx.now.max(self.due)));
+        let within = self.time_for_peer(task_cx, self.deadline.since(cx.now.max(self.due)));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
-        let ask = Ask { id: open.id, within: within.as_millis() as u32, question: self.question.clone(), below, kept: round };
+        let ask = Ask { id: request.id, within: within.as_millis() as u32, question: self.query.clone(), below, kept: round };
         let message = match self.wave {
             Some((wave, end)) => Message::Wave(Wave { left: end.since(cx.now).as_millis() as u32, ..wave }, ask),
             None => Message::Ask(ask),
         };
-        task_cx.say(cx, open.peer, message);
+        task_cx.send(cx, request.peer, message);
     }
 
-    /// Of how many nodes an answer from here is.
-    fn size(&self, task_cx: &TaskContext, peer: PeerId, held: Option<Segment>) -> u64 {
+    /// Returns the number of nodes that a report from `peer` should cover.
+    fn size(&self, task_cx: &TaskContext, peer: PeerId, subtree: Option<Segment>) -> u64 {
         let members = Sorted(&self.members);
-        1 + held.map_or(0, |held| self.ring(task_cx, &members).among(held, peer).count() as u64)
+        1 + subtree.map_or(0, |subtree| self.ring(task_cx, &members).among(subtree, peer).count() as u64)
     }
 
-    fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, held: Option<Segment>) {
-        if task_cx.silent.len() >= MAX_OPEN {
-            task_cx.silent.pop_first();
+    fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, subtree: Option<Segment>) {
+        if task_cx.unresponsive.len() >= MAX_OUTSTANDING {
+            task_cx.unresponsive.pop_first();
         }
-        task_cx.silent.insert(peer);
+        task_cx.unresponsive.insert(peer);
         if mutant("silent node counted as one that answered") {
-            return self.totals.answered += self.size(task_cx, peer, held) as u32;
+            return self.totals.answered += self.size(task_cx, peer, subtree) as u32;
         }
         if self.wave.is_none() || !self.totals.missing.contains(&peer) {
-            self.totals.miss(peer);
+            self.totals.add_missing(peer);
         }
-        if let Some(held) = held {
+        if let Some(subtree) = subtree {
             let members = std::mem::take(&mut self.members);
-            self.ring(task_cx, &Sorted(&members)).among(held, peer).for_each(|peer| self.totals.miss(peer));
+            self.ring(task_cx, &Sorted(&members)).among(subtree, peer).for_each(|peer| self.totals.add_missing(peer));
             self.members = members;
         }
     }
 
-    /// An answer to the question of this number: whether there is one. A second one finds none.
+    /// Validates and merges a report. Returns `Ok(false)` if it matches no outstanding request, as a duplicate does.
     pub(crate) fn on_report(
         &mut self,
         cx: Cx<'_, '_>,
@@ -330,50 +330,52 @@ impl Task {
         report: (PeerId, u32),
         totals: &Totals,
     ) -> Result<bool, &'static str> {
-        let Some(i) = self.open.iter().position(|open| (open.peer, open.id) == report) else { return Ok(false) };
-        let Outstanding { peer, held, asked, .. } = self.open[i];
-        let size = self.size(task_cx, peer, held);
-        // Who knows others than we do answers for itself.
-        let alone = size > 1 && totals.nodes() == 1;
-        let nodes = if alone { 1 } else { size };
-        totals.check(Some(nodes).filter(|_| self.wave.is_none()), &self.question)?;
-        let question = self.question.clone();
-        self.totals.add(&totals.clone().renamed(PeerId::NONE, peer), &question);
+        let Some(i) = self.outstanding.iter().position(|request| (request.peer, request.id) == report) else { return Ok(false) };
+        let Outstanding { peer, subtree, sent_at, .. } = self.outstanding[i];
+        let size = self.size(task_cx, peer, subtree);
+        // A peer whose member list differs reports only on itself.
+        let is_single = size > 1 && totals.nodes() == 1;
+        let nodes = if is_single { 1 } else { size };
+        totals.check(Some(nodes).filter(|_| self.wave.is_none()), &self.query)?;
+        let query = self.query.clone();
+        self.totals.add(&totals.clone().with_id_replaced(PeerId::NONE, peer), &query);
         if self.wave.is_some() {
-            // Whoever is silent is so to several neighbours.
+            // Several neighbours may list the same node as missing.
             self.totals.missing.sort_unstable();
             self.totals.missing.dedup();
             self.counted.extend((totals.answered + totals.outside > 0).then_some(peer));
         }
         if mutant("report added twice") {
-            self.totals.add(totals, &question);
+            self.totals.add(totals, &query);
         }
         self.close(task_cx, i);
         if size == 1 && totals.nodes() <= 1 {
-            task_cx.answered(cx.now.since(asked));
+            task_cx.sample_round_trip(cx.now.since(sent_at));
         }
-        if let Some(held) = held.filter(|_| alone) {
-            self.hand_out(cx, task_cx, held, peer);
+        if let Some(subtree) = subtree.filter(|_| is_single) {
+            self.delegate(cx, task_cx, subtree, peer);
         }
         Ok(true)
     }
 
-    pub(crate) fn on_heard(&mut self, now: Time, task_cx: &mut TaskContext, heard: (PeerId, u32)) {
+    pub(crate) fn on_ack(&mut self, now: Time, task_cx: &mut TaskContext, ack: (PeerId, u32)) {
         let interval = self.retry_interval(task_cx);
-        if let Some(open) = self.open.iter_mut().find(|open| (open.peer, open.id) == heard) {
-            // It says so when it is asked for the second time.
-            open.again.take().into_iter().for_each(|again| task_cx.answered(now.since(again)));
-            (open.heard, open.tries, open.next) = (true, 0, now + interval * 3);
+        if let Some(request) = self.outstanding.iter_mut().find(|request| (request.peer, request.id) == ack) {
+            // The acknowledgement is sent in response to the first retry, so the round trip is measured from there.
+            if let Some(retried_at) = request.retried_at.take() {
+                task_cx.sample_round_trip(now.since(retried_at));
+            }
+            (request.acked, request.attempts, request.next) = (true, 0, now + interval * 3);
         }
     }
 
-    /// Whether this task handles the given request of a peer.
+    /// Returns `true` if this task handles the given request of a peer.
     pub(crate) fn serves(&self, peer: PeerId, id: u32) -> bool {
-        self.whose == Requester::Peer(peer, id) && !self.over
+        self.requester == Requester::Peer(peer, id) && !self.is_finished
     }
 
     pub(crate) fn is_for(&self, wave: &Wave) -> bool {
-        !self.over && self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
+        !self.is_finished && self.wave.is_some_and(|(own, _)| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
     /// Takes the result. A node that one neighbour could not reach may be counted through another, and is then not missing.
@@ -381,96 +383,96 @@ impl Task {
         let mut totals = std::mem::take(&mut self.totals);
         if let Some((wave, _)) = self.wave {
             // If this report reaches the origin, the nodes on its way are counted too.
-            let parent = if let Requester::Peer(peer, _) = self.whose { peer } else { me };
+            let parent = if let Requester::Peer(peer, _) = self.requester { peer } else { me };
             self.counted.extend([me, parent, wave.origin].iter().chain(totals.called.keys()));
             totals.missing.retain(|peer| !self.counted.contains(peer));
         }
         totals
     }
 
-    /// A neighbour sent a wave that this node already has. That neighbour is counted elsewhere, and cannot be missing here.
+    /// Records that a neighbour sent a duplicate of this wave. That neighbour is counted elsewhere, and cannot be missing here.
     pub(crate) fn on_duplicate(&mut self, peer: PeerId, wave: &Wave) {
         if self.is_for(wave)
-            && let Some(open) = self.open.iter_mut().find(|open| open.peer == peer)
+            && let Some(request) = self.outstanding.iter_mut().find(|request| request.peer == peer)
         {
-            open.has_other_parent = true;
+            request.has_other_parent = true;
         }
     }
 
     fn close(&mut self, task_cx: &mut TaskContext, i: usize) -> Outstanding {
-        task_cx.open -= 1;
-        self.open.swap_remove(i)
+        task_cx.outstanding -= 1;
+        self.outstanding.swap_remove(i)
     }
 
-    /// A peer is no member any more: whom it would have asked, this node asks.
-    pub(crate) fn on_gone(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId) {
-        while let Some(i) = self.open.iter().position(|open| open.peer == peer) {
-            let Outstanding { held, .. } = self.close(task_cx, i);
+    /// Marks a peer that has failed or left as missing, and queries its children directly.
+    pub(crate) fn on_peer_down(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, peer: PeerId) {
+        while let Some(i) = self.outstanding.iter().position(|request| request.peer == peer) {
+            let Outstanding { subtree, .. } = self.close(task_cx, i);
             self.give_up(task_cx, peer, None);
-            if let Some(held) = held {
-                self.hand_out(cx, task_cx, held, peer);
+            if let Some(subtree) = subtree {
+                self.delegate(cx, task_cx, subtree, peer);
             }
         }
     }
 
-    /// Asks again who is silent, and gives up at the end.
-    pub(crate) fn press(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
-        let is_settled = |open: &mut Outstanding| open.has_other_parent && cx.now >= open.next.min(self.until);
-        task_cx.open -= self.open.extract_if(.., is_settled).count();
-        if cx.now >= self.until {
-            for Outstanding { peer, held, .. } in std::mem::take(&mut self.open) {
-                task_cx.open -= 1;
-                self.give_up(task_cx, peer, held);
+    /// Retries the overdue requests, and marks all outstanding nodes as missing once the deadline has passed.
+    pub(crate) fn retry_or_expire(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext) {
+        let is_settled = |request: &mut Outstanding| request.has_other_parent && cx.now >= request.next.min(self.deadline);
+        task_cx.outstanding -= self.outstanding.extract_if(.., is_settled).count();
+        if cx.now >= self.deadline {
+            for Outstanding { peer, subtree, .. } in std::mem::take(&mut self.outstanding) {
+                task_cx.outstanding -= 1;
+                self.give_up(task_cx, peer, subtree);
             }
             return;
         }
-        let late = |open: &Outstanding| open.next <= cx.now;
-        let silent: Vec<u32> = self.open.iter().filter(|open| late(open)).map(|open| open.id).collect();
+        let late = |request: &Outstanding| request.next <= cx.now;
+        let overdue: Vec<u32> = self.outstanding.iter().filter(|request| late(request)).map(|request| request.id).collect();
         let (interval, is_one_off_wave) = (self.retry_interval(task_cx), self.is_one_off_wave());
-        for id in silent {
-            let Some(i) = self.open.iter().position(|open| open.id == id) else { continue };
-            let open = &mut self.open[i];
-            let is_budgeted = is_one_off_wave && (open.heard || open.tries >= FREE_RETRIES);
-            if is_budgeted && !task_cx.retries.take(cx.now, open.peer, task_cx.config.again * 2) {
+        for id in overdue {
+            let Some(i) = self.outstanding.iter().position(|request| request.id == id) else { continue };
+            let request = &mut self.outstanding[i];
+            let is_budgeted = is_one_off_wave && (request.acked || request.attempts >= FREE_RETRIES);
+            if is_budgeted && !task_cx.retries.take(cx.now, request.peer, task_cx.config.again * 2) {
                 // Older requests back off further, which leaves the budget to new ones.
-                open.next = cx.now + interval.max(cx.now.since(open.asked) / 4);
+                request.next = cx.now + interval.max(cx.now.since(request.sent_at) / 4);
                 continue;
             }
-            let was_silent = !is_one_off_wave && task_cx.silent.contains(&open.peer);
-            open.tries += 1;
-            open.again = open.again.or(Some(cx.now).filter(|_| !open.heard));
-            open.next = cx.now + interval * TaskContext::pace(open, was_silent);
+            let was_unresponsive = !is_one_off_wave && task_cx.unresponsive.contains(&request.peer);
+            request.attempts += 1;
+            request.retried_at = request.retried_at.or(Some(cx.now).filter(|_| !request.acked));
+            request.next = cx.now + interval * TaskContext::backoff_factor(request, was_unresponsive);
             // A one-off query waits for a neighbour until its deadline, as for a member. A standing query keeps its pace instead.
-            let may_skip = self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(open.peer));
-            match open.held.filter(|_| open.tries >= SILENT) {
-                Some(held) => {
+            let may_skip = self.wave.is_some() && (self.round.is_some() || !cx.peers.contains(request.peer));
+            match request.subtree.filter(|_| request.attempts >= MAX_ATTEMPTS) {
+                Some(subtree) => {
                     let peer = self.close(task_cx, i).peer;
-                    self.ask(cx, task_cx, peer, None);
-                    self.hand_out(cx, task_cx, held, peer);
+                    self.start_request(cx, task_cx, peer, None);
+                    self.delegate(cx, task_cx, subtree, peer);
                 }
-                None if may_skip && !open.heard && open.tries >= if was_silent { 2 } else { SILENT } => {
+                None if may_skip && !request.acked && request.attempts >= if was_unresponsive { 2 } else { MAX_ATTEMPTS } => {
                     let peer = self.close(task_cx, i).peer;
                     self.give_up(task_cx, peer, None);
                 }
-                None => self.send(cx, task_cx, &self.open[i]),
+                None => self.send_request(cx, task_cx, &self.outstanding[i]),
             }
         }
     }
 
-    /// It is not wanted any more.
+    /// Ends the task without a result.
     pub(crate) fn abandon(&mut self, task_cx: &mut TaskContext) {
-        task_cx.open -= std::mem::take(&mut self.open).len();
-        self.over = true;
+        task_cx.outstanding -= std::mem::take(&mut self.outstanding).len();
+        self.is_finished = true;
     }
 
-    /// Whether all is in.
+    /// Returns `true` if the local value has been read and no request is outstanding.
     pub(crate) fn is_complete(&self) -> bool {
-        self.sampled && self.open.is_empty()
+        self.sampled && self.outstanding.is_empty()
     }
 
-    /// When it wants to be looked at again.
+    /// Returns the task's next deadline.
     pub(crate) fn next(&self) -> Time {
-        let due = if self.sampled { self.until } else { self.due };
-        self.open.iter().map(|open| open.next).fold(due, Time::min)
+        let due = if self.sampled { self.deadline } else { self.due };
+        self.outstanding.iter().map(|request| request.next).fold(due, Time::min)
     }
 }

@@ -1,103 +1,104 @@
-use crate::number::{MAX_NAME, number_size, put_number, take_number};
-use crate::question::{MAX_TOP, Question};
-use crate::sketch::Sketch;
+use crate::gauge::{MAX_NAME, number_size, put_number, take_number};
+use crate::query::{MAX_TOP, Query};
+use crate::sketch::QuantileSketch;
 use bruit_proto::{Malformed, PeerId, Reader, Record, put_bytes, put_varint, varint_size};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The most members that are named as missing: 256. Of more, the number is told.
+/// The maximum number of missing nodes that a result lists by id: 256. Further ones are only counted.
 pub const MAX_MISSING: usize = 256;
-/// The most names of numbers in one answer: 256.
+/// The maximum number of gauge names in a result: 256.
 pub const MAX_NAMES: usize = 256;
 
-/// A number and whose it is.
+/// A gauge value and the node that reported it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Held {
-    /// The number.
+pub struct Sample {
+    /// The value of the gauge.
     pub value: f64,
-    /// Who has it.
+    /// The node that reported the value.
     pub peer: PeerId,
 }
 
-/// What some nodes add up to. Two of different nodes add up to that of all.
+/// The aggregated result for a set of nodes. The results of disjoint sets can be merged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Totals {
-    /// Nodes of the group that answered, whether they have the number or not.
+    /// The number of responding nodes that match the filter, whether or not they have the gauge.
     pub answered: u32,
-    /// Nodes that answered and are not in the group.
+    /// The number of responding nodes that do not match the filter.
     pub outside: u32,
-    /// Nodes that were asked and did not answer in time, up to [`MAX_MISSING`].
+    /// The nodes that did not respond in time, up to [`MAX_MISSING`].
     pub missing: Vec<PeerId>,
-    /// More of them.
+    /// The number of further nodes that did not respond and are not listed in `missing`.
     pub unnamed: u32,
-    /// Nodes that have the number.
+    /// The number of nodes that have the gauge.
     pub count: u32,
-    /// Their sum.
+    /// The sum of the values.
     pub sum: f64,
-    /// The least, and whose; of equal ones that of the lowest id.
-    pub min: Option<Held>,
-    /// The greatest, and whose; of equal ones that of the lowest id.
-    pub max: Option<Held>,
-    /// Their sizes, if quantiles were asked for.
-    pub sketch: Sketch,
-    /// The greatest, if a list was asked for, the greatest first.
-    pub top: Vec<Held>,
-    /// Which numbers there are, and how many nodes have each, if that was asked: up to [`MAX_NAMES`], the first by name.
+    /// The lowest value and its node. Ties go to the lowest id.
+    pub min: Option<Sample>,
+    /// The highest value and its node. Ties go to the lowest id.
+    pub max: Option<Sample>,
+    /// The distribution of the values, if the query requested quantiles.
+    pub sketch: QuantileSketch,
+    /// The highest values in descending order, if the query requested a top-k list.
+    pub top: Vec<Sample>,
+    /// For a query of gauge names, the number of nodes that have each gauge. Limited to the first [`MAX_NAMES`] by name.
     pub names: BTreeMap<Arc<str>, u32>,
-    /// What the nodes are called that are named above for their numbers, where not everybody knows them.
+    /// The names of the nodes in `min`, `max` and `top`. Filled only under partial membership, where the origin may not know
+    /// them.
     pub called: BTreeMap<PeerId, Arc<str>>,
 }
 
 impl Totals {
-    /// Of one node, in the group or not, with the number or without.
-    pub(crate) fn of(peer: PeerId, inside: bool, value: Option<f64>, question: &Question) -> Totals {
-        let mut totals = Totals { answered: inside.into(), outside: (!inside).into(), ..Totals::default() };
+    /// Creates the result of a single node. `matches_filter` is whether the node matches the filter.
+    pub(crate) fn of(peer: PeerId, matches_filter: bool, value: Option<f64>, query: &Query) -> Totals {
+        let mut totals = Totals { answered: matches_filter.into(), outside: (!matches_filter).into(), ..Totals::default() };
         if let Some(value) = value {
-            let held = Held { value, peer };
-            (totals.count, totals.sum, totals.min, totals.max) = (1, value, Some(held), Some(held));
-            if question.quantiles {
-                totals.sketch = Sketch::of(value);
+            let sample = Sample { value, peer };
+            (totals.count, totals.sum, totals.min, totals.max) = (1, value, Some(sample), Some(sample));
+            if query.quantiles {
+                totals.sketch = QuantileSketch::of(value);
             }
-            if question.top > 0 {
-                totals.top = vec![held];
+            if query.top > 0 {
+                totals.top = vec![sample];
             }
         }
         totals
     }
 
-    /// The average; nothing if nobody has the number.
+    /// Returns the average, or `None` if no node has the gauge.
     pub fn average(&self) -> Option<f64> {
         (self.count > 0).then(|| self.sum / f64::from(self.count))
     }
 
-    /// Of how many nodes this is, those that did not answer included.
+    /// Returns the number of nodes that the result covers, including those that did not respond.
     pub fn nodes(&self) -> u64 {
         [self.answered, self.outside, self.unnamed].into_iter().map(u64::from).sum::<u64>() + self.missing.len() as u64
     }
 
-    /// Nodes that did not answer.
+    /// Returns the number of nodes that did not respond.
     pub fn silent(&self) -> u64 {
         u64::from(self.unnamed) + self.missing.len() as u64
     }
 
-    pub(crate) fn miss(&mut self, peer: PeerId) {
+    pub(crate) fn add_missing(&mut self, peer: PeerId) {
         if self.missing.len() < MAX_MISSING { self.missing.push(peer) } else { self.unnamed += 1 }
     }
 
-    /// Adds those of other nodes.
-    pub(crate) fn add(&mut self, other: &Totals, question: &Question) {
+    /// Merges the result of a disjoint set of nodes into this one.
+    pub(crate) fn add(&mut self, other: &Totals, query: &Query) {
         self.answered += other.answered;
         self.outside += other.outside;
         self.unnamed += other.unnamed;
-        other.missing.iter().for_each(|peer| self.miss(*peer));
+        other.missing.iter().for_each(|peer| self.add_missing(*peer));
         self.count += other.count;
         self.sum += other.sum;
-        self.min = beyond(self.min, other.min, f64::lt);
-        self.max = beyond(self.max, other.max, f64::gt);
+        self.min = extreme(self.min, other.min, f64::lt);
+        self.max = extreme(self.max, other.max, f64::gt);
         self.sketch.merge(&other.sketch);
         self.top.extend(&other.top);
         self.top.sort_by(|a, b| b.value.total_cmp(&a.value).then(a.peer.cmp(&b.peer)));
-        self.top.truncate(question.top.into());
+        self.top.truncate(query.top.into());
         for (name, count) in &other.names {
             *self.names.entry(name.clone()).or_default() += count;
         }
@@ -107,56 +108,59 @@ impl Totals {
         if !other.called.is_empty() {
             let mut called = std::mem::take(&mut self.called);
             called.extend(other.called.iter().map(|(peer, name)| (*peer, name.clone())));
-            called.retain(|peer, _| self.tells_of(*peer));
+            called.retain(|peer, _| self.mentions(*peer));
             self.called = called;
         }
     }
 
-    /// Whether a node is named for its number.
-    fn tells_of(&self, peer: PeerId) -> bool {
-        self.min.iter().chain(&self.max).chain(&self.top).any(|held| held.peer == peer)
+    /// Returns `true` if `peer` appears in `min`, `max` or `top`.
+    fn mentions(&self, peer: PeerId) -> bool {
+        self.min.iter().chain(&self.max).chain(&self.top).any(|sample| sample.peer == peer)
     }
 
-    /// What a report that `nodes` nodes could have made must fulfil; nothing, if nobody knows how many they are.
+    /// Checks that a report is consistent with the query, and that it covers exactly `nodes` nodes if that number is known.
     ///
     /// # Errors
-    /// What is wrong.
-    pub(crate) fn check(&self, nodes: Option<u64>, question: &Question) -> Result<(), &'static str> {
-        let unless = |kept: bool, why| if kept { Ok(()) } else { Err(why) };
-        unless(nodes.is_none_or(|nodes| self.nodes() == nodes), "an answer of more or fewer nodes than were asked")?;
-        unless(self.count <= self.answered, "more numbers than nodes")?;
-        unless(self.count > 0 || self.sum == 0.0, "a sum of nothing")?;
-        unless(self.min.is_some() == (self.count > 0) && self.max.is_some() == (self.count > 0), "numbers without a least one")?;
+    /// Returns the reason for rejecting the report.
+    pub(crate) fn check(&self, nodes: Option<u64>, query: &Query) -> Result<(), &'static str> {
+        let require = |is_valid: bool, reason| if is_valid { Ok(()) } else { Err(reason) };
+        require(nodes.is_none_or(|nodes| self.nodes() == nodes), "an answer of more or fewer nodes than were asked")?;
+        require(self.count <= self.answered, "more numbers than nodes")?;
+        require(self.count > 0 || self.sum == 0.0, "a sum of nothing")?;
+        require(self.min.is_some() == (self.count > 0) && self.max.is_some() == (self.count > 0), "numbers without a least one")?;
         if let (Some(min), Some(max)) = (self.min, self.max) {
-            unless(min.value <= max.value, "a least number above the greatest")?;
-            // What is added in another order may differ in its last digits.
+            require(min.value <= max.value, "a least number above the greatest")?;
+            // Allow for rounding errors, which depend on the order of summation.
             let (count, slack) = (f64::from(self.count), 1e-9 * f64::from(self.count) * min.value.abs().max(max.value.abs()));
             let sums = min.value * count - slack..=max.value * count + slack;
-            unless(sums.contains(&self.sum), "a sum that such numbers do not have")?;
+            require(sums.contains(&self.sum), "a sum that such numbers do not have")?;
         }
-        let asked = |is: bool, count: u64| if is { count } else { 0 };
-        unless(self.sketch.count() == asked(question.quantiles, self.count.into()), "quantiles of other numbers")?;
-        unless(self.top.len() as u64 == asked(true, self.count.min(question.top.into()).into()), "a list of another length")?;
-        unless(self.names.values().all(|count| *count <= self.answered), "a name that more nodes have than there are")?;
-        unless(self.names.is_empty() || question.number.is_none(), "names that nobody asked for")?;
-        unless(self.called.keys().all(|peer| self.tells_of(*peer)), "names of nodes that have no part in it")
+        let if_requested = |is: bool, count: u64| if is { count } else { 0 };
+        require(self.sketch.count() == if_requested(query.quantiles, self.count.into()), "quantiles of other numbers")?;
+        require(
+            self.top.len() as u64 == if_requested(true, self.count.min(query.top.into()).into()),
+            "a list of another length",
+        )?;
+        require(self.names.values().all(|count| *count <= self.answered), "a name that more nodes have than there are")?;
+        require(self.names.is_empty() || query.gauge.is_none(), "names that nobody asked for")?;
+        require(self.called.keys().all(|peer| self.mentions(*peer)), "names of nodes that have no part in it")
     }
 }
 
-fn beyond(ours: Option<Held>, theirs: Option<Held>, is: fn(&f64, &f64) -> bool) -> Option<Held> {
+fn extreme(ours: Option<Sample>, theirs: Option<Sample>, is: fn(&f64, &f64) -> bool) -> Option<Sample> {
     match (ours, theirs) {
         (Some(a), Some(b)) if is(&b.value, &a.value) || (b.value.to_bits() == a.value.to_bits() && b.peer < a.peer) => theirs,
         _ => ours.or(theirs),
     }
 }
 
-/// One node's number, or that it has none: most reports, so they are short.
+/// The report kinds, in the low two bits. Most reports cover a single node, so the first three have a compact encoding.
 const ONE: u8 = 0;
 const NONE: u8 = 1;
 const OUTSIDE: u8 = 2;
 const MANY: u8 = 3;
-/// Besides, in a report of many.
-const NUMBERS: u8 = 0x04;
+/// The flags for the optional sections of a [`MANY`] report.
+const VALUES: u8 = 0x04;
 const MISSING: u8 = 0x08;
 const SKETCH: u8 = 0x10;
 const TOP: u8 = 0x20;
@@ -164,18 +168,18 @@ const NAMES: u8 = 0x40;
 const CALLED: u8 = 0x80;
 
 impl Totals {
-    /// With [`PeerId::NONE`] for who says it, or back: a node's own number needs no name in its packet.
-    pub(crate) fn renamed(mut self, from: PeerId, to: PeerId) -> Totals {
-        let held = self.min.iter_mut().chain(&mut self.max).chain(&mut self.top);
-        held.filter(|held| held.peer == from).for_each(|held| held.peer = to);
+    /// Replaces the id `from` with `to`. On the wire [`PeerId::NONE`] stands for the sender, which allows the compact encoding.
+    pub(crate) fn with_id_replaced(mut self, from: PeerId, to: PeerId) -> Totals {
+        let sample = self.min.iter_mut().chain(&mut self.max).chain(&mut self.top);
+        sample.filter(|sample| sample.peer == from).for_each(|sample| sample.peer = to);
         if let Some(name) = self.called.remove(&from) {
             self.called.insert(to, name);
         }
         self
     }
 
-    /// Whether it is what one node says of itself, with no list beside it.
-    fn single(&self) -> Option<u8> {
+    /// Returns the compact report kind, if the report covers only the sender and has no lists.
+    fn compact_kind(&self) -> Option<u8> {
         let listed = self.silent() > 0
             || !self.names.is_empty()
             || !self.top.is_empty()
@@ -185,18 +189,18 @@ impl Totals {
             return None;
         }
         match self.min {
-            Some(held) => {
-                let own = Totals { answered: 1, count: 1, sum: held.value, min: self.min, max: self.min, ..Totals::default() };
-                // A zero may have a sign.
-                let alike = [self.sum, self.max?.value].iter().all(|value| value.to_bits() == held.value.to_bits());
-                (held.peer == PeerId::NONE && alike && *self == own).then_some(ONE)
+            Some(sample) => {
+                let own = Totals { answered: 1, count: 1, sum: sample.value, min: self.min, max: self.min, ..Totals::default() };
+                // Compare bits, because zero has a sign.
+                let is_identical = [self.sum, self.max?.value].iter().all(|value| value.to_bits() == sample.value.to_bits());
+                (sample.peer == PeerId::NONE && is_identical && *self == own).then_some(ONE)
             }
             None => Some(if self.outside == 1 { OUTSIDE } else { NONE }),
         }
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(kind) = self.single() {
+        if let Some(kind) = self.compact_kind() {
             out.push(kind);
             if kind == ONE {
                 put_number(out, self.sum);
@@ -206,7 +210,7 @@ impl Totals {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
         let silent = self.silent() > 0;
         out.push(
-            MANY | flag(self.count > 0, NUMBERS)
+            MANY | flag(self.count > 0, VALUES)
                 | flag(silent, MISSING)
                 | flag(self.sketch.count() > 0, SKETCH)
                 | flag(!self.top.is_empty(), TOP)
@@ -218,7 +222,7 @@ impl Totals {
         if self.count > 0 {
             put_varint(out, self.count.into());
             put_number(out, self.sum);
-            self.min.iter().chain(&self.max).for_each(|held| put_held(out, held));
+            self.min.iter().chain(&self.max).for_each(|sample| put_sample(out, sample));
         }
         if silent {
             put_varint(out, self.unnamed.into());
@@ -230,7 +234,7 @@ impl Totals {
         }
         if !self.top.is_empty() {
             out.push(self.top.len() as u8);
-            self.top.iter().for_each(|held| put_held(out, held));
+            self.top.iter().for_each(|sample| put_sample(out, sample));
         }
         if !self.names.is_empty() {
             put_varint(out, self.names.len() as u64);
@@ -250,34 +254,34 @@ impl Totals {
 
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Totals, Malformed> {
         let flags = input.u8()?;
-        let none = Question::names();
+        let plain_query = Query::names();
         match flags {
-            ONE => return Ok(Totals::of(PeerId::NONE, true, Some(take_number(input)?), &none)),
-            NONE => return Ok(Totals::of(PeerId::NONE, true, None, &none)),
-            OUTSIDE => return Ok(Totals::of(PeerId::NONE, false, None, &none)),
+            ONE => return Ok(Totals::of(PeerId::NONE, true, Some(take_number(input)?), &plain_query)),
+            NONE => return Ok(Totals::of(PeerId::NONE, true, None, &plain_query)),
+            OUTSIDE => return Ok(Totals::of(PeerId::NONE, false, None, &plain_query)),
             _ if flags & 3 != MANY => return Err(Malformed("an answer of unknown form")),
             _ => {}
         }
-        let mut totals = Totals { answered: small(input)?, outside: small(input)?, ..Totals::default() };
-        if flags & NUMBERS != 0 {
-            (totals.count, totals.sum) = (small(input)?, take_number(input)?);
-            (totals.min, totals.max) = (Some(take_held(input)?), Some(take_held(input)?));
+        let mut totals = Totals { answered: take_node_count(input)?, outside: take_node_count(input)?, ..Totals::default() };
+        if flags & VALUES != 0 {
+            (totals.count, totals.sum) = (take_node_count(input)?, take_number(input)?);
+            (totals.min, totals.max) = (Some(take_sample(input)?), Some(take_sample(input)?));
             if totals.count == 0 {
                 return Err(Malformed("numbers of nobody"));
             }
         }
         if flags & MISSING != 0 {
-            totals.unnamed = small(input)?;
+            totals.unnamed = take_node_count(input)?;
             totals.missing = take_list(input, MAX_MISSING, |input| Ok(PeerId(input.u64()?)))?;
         }
         if flags & SKETCH != 0 {
-            totals.sketch = Sketch::decode(input)?;
+            totals.sketch = QuantileSketch::decode(input)?;
         }
         if flags & TOP != 0 {
-            totals.top = take_list(input, MAX_TOP, take_held)?;
+            totals.top = take_list(input, MAX_TOP, take_sample)?;
         }
         if flags & NAMES != 0 {
-            let names = take_list(input, MAX_NAMES, |input| Ok((Arc::from(input.text(MAX_NAME)?), small(input)?)))?;
+            let names = take_list(input, MAX_NAMES, |input| Ok((Arc::from(input.text(MAX_NAME)?), take_node_count(input)?)))?;
             totals.names = names.into_iter().collect();
         }
         if flags & CALLED != 0 {
@@ -288,12 +292,12 @@ impl Totals {
     }
 
     pub(crate) fn size(&self) -> usize {
-        if let Some(kind) = self.single() {
+        if let Some(kind) = self.compact_kind() {
             return 1 + if kind == ONE { number_size(self.sum) } else { 0 };
         }
         let varint = |value: u32| varint_size(value.into());
-        let held = |held: &Held| number_size(held.value) + 8;
-        let numbers = self.min.iter().chain(&self.max).map(held).sum::<usize>();
+        let sample = |sample: &Sample| number_size(sample.value) + 8;
+        let numbers = self.min.iter().chain(&self.max).map(sample).sum::<usize>();
         let text = |text: &Arc<str>| varint_size(text.len() as u64) + text.len();
         let names = |(name, count): (&Arc<str>, &u32)| text(name) + varint(*count);
         1 + varint(self.answered)
@@ -305,7 +309,7 @@ impl Totals {
                 0
             }
             + if self.sketch.count() > 0 { self.sketch.wire_size() } else { 0 }
-            + if self.top.is_empty() { 0 } else { 1 + self.top.iter().map(held).sum::<usize>() }
+            + if self.top.is_empty() { 0 } else { 1 + self.top.iter().map(sample).sum::<usize>() }
             + if self.names.is_empty() {
                 0
             } else {
@@ -319,27 +323,27 @@ impl Totals {
     }
 }
 
-/// A count of nodes: sums of two stay far from their bound.
-pub(crate) fn small(input: &mut Reader<'_>) -> Result<u32, Malformed> {
+/// Decodes a node count. Limiting it to 24 bits keeps sums of counts far from overflowing.
+pub(crate) fn take_node_count(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).ok().filter(|count| *count < 1 << 24).ok_or(Malformed("more nodes than there can be"))
 }
 
-fn put_held(out: &mut Vec<u8>, held: &Held) {
-    put_number(out, held.value);
-    out.extend_from_slice(&held.peer.0.to_be_bytes());
+fn put_sample(out: &mut Vec<u8>, sample: &Sample) {
+    put_number(out, sample.value);
+    out.extend_from_slice(&sample.peer.0.to_be_bytes());
 }
 
-fn take_held(input: &mut Reader<'_>) -> Result<Held, Malformed> {
-    Ok(Held { value: take_number(input)?, peer: PeerId(input.u64()?) })
+fn take_sample(input: &mut Reader<'_>) -> Result<Sample, Malformed> {
+    Ok(Sample { value: take_number(input)?, peer: PeerId(input.u64()?) })
 }
 
 fn take_list<T>(
     input: &mut Reader<'_>,
-    most: usize,
+    limit: usize,
     mut take: impl FnMut(&mut Reader<'_>) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
     let length = input.varint()?;
-    if length > most as u64 {
+    if length > limit as u64 {
         return Err(Malformed("a list longer than its bound"));
     }
     (0..length).map(|_| take(input)).collect()

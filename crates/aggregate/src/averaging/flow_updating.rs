@@ -1,29 +1,31 @@
 use super::{Method, number, put};
 use bruit_proto::{Malformed, PeerId, Peers, Reader, Rng, Wire};
 
-/// Neighbours that a node looks for: a random graph of this degree mixes nearly as well as all peers do, and the turn comes back
-/// to each neighbour soon enough to make good what was lost.
-const NEIGHBOURS: usize = 5;
-/// One contact in so many is with a peer that is no neighbour yet: so islands that a partition has left find each other.
-const TO_A_STRANGER: u32 = 16;
-/// The most neighbours. Who looks for more than its own is taken until then.
-const MOST_NEIGHBOURS: usize = 32;
-/// After so many contacts in vain, one after the other, a neighbour is gone. With a fifth of all messages lost a living one seems
-/// so once in a thousand times, and is back with its next message.
-const IN_VAIN: u8 = 7;
+/// The number of neighbours that a node seeks. A random graph of this degree mixes nearly as well as a complete one, and each
+/// neighbour is contacted often enough to repair lost messages quickly.
+const TARGET_NEIGHBOURS: usize = 5;
+/// One contact in this many goes to a non-neighbour, which reconnects the components that a partition has left.
+const NEW_PEER_ODDS: u32 = 16;
+/// The maximum number of neighbours. Links that other nodes initiate are accepted up to this limit.
+const MAX_NEIGHBOURS: usize = 32;
+/// The number of consecutive unanswered contacts after which a neighbour is dropped. At 20% loss a live neighbour is dropped
+/// about once in a thousand times, and is restored by its next message.
+const MAX_UNANSWERED: u8 = 7;
 
 const ASK: u8 = 0;
 const ANSWER: u8 = 1;
 
-/// What has flowed from a node to each of its neighbours.
+/// The state of Flow Updating: the cumulative flow from a node to each of its neighbours.
 ///
-/// Jesus, Baquero, Almeida 2009: the estimate is the value less all flows, and a flow is the other end's, negated. So a message
-/// replaces what its receiver had; one that is lost, late or there twice is made good by the next, and the flows of a
-/// neighbour that is gone are dropped with it. The paper's nodes tell all neighbours in each round and go on with the mean of
-/// all estimates; here two neighbours go on with the mean of theirs, which takes two messages a cycle, whatever the degree.
+/// Following Jesus, Baquero, Almeida 2009, the estimate is the value minus all flows, and the two ends of a link hold opposite
+/// flows. A message overwrites the receiver's flow, so a lost, late or duplicated one is repaired by the next. The flow to a
+/// failed neighbour is simply dropped.
+///
+/// In the paper, each node sends to all neighbours every round and adopts the mean of all their estimates. Here two neighbours
+/// adopt the mean of their two estimates, which takes two messages per cycle regardless of the degree.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Flows {
-    /// Who was contacted or heard last stands last.
+    /// The links, ordered from least to most recently used.
     links: Vec<Link>,
 }
 
@@ -31,31 +33,31 @@ pub struct Flows {
 struct Link {
     peer: PeerId,
     flow: f64,
-    /// Contacts since it was heard.
-    in_vain: u8,
+    /// The number of contacts since the last message from the peer.
+    unanswered: u8,
 }
 
-/// What neighbours say to each other: what has flowed from the sender to the receiver in all.
+/// A Flow Updating message. It carries the cumulative flow from the sender to the receiver.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Flow {
-    /// With the sender's estimate: go on with the mean of both, and answer.
+    /// A request. The receiver moves to the mean of both estimates and replies.
     Ask {
-        /// See [`Flow`].
+        /// The cumulative flow from the sender to the receiver.
         flow: f64,
-        /// The sender's.
+        /// The sender's estimate.
         estimate: f64,
     },
-    /// So it is now.
+    /// A reply with the updated flow.
     Answer(f64),
 }
 
 impl Flows {
-    /// How many neighbours there are.
+    /// Returns the number of neighbours.
     pub fn len(&self) -> usize {
         self.links.len()
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no neighbours.
     pub fn is_empty(&self) -> bool {
         self.links.is_empty()
     }
@@ -73,16 +75,16 @@ impl Method for Flows {
     }
 
     fn open(&mut self, value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Flow)> {
-        self.links.retain(|link| link.in_vain < IN_VAIN);
+        self.links.retain(|link| link.unanswered < MAX_UNANSWERED);
         let (estimate, links) = (self.estimate(value), &self.links);
-        if links.len() < NEIGHBOURS || links.len() < MOST_NEIGHBOURS && rng.below(TO_A_STRANGER) == 0 {
-            let stranger = peers.one(rng, &|peer| links.iter().any(|link| link.peer == peer));
-            if let Some(peer) = stranger {
+        if links.len() < TARGET_NEIGHBOURS || links.len() < MAX_NEIGHBOURS && rng.below(NEW_PEER_ODDS) == 0 {
+            let candidate = peers.one(rng, &|peer| links.iter().any(|link| link.peer == peer));
+            if let Some(peer) = candidate {
                 return Some((peer, Flow::Ask { flow: 0.0, estimate }));
             }
         }
         let link = self.links.first_mut()?;
-        link.in_vain += 1;
+        link.unanswered += 1;
         let (peer, flow) = (link.peer, link.flow);
         self.links.rotate_left(1);
         Some((peer, Flow::Ask { flow, estimate }))
@@ -91,15 +93,15 @@ impl Method for Flows {
     fn hear(&mut self, value: f64, from: Option<PeerId>, message: Flow) -> Result<Option<Flow>, &'static str> {
         let peer = from.ok_or("a flow from nobody that is known by an id")?;
         self.forget(peer);
-        if self.links.len() == MOST_NEIGHBOURS {
+        if self.links.len() == MAX_NEIGHBOURS {
             return Ok(None);
         }
         let (Flow::Ask { flow, .. } | Flow::Answer(flow)) = message;
-        self.links.push(Link { peer, flow: -flow, in_vain: 0 });
+        self.links.push(Link { peer, flow: -flow, unanswered: 0 });
         let Flow::Ask { estimate, .. } = message else { return Ok(None) };
-        let to_the_mean = (self.estimate(value) - estimate) / 2.0;
-        let link = self.links.last_mut().expect("just put there");
-        link.flow += to_the_mean;
+        let delta = (self.estimate(value) - estimate) / 2.0;
+        let link = self.links.last_mut().expect("the link was just pushed");
+        link.flow += delta;
         Ok(Some(Flow::Answer(link.flow)))
     }
 

@@ -1,23 +1,23 @@
-use super::{BELIEVED, Method, number, put};
+use super::{MAX_ACCEPTED, Method, number, put};
 use bruit_proto::{Malformed, PeerId, Peers, Reader, Rng, Wire};
 
 const PUSH: u8 = 0;
 const PULL: u8 = 1;
 
-/// A node's estimate.
+/// The state of push-pull averaging: a node's estimate.
 ///
-/// Jelasity, Montresor, Babaoglu 2005, the push-pull protocol with the update (a + b) / 2: both nodes of an exchange go on with
-/// the mean of their two estimates. The paper's exchange is atomic. Here others may come between the question and its answer,
-/// so the answer says by how much to move, not where to: what one side gains the other loses, in whatever order they come.
+/// This is the protocol of Jelasity, Montresor, Babaoglu 2005 with the update (a + b) / 2: both nodes adopt the mean of their
+/// estimates. The paper's exchange is atomic. Here other exchanges may occur between a request and its reply, so the reply
+/// carries a delta instead of the mean. One side then gains exactly what the other loses, in any message order.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Exchange(f64);
 
 /// The two messages of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Half {
-    /// This is my estimate.
+    /// The request, with the sender's estimate.
     Push(f64),
-    /// I have moved to the middle: move by so much, and you are there, too.
+    /// The reply, with the delta that moves the requester to the mean. The sender has already applied the opposite delta.
     Pull(f64),
 }
 
@@ -37,15 +37,15 @@ impl Method for Exchange {
     }
 
     fn hear(&mut self, _: f64, _: Option<PeerId>, message: Half) -> Result<Option<Half>, &'static str> {
-        let by = match message {
+        let delta = match message {
             Half::Push(theirs) => (theirs - self.0) / 2.0,
-            Half::Pull(by) => by,
+            Half::Pull(delta) => delta,
         };
-        if (self.0 + by).abs() > BELIEVED {
+        if (self.0 + delta).abs() > MAX_ACCEPTED {
             return Err("an estimate beyond all values");
         }
-        self.0 += by;
-        Ok(matches!(message, Half::Push(_)).then_some(Half::Pull(-by)))
+        self.0 += delta;
+        Ok(matches!(message, Half::Push(_)).then_some(Half::Pull(-delta)))
     }
 }
 
@@ -53,7 +53,7 @@ impl Wire for Half {
     fn encode(&self, out: &mut Vec<u8>) {
         let (tag, number) = match self {
             Half::Push(estimate) => (PUSH, estimate),
-            Half::Pull(by) => (PULL, by),
+            Half::Pull(delta) => (PULL, delta),
         };
         out.push(tag);
         put(out, *number);

@@ -1,22 +1,22 @@
-use super::{BELIEVED, Method, put};
+use super::{MAX_ACCEPTED, Method, put};
 use bruit_proto::{Malformed, PeerId, Peers, Reader, Rng, Wire};
 
-/// The least weight of which half is given away: that of a node that heard nothing in 332 cycles. Far below it sum and weight
-/// would lose digits.
-const LEAST: f64 = 1e-100;
-/// The greatest weight that is believed: all of a cluster of so many nodes.
-const HEAVIEST: f64 = 1e10;
+/// The minimum weight that a node still splits, reached after 332 cycles without receiving anything. Far below it, the sum and
+/// weight would lose precision.
+const MIN_WEIGHT: f64 = 1e-100;
+/// The maximum weight accepted from a peer: the total weight of a cluster of this many nodes.
+const MAX_WEIGHT: f64 = 1e10;
 
-/// A share of the sum of all values, and the share of the nodes that it stands for: what a node has, and what it says.
+/// The state and the message of Push-Sum: a share of the sum of all values, and the weight of that share.
 ///
-/// Kempe, Dobra, Gehrke 2003, protocol Push-Sum: a node begins with its value and the weight 1. In each round it keeps half of
-/// both and sends the other half to a random node; what comes is added up. Sum over weight is its estimate. What all have
-/// and what is under way is the same at any time: the mass is conserved. A message that is lost takes its mass with it.
+/// Following Kempe, Dobra, Gehrke 2003, a node starts with its value and a weight of 1. Each round it keeps half of both and
+/// sends the other half to a random node, which adds them to its own. The estimate is the sum divided by the weight. The total
+/// mass on the nodes and in flight is conserved, unless a message is lost.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Mass {
-    /// Of the values.
+    /// The share of the sum of all values.
     pub sum: f64,
-    /// Above zero.
+    /// The share of the node count. Always positive.
     pub weight: f64,
 }
 
@@ -32,7 +32,7 @@ impl Method for Mass {
     }
 
     fn open(&mut self, _: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Mass)> {
-        if self.weight < LEAST {
+        if self.weight < MIN_WEIGHT {
             return None;
         }
         let peer = peers.one(rng, &|_| false)?;
@@ -40,8 +40,8 @@ impl Method for Mass {
         Some((peer, *self))
     }
 
-    fn hear(&mut self, _: f64, _: Option<PeerId>, more: Mass) -> Result<Option<Mass>, &'static str> {
-        *self = Mass { sum: self.sum + more.sum, weight: self.weight + more.weight };
+    fn hear(&mut self, _: f64, _: Option<PeerId>, received: Mass) -> Result<Option<Mass>, &'static str> {
+        *self = Mass { sum: self.sum + received.sum, weight: self.weight + received.weight };
         Ok(None)
     }
 }
@@ -52,14 +52,14 @@ impl Wire for Mass {
         put(out, self.weight);
     }
 
-    /// Of masses whose estimates are bounded the sum has a bounded estimate, too.
+    /// Rejects a mass whose estimate is out of range. A sum of masses with bounded estimates then has a bounded estimate too.
     fn decode(input: &mut Reader<'_>) -> Result<Mass, Malformed> {
         let [sum, weight] = [f64::from_bits(input.u64()?), f64::from_bits(input.u64()?)];
         match sum.is_finite() && weight.is_finite() {
             false => Err(Malformed("not a finite number")),
             true if weight <= 0.0 => Err(Malformed("a sum without a weight")),
-            true if weight > HEAVIEST => Err(Malformed("a weight beyond all nodes")),
-            true if sum.abs() > BELIEVED * weight => Err(Malformed("a number beyond all values")),
+            true if weight > MAX_WEIGHT => Err(Malformed("a weight beyond all nodes")),
+            true if sum.abs() > MAX_ACCEPTED * weight => Err(Malformed("a number beyond all values")),
             true => Ok(Mass { sum, weight }),
         }
     }

@@ -13,7 +13,7 @@ fn with_delay(n: u32, delay: (Duration, Duration)) -> Cluster {
 
 fn burst(cluster: &mut Cluster, nodes: u32, wait: Duration) {
     for site in (0..30).flat_map(|_| 1..=nodes) {
-        cluster.h.turn(site, |node, cx| node.ask(cx, load(), wait)).unwrap();
+        cluster.h.turn(site, |node, cx| node.query(cx, load(), wait)).unwrap();
     }
 }
 
@@ -49,7 +49,7 @@ fn retries_are_bounded_for_each_neighbour() {
 #[test]
 fn delayed_waves_do_not_outlive_their_query() {
     let mut cluster = with_delay(6, (millis(100), millis(900)));
-    cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(50))).unwrap();
+    cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(50))).unwrap();
     cluster.h.run(millis(4000));
     let before = sent(&cluster, 6);
     cluster.h.run(millis(1000));
@@ -67,7 +67,7 @@ fn slow_answers_in_the_past_do_not_cut_a_query_short() {
         cluster.h.heal();
         cluster.h.run(millis(25_000));
     }
-    let totals = cluster.ask(load()).totals;
+    let totals = cluster.query(load()).totals;
     assert_eq!((totals.answered, totals.silent(), totals.sum), (4, 0, 10.0));
 }
 
@@ -76,7 +76,7 @@ fn slow_answers_in_the_past_do_not_cut_a_query_short() {
 fn nodes_known_to_be_counted_are_not_missing() {
     let mut cluster = Cluster::of_neighbours(3, 1);
     (2..=3).for_each(|site| cluster.h.cut(1, site));
-    let id = cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(2000))).unwrap();
+    let id = cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(2000))).unwrap();
     for (site, missing) in [(2, [1, 3, 9]), (3, [1, 2, 9])] {
         let totals = Totals { answered: 1, missing: missing.map(PeerId).into(), ..Totals::default() };
         deliver(&mut cluster, site, 1, Message::Report(id + site - 1, Arc::new(totals)));

@@ -3,6 +3,6 @@
 mod averaging;
 mod bursts;
 mod common;
-mod kept;
-mod laws;
-mod once;
+mod conformance;
+mod one_off;
+mod standing;

@@ -1,40 +1,40 @@
-//! Questions that are asked once.
+//! One-off queries.
 
 use crate::common::{Cluster, load, millis, node};
-use bruit_aggregate::{Held, MAX_ASKED, MAX_WAIT, Question, Refused};
+use bruit_aggregate::{MAX_QUERIES, MAX_WAIT, Query, Refused, Sample};
 use bruit_kit::Filter;
 use bruit_proto::PeerId;
 
 #[test]
-fn all_add_up() {
+fn query_covers_every_node() {
     for n in [1, 2, 3, 9, 10, 64, 500] {
-        let answer = Cluster::new(n, 1, 0).ask(load());
+        let answer = Cluster::new(n, 1, 0).query(load());
         let (totals, sum) = (&answer.totals, f64::from(n) * f64::from(n + 1) / 2.0);
         assert_eq!((totals.answered, totals.count, totals.sum, totals.silent()), (n, n, sum, 0));
         assert_eq!(totals.average(), Some(sum / f64::from(n)));
-        assert_eq!(totals.min, Some(Held { value: 1.0, peer: PeerId(1) }));
-        assert_eq!(totals.max, Some(Held { value: f64::from(n), peer: PeerId(n.into()) }));
+        assert_eq!(totals.min, Some(Sample { value: 1.0, peer: PeerId(1) }));
+        assert_eq!(totals.max, Some(Sample { value: f64::from(n), peer: PeerId(n.into()) }));
         assert_eq!(answer.asked.len(), n as usize);
         assert!(answer.took <= millis(25), "{n} nodes took {:?}", answer.took);
     }
 }
 
 #[test]
-fn what_is_lost_is_asked_for_again() {
+fn lost_messages_are_retried() {
     for seed in 0..40 {
-        let answer = Cluster::new(200, seed, 200_000).ask(load());
+        let answer = Cluster::new(200, seed, 200_000).query(load());
         assert_eq!((answer.totals.sum, answer.totals.silent()), (20_100.0, 0), "seed {seed}: {:?}", answer.took);
     }
 }
 
-/// Inner nodes among them: whom they would have asked is asked nonetheless.
+/// Some dead nodes are inner nodes of the tree, and their children must still be queried.
 #[test]
-fn who_is_dead_is_named_and_nobody_else_is_missing() {
+fn exactly_the_dead_nodes_are_missing() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(100, seed, 50_000);
         let dead: Vec<u32> = (0..10).map(|i| 2 + (7 * seed as u32 + 10 * i) % 99).collect();
         dead.iter().for_each(|site| cluster.h.kill(*site));
-        let answer = cluster.ask(load());
+        let answer = cluster.query(load());
         let mut missing = answer.totals.missing.clone();
         missing.sort_unstable();
         let mut expected: Vec<_> = dead.iter().map(|site| PeerId(u64::from(*site))).collect();
@@ -44,69 +44,71 @@ fn who_is_dead_is_named_and_nobody_else_is_missing() {
     }
 }
 
-/// Whoever is known to be dead is not asked, and one that is found out to be dead is not waited for.
+/// A query stops waiting for a node that is declared dead, and later queries skip that node.
 #[test]
-fn the_dead_keep_nobody_waiting() {
+fn dead_nodes_do_not_delay_a_query() {
     let mut cluster = Cluster::new(50, 3, 0);
     cluster.h.kill(8);
-    let question = load();
-    cluster.h.turn(1, |node, cx| node.ask(cx, question, millis(2000))).unwrap();
+    let query = load();
+    cluster.h.turn(1, |node, cx| node.query(cx, query, millis(2000))).unwrap();
     cluster.h.run(millis(30));
     cluster.h.declare_down(8);
     cluster.h.run(millis(30));
-    let told = cluster.h.events(1);
-    assert!(matches!(&told[..], [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]), "{told:?}");
-    let answer = cluster.ask(load());
+    let events = cluster.h.events(1);
+    assert!(matches!(&events[..], [bruit_aggregate::Event::Answered(a)] if a.totals.missing == [PeerId(8)]), "{events:?}");
+    let answer = cluster.query(load());
     assert_eq!((answer.totals.answered, answer.totals.silent()), (49, 0));
 }
 
 #[test]
-fn groups_quantiles_and_lists() {
+fn filters_quantiles_and_top_k() {
     let mut cluster = Cluster::new(400, 1, 50_000);
     let web = load().within(Filter::parse(["role=web"]).unwrap());
-    let totals = cluster.ask(web).totals;
+    let totals = cluster.query(web).totals;
     assert_eq!((totals.answered, totals.outside, totals.sum), (200, 200, 40_000.0));
-    let question = load().with_quantiles().with_top(100).unwrap();
-    let totals = cluster.ask(question).totals;
-    for (share, truth) in [(0.5, 200.0), (0.9, 360.0), (0.99, 396.0)] {
+    let query = load().with_quantiles().with_top(100).unwrap();
+    let totals = cluster.query(query).totals;
+    for (share, exact) in [(0.5, 200.0), (0.9, 360.0), (0.99, 396.0)] {
         let found = totals.sketch.quantile(share).unwrap();
-        assert!((found / truth - 1.0).abs() <= 0.0101, "{share}: {found} for {truth}");
+        assert!((found / exact - 1.0).abs() <= 0.0101, "{share}: {found} for {exact}");
     }
     assert_eq!(totals.top.len(), 100);
-    assert!(totals.top.iter().zip((1..=400).rev()).all(|(held, site)| held.peer == PeerId(site) && held.value == site as f64));
+    assert!(
+        totals.top.iter().zip((1..=400).rev()).all(|(sample, site)| sample.peer == PeerId(site) && sample.value == site as f64)
+    );
     assert_eq!(load().with_top(101), Err(Refused::Top(101)));
 }
 
 #[test]
-fn names_are_found_and_an_unknown_one_has_no_numbers() {
+fn gauge_names_are_listed_and_an_unknown_gauge_has_no_values() {
     let mut cluster = Cluster::new(20, 1, 0);
     cluster.h.turn(7, |node, cx| node.set(cx.now, "queue", 3.0)).unwrap();
-    let names = cluster.ask(Question::names()).totals.names;
+    let names = cluster.query(Query::names()).totals.names;
     assert_eq!(
         names.into_iter().map(|(name, count)| (name.to_string(), count)).collect::<Vec<_>>(),
         [("load".into(), 20), ("queue".into(), 1)]
     );
-    let totals = cluster.ask(Question::of("lod").unwrap()).totals;
+    let totals = cluster.query(Query::of("lod").unwrap()).totals;
     assert_eq!((totals.answered, totals.count, totals.average()), (20, 0, None));
 }
 
 #[test]
-fn a_node_asks_only_so_much_at_once() {
+fn concurrent_queries_are_limited() {
     let mut cluster = Cluster::new(3, 1, 0);
-    let mut ask = || cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(100)));
-    assert!((0..MAX_ASKED).all(|_| ask().is_ok()));
+    let mut ask = || cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(100)));
+    assert!((0..MAX_QUERIES).all(|_| ask().is_ok()));
     assert_eq!(ask(), Err(Refused::Busy));
     cluster.h.run(millis(3000));
-    assert_eq!(cluster.h.site(1).holds(), 0);
-    assert!(cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(100))).is_ok());
+    assert_eq!(cluster.h.site(1).tracked_entries(), 0);
+    assert!(cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(100))).is_ok());
 }
 
 #[test]
 fn finished_queries_do_not_block_new_ones() {
     for mut cluster in [Cluster::new(12, 1, 0), Cluster::of_neighbours(4, 1)] {
-        let nodes = cluster.ask(load()).asked.len() as u32;
+        let nodes = cluster.query(load()).asked.len() as u32;
         for i in 0..1500 {
-            let answer = cluster.ask_for(load(), MAX_WAIT);
+            let answer = cluster.query_with_timeout(load(), MAX_WAIT);
             assert!(answer.totals.answered == nodes && answer.took < millis(20), "query {i}: {answer:?}");
         }
         assert!((1..=nodes).all(|site| cluster.h.site(site).counters().refused == 0));
@@ -119,12 +121,12 @@ fn cancelled_queries_free_their_slots_on_every_node() {
         // Every query now waits until its deadline.
         cluster.h.kill(nodes);
         for _ in 0..300 {
-            let id = cluster.h.turn(1, |node, cx| node.ask(cx, load(), MAX_WAIT)).unwrap();
+            let id = cluster.h.turn(1, |node, cx| node.query(cx, load(), MAX_WAIT)).unwrap();
             cluster.h.run(millis(10));
             cluster.h.turn(1, |node, cx| node.cancel(cx, id));
         }
         assert_eq!(cluster.h.events(1), []);
-        let totals = cluster.ask(load()).totals;
+        let totals = cluster.query(load()).totals;
         assert_eq!((totals.answered, totals.missing), (nodes - 1, vec![PeerId(nodes.into())]));
     }
 }
@@ -132,17 +134,17 @@ fn cancelled_queries_free_their_slots_on_every_node() {
 #[test]
 fn a_restarted_node_gets_no_cached_report_of_another_query() {
     let mut cluster = Cluster::new(2, 1, 0);
-    cluster.ask_for(Question::of("other").unwrap(), MAX_WAIT);
+    cluster.query_with_timeout(Query::of("other").unwrap(), MAX_WAIT);
     cluster.h.kill(1);
     cluster.h.restart(1, node(1, &Default::default()));
-    assert_eq!(cluster.ask(load()).totals.sum, 3.0);
+    assert_eq!(cluster.query(load()).totals.sum, 3.0);
 }
 
 #[test]
 fn a_slow_node_is_awaited_until_the_deadline_with_either_membership() {
     for mut cluster in [Cluster::new(4, 1, 0), Cluster::of_neighbours(4, 1)] {
         (1..=3).for_each(|site| cluster.h.cut(site, 4));
-        cluster.h.turn(1, |node, cx| node.ask(cx, load(), millis(10_000))).unwrap();
+        cluster.h.turn(1, |node, cx| node.query(cx, load(), millis(10_000))).unwrap();
         cluster.h.run(millis(2000));
         assert_eq!(cluster.h.events(1), []);
         cluster.h.heal();

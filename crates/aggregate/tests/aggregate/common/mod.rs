@@ -1,6 +1,6 @@
-//! Nodes that have a number each, and know each other.
+//! A simulated cluster in which every node has a `load` gauge.
 
-use bruit_aggregate::{Aggregate, Answer, Config, Event, Question};
+use bruit_aggregate::{Aggregate, Answer, Config, Event, Query};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Record, Tags, Time};
 use std::sync::Arc;
@@ -9,11 +9,11 @@ pub(crate) fn millis(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// The node at a site; odd ones are in the role `web`.
+/// Creates a node whose `load` is its site number. Odd sites have the role `web`, even ones `db`.
 pub(crate) fn node(site: u64, config: &Arc<Config>) -> Aggregate {
     let tags: Tags = [("role", if site % 2 == 1 { "web" } else { "db" })].into_iter().collect();
     let record = Record::new(&format!("n{site}"), site, vec!["127.0.0.1:1".parse().unwrap()], tags).unwrap();
-    let mut node = Aggregate::at(PeerId(site), Arc::new(record), Arc::clone(config)).unwrap();
+    let mut node = Aggregate::with_id(PeerId(site), Arc::new(record), Arc::clone(config)).unwrap();
     node.set(Time::ZERO, "load", site as f64).unwrap();
     node
 }
@@ -29,20 +29,20 @@ impl Cluster {
         Cluster { h: Harness::new(n, seed, links, |id| node(id.0, &config)) }
     }
 
-    /// Nodes that query in waves, and are all neighbours of each other.
+    /// Creates nodes that query in waves and are all neighbours of each other.
     pub(crate) fn of_neighbours(n: u32, seed: u64) -> Cluster {
         let config = Arc::new(Config::default());
         Cluster { h: Harness::new(n, seed, Links::default(), |id| node(id.0, &config).among_neighbours()) }
     }
 
-    /// What site 1 is told within two seconds.
-    pub(crate) fn ask(&mut self, question: Question) -> Answer {
-        self.ask_for(question, millis(2000))
+    /// Runs a query from site 1 with a two-second timeout.
+    pub(crate) fn query(&mut self, query: Query) -> Answer {
+        self.query_with_timeout(query, millis(2000))
     }
 
-    pub(crate) fn ask_for(&mut self, question: Question, wait: Duration) -> Answer {
+    pub(crate) fn query_with_timeout(&mut self, query: Query, wait: Duration) -> Answer {
         self.h.events(1);
-        self.h.turn(1, |node, cx| node.ask(cx, question, wait)).unwrap();
+        self.h.turn(1, |node, cx| node.query(cx, query, wait)).unwrap();
         for _ in 0..wait.as_millis() + 1 {
             for event in self.h.events(1) {
                 if let Event::Answered(answer) = event {
@@ -55,6 +55,6 @@ impl Cluster {
     }
 }
 
-pub(crate) fn load() -> Question {
-    Question::of("load").unwrap()
+pub(crate) fn load() -> Query {
+    Query::of("load").unwrap()
 }
