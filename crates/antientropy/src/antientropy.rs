@@ -25,7 +25,7 @@ pub enum Timer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Item> {
     /// A new item was received from a peer, or a dormant death certificate was reactivated.
-    News(Item),
+    NewItem(Item),
     /// A [full transfer](AntiEntropy::fetch) has made progress.
     Progress {
         /// The number of items received so far, including duplicates.
@@ -35,7 +35,7 @@ pub enum Event<Item> {
     },
     /// A full transfer is complete: every item that the donor held throughout is now stored locally. Items written during the
     /// transfer arrive through normal anti-entropy.
-    Whole,
+    FetchComplete,
 }
 
 /// The cumulative counters of anti-entropy.
@@ -182,12 +182,12 @@ where
         match self.ledger.take(item.clone(), cx.wall) {
             Taken::News => {
                 self.counters.news += 1;
-                cx.notify(Event::News(item));
+                cx.notify(Event::NewItem(item));
             }
             Taken::Known => self.counters.vain += 1,
             Taken::Awake(certificate) => {
                 self.counters.awakened += 1;
-                cx.notify(Event::News(certificate));
+                cx.notify(Event::NewItem(certificate));
             }
         }
     }

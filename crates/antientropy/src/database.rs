@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 /// The capacity of a [`Database`] and the retention periods of its death certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Keep {
+pub struct Retention {
     /// The maximum number of items, including death certificates. Further new keys are refused and counted.
     pub items: usize,
     /// How long all nodes keep a death certificate: tau1 in Demers et al. 1987, section 2.1.
@@ -20,26 +20,26 @@ pub struct Keep {
     pub sketch: bool,
 }
 
-impl Default for Keep {
+impl Default for Retention {
     /// Returns a limit of four million items, no sketch, and the paper's example periods: 30 days active and one year dormant.
     fn default() -> Self {
         let day = Duration::from_secs(24 * 3600);
-        Keep { items: 4 << 20, active: 30 * day, dormant: 365 * day, sketch: false }
+        Retention { items: 4 << 20, active: 30 * day, dormant: 365 * day, sketch: false }
     }
 }
 
 /// An in-memory [`Ledger`], indexed by key hash and by time. It scales to millions of items, at 100 bytes each plus their values.
 ///
 /// A delete leaves a death certificate. An *active* certificate is an ordinary item: it supersedes older versions and is
-/// replicated. After [`Keep::active`] it is discarded, except at its retention sites. There it becomes *dormant* and is excluded
-/// from checksums and lists.
+/// replicated. After [`Retention::active`] it is discarded, except at its retention sites. There it becomes *dormant* and is
+/// excluded from checksums and lists.
 ///
 /// An obsolete item reactivates a dormant certificate. The certificate gets a new activation timestamp but keeps its original
 /// timestamp (Demers et al. 1987, section 2.2), so it does not remove values written after the delete.
 #[derive(Clone, Debug)]
 pub struct Database<K: Ord, V> {
     me: PeerId,
-    retention: Keep,
+    retention: Retention,
     items: Sums<Entry<K, V>>,
     times: Sums<K>,
     sketch: Option<Sketch>,
@@ -52,7 +52,7 @@ pub struct Database<K: Ord, V> {
 
 impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     /// Creates an empty database for the node `me`.
-    pub fn new(me: PeerId, retention: Keep) -> Self {
+    pub fn new(me: PeerId, retention: Retention) -> Self {
         let (items, times, dormant, due) = (Sums::default(), Sums::default(), BTreeMap::new(), BTreeSet::new());
         let sketch = retention.sketch.then(Sketch::default);
         Database { me, retention, items, times, sketch, dormant, due, now: Wall(0), refused: 0 }

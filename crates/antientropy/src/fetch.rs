@@ -37,8 +37,8 @@ where
 {
     /// Starts a full transfer of a peer's items by stream, for a node that is empty or lacks most items.
     ///
-    /// [`Event::Progress`] reports progress and [`Event::Whole`] completion. Until then the node tries other peers if the donor
-    /// refuses or stalls, and does not act as a donor itself. A call during a transfer resumes it with `donor`.
+    /// [`Event::Progress`] reports progress and [`Event::FetchComplete`] completion. Until then the node tries other peers if the
+    /// donor refuses or stalls, and does not act as a donor itself. A call during a transfer resumes it with `donor`.
     pub fn fetch(&mut self, cx: &mut Context<'_, Self>, donor: PeerId) {
         let new =
             FetchState { donor, stream: None, since: Mark::EDGE, at: Mark::EDGE, wrapped: false, made_progress: false, items: 0 };
@@ -89,7 +89,7 @@ where
         if is_complete {
             self.fetching = None;
             self.counters.whole += 1;
-            cx.notify(Event::Whole);
+            cx.notify(Event::FetchComplete);
         } else if ends {
             let messages = vec![fetching.request()];
             self.queue_on_stream(cx, crate::turn::Destination::Stream(stream), StreamOutput { messages, items: Vec::new() });
@@ -104,7 +104,7 @@ where
         }
     }
 
-    /// Aborts the transfer without emitting [`Event::Whole`].
+    /// Aborts the transfer without emitting [`Event::FetchComplete`].
     ///
     /// Use this when no peer has more data. In a new cluster, for example, every node may be fetching, so that none can donate.
     pub fn stop_fetching(&mut self) {

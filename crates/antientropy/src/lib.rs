@@ -45,7 +45,7 @@ mod wire;
 pub use antientropy::{AntiEntropy, Counters, Event, Timer};
 pub use bruit_kit::Invalid;
 pub use config::{Compare, Config, Exchange};
-pub use database::{Database, Keep};
+pub use database::{Database, Retention};
 pub use entry::{Body, Entry, Key};
 pub use message::{Flow, Message, NextMethod, NextStep};
 pub use part::Part;

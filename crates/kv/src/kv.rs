@@ -320,9 +320,9 @@ impl Kv {
         }
         while let Some(Said::Repair(event)) = self.wiring.next_said() {
             match event {
-                antientropy::Event::News(item) => self.on_repaired(&item),
+                antientropy::Event::NewItem(item) => self.on_repaired(&item),
                 antientropy::Event::Progress { permille, .. } => self.transfer.on_progress(permille),
-                antientropy::Event::Whole => self.on_transferred(cx),
+                antientropy::Event::FetchComplete => self.on_transferred(cx),
             }
         }
     }

@@ -6,7 +6,7 @@ pub mod pair;
 pub mod spread;
 pub mod stale;
 
-use bruit_antientropy::{AntiEntropy, Config, Database, Entry, Invalid, Keep, Key};
+use bruit_antientropy::{AntiEntropy, Config, Database, Entry, Invalid, Key, Retention};
 use bruit_kit::{Hlc, Set};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles};
@@ -66,7 +66,7 @@ pub fn nodes(config: &Config, n: u32, items: u64, seed: u64) -> Result<Cycles<No
     config.check()?;
     let config = Arc::new(Config { every: CYCLE, ..config.clone() });
     let node = |i: u32| {
-        let mut held = Items::new(PeerId(u64::from(i) + 1), Keep::default());
+        let mut held = Items::new(PeerId(u64::from(i) + 1), Retention::default());
         (0..items).for_each(|i| assert!(held.insert(item(i, i + 1))));
         AntiEntropy::new(Arc::clone(&config), held).expect("checked settings")
     };

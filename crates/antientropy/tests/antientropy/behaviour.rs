@@ -65,7 +65,7 @@ fn later_version_wins() {
         until_equal(&mut net, 3, 2, &compare);
         let values = [1, 2].map(|key| net.site(3).ledger().value(Number(key)).copied());
         assert_eq!(values, [Some(Number(2)), Some(Number(1))], "{compare:?}");
-        assert_eq!(net.events(1), [Event::News(Entry::value(Number(1), timestamp(11), Number(2)))], "{compare:?}");
+        assert_eq!(net.events(1), [Event::NewItem(Entry::value(Number(1), timestamp(11), Number(2)))], "{compare:?}");
     }
 }
 

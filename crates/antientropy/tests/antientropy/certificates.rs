@@ -1,17 +1,18 @@
 //! Death certificates, as described in section 2 of Demers et al. 1987.
 
 use crate::common::{Item, Node, Number, Numbers, equal, item, timestamp, write};
-use bruit_antientropy::{Config, Database, Entry, Keep};
+use bruit_antientropy::{Config, Database, Entry, Retention};
 use bruit_kit::{Hlc, Ledger, Order, Set, Span, Taken};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Wall};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Certificates are active for 10 seconds and dormant for 100.
-const KEEP: Keep = Keep { items: 1000, active: Duration::from_secs(10), dormant: Duration::from_secs(100), sketch: false };
+const RETENTION: Retention =
+    Retention { items: 1000, active: Duration::from_secs(10), dormant: Duration::from_secs(100), sketch: false };
 
 fn database(me: u64) -> Numbers {
-    Database::new(PeerId(me), KEEP)
+    Database::new(PeerId(me), RETENTION)
 }
 
 fn deleted(key: u64, millis: u64, sites: &[PeerId]) -> Item {
@@ -20,7 +21,9 @@ fn deleted(key: u64, millis: u64, sites: &[PeerId]) -> Item {
 
 fn cluster(n: u32) -> Harness<Node> {
     let config = Config { every: SECOND, ..Config::default() };
-    Harness::new(n, 4, Links::default(), |me| Node::new(config.clone().into(), Database::new(me, KEEP)).expect("valid config"))
+    Harness::new(n, 4, Links::default(), |me| {
+        Node::new(config.clone().into(), Database::new(me, RETENTION)).expect("valid config")
+    })
 }
 
 /// Section 2: the certificate keeps the item from being resurrected, and is eventually discarded itself.
@@ -148,13 +151,13 @@ fn writer_id_breaks_timestamp_ties() {
     let (a, b) = (Entry::value(Number(1), timestamp(5), Number(1)), Entry::value(Number(1), timestamp(5), Number(2)));
     let [a, b] = [(a, 1), (b, 2)].map(|(entry, by)| Entry { version: entry.version.by(PeerId(by)), ..entry });
     for order in [[&a, &b], [&b, &a]] {
-        let mut held = Database::new(PeerId(1), KEEP);
+        let mut held = Database::new(PeerId(1), RETENTION);
         order.into_iter().for_each(|entry| assert_eq!(held.insert(entry.clone()), entry == &b || order[0] == &a));
         assert_eq!(held.value(Number(1)), Some(&Number(2)));
     }
     let gone = Entry::deleted(Number(1), timestamp(5), &[PeerId(1)]);
     let gone = Entry { version: gone.version.by(PeerId(3)), ..gone };
-    let mut held: Database<Number, Number> = Database::new(PeerId(1), KEEP);
+    let mut held: Database<Number, Number> = Database::new(PeerId(1), RETENTION);
     held.insert(gone);
     held.expire(Wall(20_000));
     assert_eq!((held.len(), held.dormant()), (0, 1));

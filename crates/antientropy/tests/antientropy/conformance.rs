@@ -1,7 +1,7 @@
 //! Protocol conformance tests and message encoding.
 
 use crate::common::{self, ALL, Item, Node, Number, item, timestamp};
-use bruit_antientropy::{Compare, Config, Entry, Exchange, Flow, Keep, NextMethod, NextStep, Part};
+use bruit_antientropy::{Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention};
 use bruit_kit::{Mark, Order, Set, Span, Sum, Version};
 use bruit_proto::laws::{Subject, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
@@ -54,7 +54,7 @@ fn every_method_passes_conformance_tests() {
     for (compare, exchange) in ALL.into_iter().zip(exchanges) {
         let every = Duration::from_secs(6);
         let config = Arc::new(Config { compare, exchange, every, packet: 256, burst: 2048, most: 16 << 10, ..Config::default() });
-        let retention = Keep { items: ITEMS, sketch: compare == Compare::Sketch, ..Keep::default() };
+        let retention = Retention { items: ITEMS, sketch: compare == Compare::Sketch, ..Retention::default() };
         let make = |site: u32| {
             let database = bruit_antientropy::Database::new(PeerId(site.into()), retention);
             Node::new(Arc::clone(&config), database).expect("the config is valid")

@@ -1,7 +1,7 @@
 //! Streams: large items and full transfers.
 
 use crate::common::{Node, Number, Text, cluster, equal, item, sum, timestamp, write};
-use bruit_antientropy::{AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Keep};
+use bruit_antientropy::{AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Retention};
 use bruit_kit::Set;
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId};
@@ -15,7 +15,7 @@ fn config_for(compare: Compare) -> Config {
 }
 
 fn texts(n: u32, config: &Config) -> Harness<Texts> {
-    let retention = Keep { sketch: true, ..Keep::default() };
+    let retention = Retention { sketch: true, ..Retention::default() };
     Harness::new(n, 1, Links::default(), |me| {
         AntiEntropy::new(config.clone().into(), Database::new(me, retention)).expect("the config is valid")
     })
@@ -53,20 +53,20 @@ fn large_items_arrive_after_small_ones() {
 }
 
 fn new_key<V>(event: Event<Entry<Number, V>>) -> Option<u64> {
-    if let Event::News(entry) = event { Some(entry.version.key.0) } else { None }
+    if let Event::NewItem(entry) = event { Some(entry.version.key.0) } else { None }
 }
 
 /// Returns the permille of each progress event, and the number of completed transfers.
 fn progress(net: &mut Harness<Node>, site: u32) -> (Vec<u16>, u32) {
-    let (mut seen, mut whole) = (Vec::new(), 0);
+    let (mut seen, mut completed) = (Vec::new(), 0);
     for event in net.events(site) {
         match event {
             Event::Progress { permille, .. } => seen.push(permille),
-            Event::Whole => whole += 1,
-            Event::News(_) => {}
+            Event::FetchComplete => completed += 1,
+            Event::NewItem(_) => {}
         }
     }
-    (seen, whole)
+    (seen, completed)
 }
 
 const MANY: u64 = 30_000;

@@ -2,7 +2,7 @@
 //! anti-entropy finds becomes a rumor again.
 
 use crate::antientropy::{Items, Name, Node, Nothing};
-use bruit_antientropy::{self as antientropy, AntiEntropy, Config, Entry, Keep};
+use bruit_antientropy::{self as antientropy, AntiEntropy, Config, Entry, Retention};
 use bruit_kit::Set;
 use bruit_multicast::{Mail, mail};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Wiring, compose};
@@ -99,7 +99,7 @@ impl<F: Fast> Backed<F> {
     /// # Panics
     /// If `config` is out of its bounds.
     pub fn new(me: PeerId, seed: u64, fast: F, config: Arc<Config>, redistributes: bool) -> Self {
-        let backup = AntiEntropy::new(config, Items::new(me, Keep::default())).expect("settings in their bounds");
+        let backup = AntiEntropy::new(config, Items::new(me, Retention::default())).expect("settings in their bounds");
         let dice = (Rng::named(seed, me, "fast"), Rng::named(seed, me, "antientropy"));
         Backed { fast, backup, redistributes, found: 0, dice, wiring: Wiring::default() }
     }
@@ -146,14 +146,14 @@ impl<F: Fast> Backed<F> {
                         self.backup.ledger_mut().insert(item);
                     }
                 }
-                Said::Backup(antientropy::Event::News(item)) => {
+                Said::Backup(antientropy::Event::NewItem(item)) => {
                     self.found += 1;
                     match self.redistributes {
                         true => self.in_fast(cx, |fast, cx| fast.start(cx, item)),
                         false => self.fast.keep(item),
                     }
                 }
-                Said::Backup(antientropy::Event::Progress { .. } | antientropy::Event::Whole) => {}
+                Said::Backup(antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete) => {}
             }
         }
     }
@@ -170,7 +170,7 @@ mod tests {
     /// A rumor by push with a counter of `k`, backed each so many cycles.
     fn node(me: PeerId, k: u32, sync_every: u32, redistributes: bool) -> Backed<Rumor<Items>> {
         let config = rumor::Config { every: CYCLE, stop: Stop::Counter { feedback: true, k }, ..rumor::Config::default() };
-        let rumor = Rumor::new(Arc::new(config), Items::new(me, Keep::default())).expect("settings in their bounds");
+        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default())).expect("settings in their bounds");
         let backup = Config { every: CYCLE * sync_every, ..Config::default() };
         Backed::new(me, 1, rumor, Arc::new(backup), redistributes)
     }

@@ -1,7 +1,7 @@
 //! Two nodes that reconcile once: bytes, messages, round trips.
 
 use crate::antientropy::{Name, Nothing, item};
-use bruit_antientropy::{AntiEntropy, Config, Database, Keep, Message};
+use bruit_antientropy::{AntiEntropy, Config, Database, Message, Retention};
 use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Duration, PeerId, Rng, Wire};
 use bruit_sim::cycles::{Complete, Cycles};
@@ -62,7 +62,7 @@ pub const WITHIN: Duration = Duration::from_millis(NOW - OLD);
 
 /// What both hold, to be copied: with keys of `8 + MORE` bytes.
 pub fn common<const MORE: usize>(items: u64) -> Database<Name<MORE>, Nothing> {
-    let mut held = Database::new(PeerId(1), Keep { sketch: true, ..Keep::default() });
+    let mut held = Database::new(PeerId(1), Retention { sketch: true, ..Retention::default() });
     (0..items).for_each(|i| assert!(held.insert(item(i, stamp(items, i)))));
     held
 }

@@ -1,6 +1,6 @@
 use super::{Experiment, Setup, State, Subject};
 use crate::antientropy::{Items, Name, Node, item};
-use bruit_antientropy::{AntiEntropy, Compare, Config, Exchange, Keep};
+use bruit_antientropy::{AntiEntropy, Compare, Config, Exchange, Retention};
 use bruit_kit::Set;
 use bruit_proto::{Context, PeerId};
 use bruit_sim::cycles::{CYCLE, Complete};
@@ -55,7 +55,7 @@ impl Subject for Reconciling {
         Complete(experiment.places())
     }
     fn node(&self, me: PeerId) -> Node {
-        let keep = Keep { sketch: self.0.compare == Compare::Sketch, ..Keep::default() };
+        let keep = Retention { sketch: self.0.compare == Compare::Sketch, ..Retention::default() };
         AntiEntropy::new(Arc::clone(&self.0), Items::new(me, keep)).expect("checked settings")
     }
     fn begin(&self, node: &mut Node, _: &mut Context<'_, Node>) {

@@ -1,7 +1,7 @@
 use super::{Experiment, Mailing, Mongering, State, Subject};
 use crate::antientropy::backed::{Backed, Fast, Item, Message};
 use crate::antientropy::{Items, item};
-use bruit_antientropy::{Config, Keep};
+use bruit_antientropy::{Config, Retention};
 use bruit_multicast::Mail;
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol};
 use bruit_rumor::Rumor;
@@ -68,7 +68,7 @@ impl<S: Backable> Subject for Backing<S> {
         self.fast.overlay(experiment)
     }
     fn node(&self, me: PeerId) -> Backed<S::Fast> {
-        let fast = self.fast.fast(Items::new(me, Keep::default()));
+        let fast = self.fast.fast(Items::new(me, Retention::default()));
         Backed::new(me, self.seed, fast, Arc::clone(&self.config), self.again)
     }
     fn begin(&self, backed: &mut Backed<S::Fast>, cx: &mut Context<'_, Backed<S::Fast>>) {

@@ -3,7 +3,7 @@
 #[path = "../../../../rumor/tests/rumor/common/numbers.rs"]
 mod numbers;
 
-use bruit_antientropy::{AntiEntropy, Compare, Config, Database, Entry, Keep, Key};
+use bruit_antientropy::{AntiEntropy, Compare, Config, Database, Entry, Key, Retention};
 use bruit_kit::{Hlc, Ledger, Order, Set, Span};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, Malformed, PeerId, Reader, Wall, Wire, mix};
@@ -34,7 +34,7 @@ pub(crate) fn timestamp(millis: u64) -> Hlc {
 }
 
 pub(crate) fn node(me: PeerId, config: &Config) -> Node {
-    let retention = Keep { sketch: config.compare == Compare::Sketch, ..Keep::default() };
+    let retention = Retention { sketch: config.compare == Compare::Sketch, ..Retention::default() };
     AntiEntropy::new(Arc::new(config.clone()), Database::new(me, retention)).expect("the config is valid")
 }
 
