@@ -2,6 +2,7 @@
 
 mod aggregate;
 mod bench;
+mod help;
 mod kv;
 mod lab;
 mod ring;
@@ -77,7 +78,7 @@ pub(crate) enum Format {
 
 /// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous because no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches = allow_negative_values(Cli::command()).try_get_matches().unwrap_or_else(|error| {
+    let matches = allow_negative_values(help::grouped(Cli::command())).try_get_matches().unwrap_or_else(|error| {
         if error.use_stderr() {
             error.exit();
         }

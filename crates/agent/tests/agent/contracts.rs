@@ -68,8 +68,11 @@ static COMMANDS: LazyLock<Vec<Leaf>> = LazyLock::new(|| {
     let (machine, mut found, mut pending) = (Machine::new(), Vec::new(), vec![String::new()]);
     while let Some(name) = pending.pop() {
         let help = text(&machine.bruit(&name.split_whitespace().chain(["-h"]).collect::<Vec<_>>()).stdout);
-        let section = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
-        let children = section.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        // The top-level help has a section for each group of commands.
+        let lists_commands =
+            |section: &&str| section.lines().next().is_some_and(|line| line.to_lowercase().ends_with("commands:"));
+        let entries = help.split("\n\n").filter(lists_commands).flat_map(str::lines);
+        let children = entries.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         // The subcommands of these two are a catalogue of experiments.
         if !["lab run", "lab paper"].contains(&name.as_str()) {
             let children = children.filter(|child| !["", "help"].contains(child));

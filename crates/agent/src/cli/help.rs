@@ -1,0 +1,61 @@
+//! The top-level help, which groups the commands by task. Clap can only print them as one list.
+
+use clap::Command;
+
+/// The heading and the commands of each group, in display order. The summaries come from the commands' own definitions.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Agent commands", &["agent", "info", "health", "reload", "log", "config", "keys"]),
+    ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
+    ("Data commands", &["kv", "state", "event", "agg", "ring"]),
+    ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode"]),
+    ("Simulation and benchmark commands", &["demo", "lab", "bench"]),
+    ("Other commands", &["version", "completion", "man", "help"]),
+];
+
+/// The summary of `help`, which has no definition to read it from: clap adds that command only while it parses.
+const HELP_SUMMARY: &str = "Print the help of a command";
+
+/// Replaces the list of commands in the help of `root` with [`GROUPS`].
+pub(super) fn grouped(root: Command) -> Command {
+    let (header, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
+    let width = GROUPS.iter().flat_map(|(_, names)| *names).map(|name| name.len()).max().unwrap_or_default();
+    let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        template += &format!("\n{header}{heading}:{header:#}\n");
+        for name in *names {
+            let about = root.find_subcommand(name).and_then(Command::get_about);
+            let summary = about.map_or_else(|| HELP_SUMMARY.into(), ToString::to_string);
+            template += &format!("  {literal}{name:width$}{literal:#}  {summary}\n");
+        }
+    }
+    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    root.help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::Cli;
+    use clap::CommandFactory;
+
+    #[test]
+    fn every_visible_command_is_in_exactly_one_group() {
+        let mut root = Cli::command();
+        root.build();
+        let mut visible: Vec<&str> = root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
+        let mut listed: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, visible);
+    }
+
+    #[test]
+    fn every_command_has_one_line_that_fits_80_columns() {
+        let help = grouped(Cli::command()).render_help().to_string();
+        for command in Cli::command().get_subcommands() {
+            let (name, summary) = (command.get_name(), command.get_about().expect("a summary").to_string());
+            let line = help.lines().find(|line| line.starts_with(&format!("  {name} "))).expect(name);
+            assert!(line.ends_with(&summary) && line.len() <= 80, "{line}");
+        }
+    }
+}
