@@ -6,6 +6,7 @@ mod help;
 mod kv;
 mod lab;
 mod ring;
+mod wait;
 
 use bruit::Membership;
 use bruit_daemon::settings::{AgentOptions, Dissemination};
@@ -25,6 +26,7 @@ pub(crate) use lab::{
     ReplayOptions, ReportOptions, RunOptions, RunStateOptions, ServeOptions, SweepOptions,
 };
 pub(crate) use ring::RingCommand;
+pub(crate) use wait::WaitOptions;
 
 /// Gossip-based cluster membership, failure detection, events and replicated data.
 #[derive(Debug, Parser)]
@@ -112,6 +114,14 @@ pub(crate) enum Command {
     /// the last write wins.
     #[command(subcommand)]
     Kv(KvCommand),
+    /// Wait until the agent is ready, or until other conditions hold.
+    ///
+    /// Polls the agent until all the given conditions hold in its view of the cluster. Without a condition, waits until the agent
+    /// is ready. It keeps waiting while the agent is not running, starting or not responding.
+    ///
+    /// Exits 8 on timeout, and reports each unmet condition with its last observed state. An error that waiting cannot fix ends
+    /// the command immediately: 2 for invalid usage, 4 if permission is denied, 7 if the agent does not run the feature.
+    Wait(WaitOptions),
     /// Validate or show an agent's settings.
     #[command(subcommand)]
     Config(Config),

@@ -7,8 +7,9 @@ mod kv;
 mod print;
 mod reset;
 mod ring;
+mod wait;
 
-use crate::cli::{AggregateCommand, Client, EventCommand, EventOptions, KvCommand, Output, StateCommand};
+use crate::cli::{AggregateCommand, Client, EventCommand, EventOptions, Format, KvCommand, Output, StateCommand, WaitOptions};
 use crate::output;
 use anyhow::{Context, Result};
 use base64::Engine;
@@ -93,11 +94,19 @@ pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> 
     with_agent(agent, async |agent| kv::run(command, agent, format).await)
 }
 
+/// Runs `bruit wait`.
+pub(crate) fn wait(options: &WaitOptions, agent: Option<String>, format: Format) -> Result<ExitCode> {
+    with_agent(agent, async |agent| wait::run(options, agent, format).await)
+}
+
 /// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent` or `BRUIT_AGENT`, if any.
 fn with_agent(agent: Option<String>, command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>) -> Result<ExitCode> {
     let agent = agent.or_else(|| std::env::var("BRUIT_AGENT").ok()).filter(|name| !name.is_empty());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    Ok(runtime.block_on(command(agent.as_deref())).unwrap_or_else(report_failure))
+    let result = runtime.block_on(command(agent.as_deref()));
+    // Dropping the runtime would wait for a DNS lookup that has already timed out.
+    runtime.shutdown_background();
+    Ok(result.unwrap_or_else(report_failure))
 }
 
 fn report_failure(Failure { code, text }: Failure) -> ExitCode {

@@ -27,6 +27,7 @@ pub fn run() -> ExitCode {
         Command::Agent(options) => bruit_daemon::run(*options, output::colours(&std::io::stderr())),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
+        Command::Wait(options) => client::wait(&options, cli.agent, lines),
         Command::Config(Config::Validate(options)) => config::validate(&options, cli.agent.as_deref(), lines),
         // If any settings are given, show those instead of the running agent's.
         Command::Config(Config::Show { origin, options }) if cli.agent.is_some() && *options == AgentOptions::default() => {

@@ -4,7 +4,7 @@ use clap::Command;
 
 /// The heading and the commands of each group, in display order. The summaries come from the commands' own definitions.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Agent commands", &["agent", "info", "health", "reload", "log", "config", "keys"]),
+    ("Agent commands", &["agent", "wait", "info", "health", "reload", "log", "config", "keys"]),
     ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring"]),
     ("Troubleshooting commands", &["monitor", "why", "ping", "reachability", "history", "decode"]),

@@ -94,7 +94,7 @@ fn post(path: &str, body: Value) -> Request {
     Request { method: "POST", path: path.into(), body: Some(body) }
 }
 
-fn counted(count: u64, noun: &str) -> String {
+pub(super) fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
@@ -120,7 +120,8 @@ fn is_temporary(reply: &Reply) -> bool {
     reply.value["code"] == NOT_WHOLE || reply.status == 429
 }
 
-fn failure_of(reply: &Reply) -> Option<Failure> {
+/// Returns the failure for an error response of the key-value store, or `None` for a successful one.
+pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
     if (200..300).contains(&reply.status) {
         return None;
     }

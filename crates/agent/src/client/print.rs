@@ -218,7 +218,7 @@ fn as_text(value: &Value) -> &str {
 }
 
 /// Escapes control characters, so that text from other nodes cannot inject terminal escape sequences.
-fn sanitize(text: &str) -> String {
+pub(super) fn sanitize(text: &str) -> String {
     let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
     text.chars().map(escape).collect()
 }

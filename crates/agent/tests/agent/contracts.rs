@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 /// The arguments with which a command succeeds quickly and prints something. `PEER` is the address of the agent `b`.
 const EXAMPLES: &[(&str, &str)] = &[
     ("agent", "--bind 127.0.0.1:0"),
+    ("wait", "--key key"),
     ("join", "PEER"),
     ("force-leave", "b --force"),
     ("event", "deploy"),

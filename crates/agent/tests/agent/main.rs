@@ -54,3 +54,4 @@ mod sweep;
 mod tags;
 mod terminal;
 mod wait;
+mod wait_command;
