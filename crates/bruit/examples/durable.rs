@@ -1,7 +1,7 @@
-//! A node that outlives its process: kill it, start it again, and it is where it was.
+//! A node with a data directory, which keeps its state when the process is killed and restarted.
 //!
-//! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR`: name, address, data directory. Each line of its input
-//! is something that an operator asks for; it is printed when it is safe. At the start it prints what it remembers.
+//! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR` takes a name, a bind address and a data directory.
+//! Each input line is appended to the history and printed once it is on disk. At startup the restored entries are printed.
 
 use bruit::{Event, Node, What};
 use std::error::Error;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [name, bind, dir] = args.as_slice() else {
-        eprintln!("give a name, an address to bind and a directory");
+        eprintln!("usage: durable NAME BIND_ADDRESS DATA_DIR");
         return ExitCode::from(2);
     };
     match run(name, bind, dir).await {
@@ -30,7 +30,7 @@ async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
         eprintln!("{dir}: {damage}");
     }
     for entry in node.history().await? {
-        println!("remembers {}", entry.node);
+        println!("restored {}", entry.node);
     }
     let mut events = node.events();
     let mut lines = BufReader::new(stdin()).lines();
@@ -38,7 +38,7 @@ async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
     loop {
         tokio::select! {
             event = events.next() => match event {
-                Some(Event::Recorded(entry)) => println!("safe {}", entry.node),
+                Some(Event::Recorded(entry)) => println!("persisted {}", entry.node),
                 Some(_) => {}
                 None => return Ok(()),
             },

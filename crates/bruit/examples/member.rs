@@ -1,7 +1,8 @@
-//! One member a process: prints what happens as JSON lines, and obeys `event NAME` and `leave` from its input.
+//! Runs one cluster member. It prints events as JSON lines and reads the commands `event NAME` and `leave` from stdin.
 //!
-//! `cargo run -p bruit --example member -- web-1 127.0.0.1:7946 127.0.0.1:7947`: name, address, seeds. The file of the
-//! cluster's keys is the one that `BRUIT_KEY_FILE` names; outside of loopback there must be one. `BRUIT_MULTICAST` names a group.
+//! `cargo run -p bruit --example member -- web-1 127.0.0.1:7946 127.0.0.1:7947` takes a name, a bind address and seeds.
+//! `BRUIT_KEY_FILE` names the encryption key file, which is required unless the address is a loopback address.
+//! `BRUIT_MULTICAST` sets an IP multicast group.
 
 use bruit::{Event, Node};
 use serde_json::json;
@@ -13,7 +14,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, stdin};
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [name, bind, seeds @ ..] = args.as_slice() else {
-        eprintln!("give a name, an address to bind, and seeds");
+        eprintln!("usage: member NAME BIND_ADDRESS [SEED...]");
         return ExitCode::from(2);
     };
     match run(name, bind, seeds).await {
@@ -35,7 +36,7 @@ async fn run(name: &str, bind: &str, seeds: &[String]) -> Result<(), Box<dyn Err
     }
     let node = node.start().await?;
     let mut events = node.events();
-    let mut orders = BufReader::new(stdin()).lines();
+    let mut commands = BufReader::new(stdin()).lines();
     println!("{}", json!({ "event": "started", "name": name, "address": node.local_addr() }));
     loop {
         tokio::select! {
@@ -43,28 +44,28 @@ async fn run(name: &str, bind: &str, seeds: &[String]) -> Result<(), Box<dyn Err
                 Some(event) => print(&event),
                 None => return Ok(()),
             },
-            order = orders.next_line() => match order?.as_deref().map(|line| line.split_once(' ').unwrap_or((line, ""))) {
+            command = commands.next_line() => match command?.as_deref().map(|line| line.split_once(' ').unwrap_or((line, ""))) {
                 Some(("event", name)) => drop(node.event(name, b"").await?),
                 Some(("leave", _)) | None => return Ok(node.leave().await?),
-                Some((order, _)) => eprintln!("no such order: {order}"),
+                Some((command, _)) => eprintln!("unknown command: {command}"),
             },
         }
     }
 }
 
 fn print(event: &Event) {
-    let (what, name) = match event {
+    let (kind, name) = match event {
         Event::Up(member) => ("up", member.record.name()),
         Event::Suspect { member, .. } => ("suspect", member.record.name()),
         Event::Refuted(member) => ("refuted", member.record.name()),
         Event::Down(member) => ("down", member.record.name()),
         Event::Left(member) => ("left", member.record.name()),
         Event::Changed(member) => ("changed", member.record.name()),
-        Event::Delivered(said) => {
-            println!("{}", json!({ "event": "delivered", "name": &*said.name, "hop": said.hop }));
+        Event::Delivered(delivered) => {
+            println!("{}", json!({ "event": "delivered", "name": &*delivered.name, "hop": delivered.hop }));
             return;
         }
         _ => return,
     };
-    println!("{}", json!({ "event": what, "name": name }));
+    println!("{}", json!({ "event": kind, "name": name }));
 }

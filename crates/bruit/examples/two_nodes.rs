@@ -1,4 +1,4 @@
-//! Two nodes in one process: they find each other, one says something, one says goodbye.
+//! Two nodes in one process. The second joins the first, broadcasts an event and leaves gracefully.
 //!
 //! `cargo run -p bruit --example two_nodes`
 
@@ -13,19 +13,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let two = Node::bind("127.0.0.1:0").name("two").tag("role", "web").start().await?;
     two.join([one.local_addr().to_string()]).await?;
     for member in two.members().await? {
-        println!("two knows {} at {}", member.record.name(), member.record.addresses()[0]);
+        println!("two sees member {} at {}", member.record.name(), member.record.addresses()[0]);
     }
     two.event("deploy", b"v2").await?;
 
     while let Some(event) = events.next().await {
         match event {
-            Event::Up(member) => println!("one hears that {} is up", member.record.name()),
-            Event::Delivered(said) => {
-                println!("one hears {} {}", said.name, String::from_utf8_lossy(&said.payload));
+            Event::Up(member) => println!("one sees {} join", member.record.name()),
+            Event::Delivered(delivered) => {
+                println!("one receives {} {}", delivered.name, String::from_utf8_lossy(&delivered.payload));
                 two.leave().await?;
             }
             Event::Left(member) => {
-                println!("one hears that {} has left", member.record.name());
+                println!("one sees {} leave", member.record.name());
                 break;
             }
             _ => {}

@@ -1,9 +1,9 @@
 //! Chooses the address that a node advertises when it is bound to all interfaces, and keeps that address current.
 
 use crate::error::StartError;
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::interfaces::{DISCARD_PORT, Interfaces, routes_to_itself, source_for};
-use crate::seeds::{Names, resolve_all};
+use crate::seeds::{SeedNames, resolve_all};
 use crate::sockets::Sockets;
 use bruit_stacks::Full;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 /// The interval between checks of the advertised address. A suspicion in a large cluster lasts longer.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a start waits for the names of seeds. If they resolve later, [`follow`] corrects the address.
+/// How long startup waits for seed names to resolve. If they resolve later, [`follow`] corrects the address.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Documentation addresses (RFC 5737, RFC 3849), which only the default routes lead to. Nothing is sent to them.
 const DEFAULT_ROUTES: [SocketAddr; 2] = [
@@ -21,12 +21,12 @@ const DEFAULT_ROUTES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xDB8, 0, 0, 0, 0, 0, 1)), DISCARD_PORT),
 ];
 
-/// What the choice of an address depends on.
+/// The inputs to the choice of an address.
 struct Routes {
     bound: SocketAddr,
     /// The seeds that were given as addresses.
     literal: Vec<SocketAddr>,
-    /// The addresses behind the seeds that were given as names.
+    /// The resolved addresses of the seeds that were given as names.
     resolved: Vec<SocketAddr>,
     interfaces: Interfaces,
 }
@@ -51,7 +51,7 @@ impl Routes {
     }
 
     /// The source addresses of the routes to seeds on other machines.
-    fn towards_seeds(&self) -> impl Iterator<Item = IpAddr> {
+    fn sources_for_seeds(&self) -> impl Iterator<Item = IpAddr> {
         self.seeds().filter(|seed| !self.interfaces.contains(seed.ip())).filter_map(|seed| self.source(seed))
     }
 
@@ -59,7 +59,7 @@ impl Routes {
     fn choose(&self) -> Option<SocketAddr> {
         // A seed on this machine is an address that other nodes join through.
         let is_own = |ip: &IpAddr| self.receives(*ip) && !ip.is_loopback() && self.interfaces.contains(*ip);
-        let ip = (self.towards_seeds().next())
+        let ip = (self.sources_for_seeds().next())
             .or_else(|| self.seeds().map(|seed| seed.ip().to_canonical()).find(is_own))
             .or_else(|| self.literal.iter().chain(&DEFAULT_ROUTES).find_map(|destination| self.source(destination)))
             .or_else(|| self.sole_address())
@@ -77,10 +77,10 @@ impl Routes {
     /// as the machine has it, whatever routes are added.
     fn revise(&self, current: SocketAddr, is_confirmed: bool) -> (SocketAddr, bool) {
         let is_local = self.interfaces.contains(current.ip());
-        if is_local && (is_confirmed || self.towards_seeds().any(|ip| ip == current.ip())) {
+        if is_local && (is_confirmed || self.sources_for_seeds().any(|ip| ip == current.ip())) {
             return (current, true);
         }
-        match self.towards_seeds().next() {
+        match self.sources_for_seeds().next() {
             Some(ip) => (SocketAddr::new(ip, self.bound.port()), true),
             None if is_local => (current, false),
             None => (self.choose().unwrap_or(current), false),
@@ -94,7 +94,7 @@ pub(crate) async fn initial(bound: SocketAddr, seeds: &[String]) -> Result<Socke
         return Ok(Sockets::inward(bound));
     }
     let mut routes = Routes::read(bound, seeds, Vec::new());
-    if routes.towards_seeds().next().is_none() {
+    if routes.sources_for_seeds().next().is_none() {
         let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
         routes.resolved = lookups.into_iter().flat_map(|lookup| lookup.addresses).collect();
     }
@@ -104,13 +104,13 @@ pub(crate) async fn initial(bound: SocketAddr, seeds: &[String]) -> Result<Socke
 /// Advertises another address when the machine loses the `current` one, or when the first route to a seed has another source.
 /// Runs until the node stops.
 pub(crate) async fn follow(
-    node: Orders<Full>,
+    node: CommandSender<Full>,
     bound: SocketAddr,
     seeds: Vec<String>,
-    names: Arc<Names>,
+    names: Arc<SeedNames>,
     mut current: SocketAddr,
 ) {
-    let forever = async {
+    let monitor = async {
         let mut is_confirmed = seeds.is_empty();
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -123,13 +123,13 @@ pub(crate) async fn follow(
             if next != current {
                 tracing::info!(target: "bruit::address", old = %current, new = %next, "the advertised address has changed");
                 current = next;
-                let _ = node.order(move |node, now| node.command(now, |full, cx| full.set_addresses(cx, vec![next]))).await;
+                let _ = node.call(move |node, now| node.command(now, |full, cx| full.set_addresses(cx, vec![next]))).await;
             }
         }
     };
     tokio::select! {
         () = node.0.closed() => {}
-        () = forever => {}
+        () = monitor => {}
     }
 }
 
@@ -152,8 +152,8 @@ mod tests {
     }
 
     #[test]
-    fn the_route_to_a_seed_decides_within_the_family_of_the_socket() {
-        if !isolated("address::tests::the_route_to_a_seed_decides_within_the_family_of_the_socket", TWO_NETWORKS) {
+    fn route_to_a_seed_selects_the_address_in_the_socket_family() {
+        if !isolated("address::tests::route_to_a_seed_selects_the_address_in_the_socket_family", TWO_NETWORKS) {
             return;
         }
         let cases: [(&str, &[&str], &[&str], &str); 9] = [

@@ -1,11 +1,28 @@
-//! What the whole cluster adds up to: the library's face of it.
+//! Cluster-wide aggregates: the count, sum, average, extremes and quantiles of a gauge. Requires the feature `aggregate`.
+//!
+//! Each node sets named gauges, and any node can query them across the cluster. Enable the feature with
+//! [`Builder::aggregate`](crate::Builder::aggregate) and use it through [`Node::aggregate`](crate::Node::aggregate).
+//!
+//! ```
+//! use bruit::{AggregateConfig, Node, Question};
+//! use std::time::Duration;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::bind("127.0.0.1:0").aggregate(AggregateConfig::default()).start().await?;
+//! node.aggregate().set("load", 0.7).await?;
+//!
+//! let summary = node.aggregate().query(Question::of("load")?, Duration::from_secs(2)).await?;
+//! assert_eq!((summary.count, summary.average), (1, Some(0.7)));
+//! # Ok(()) }
+//! ```
 
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
-use crate::handle::{Handle, Orders};
+use crate::handle::{CommandSender, Handle};
 use crate::release::ReleaseOnDrop;
 use crate::request::Request;
-use crate::subscribers::{Events, News, Subscribers};
+use crate::subscribers::{Events, Notification, Subscribers};
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Held, Question, Refused, Schema, Totals};
@@ -16,122 +33,123 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Who listens to a node's part in adding up numbers.
-pub(crate) type Listeners = Arc<Subscribers<News<aggregate::Event>>>;
+/// The subscribers to the events of the aggregation protocol.
+pub(crate) type Listeners = Arc<Subscribers<Notification<aggregate::Event>>>;
 
-/// The protocol's end of it: gone when the node is.
-struct AnswerSender(Listeners);
+/// Owned by the protocol stack. Closes all subscriptions when the node stops.
+struct EventSender(Listeners);
 
-impl Drop for AnswerSender {
+impl Drop for EventSender {
     fn drop(&mut self) {
         self.0.close();
     }
 }
 
-/// The same node, taking part in it.
+/// Adds the aggregation protocol to the stack.
 pub(crate) fn add(full: Full, config: Arc<aggregate::Config>, listeners: Listeners) -> Full {
-    let part = Aggregate::new(full.swim().me().record.clone(), config).expect("its settings are checked at the start");
-    let telling = AnswerSender(listeners);
-    full.with_aggregate(part, Box::new(move |event| telling.0.tell(&News::Event(event))))
+    let protocol = Aggregate::new(full.swim().me().record.clone(), config).expect("the configuration was validated at startup");
+    let sender = EventSender(listeners);
+    full.with_aggregate(protocol, Box::new(move |event| sender.0.publish(&Notification::Event(event))))
 }
 
-/// Numbers that each node says, and what all of them add up to: [`Node::aggregate`](crate::Node::aggregate).
+/// A handle for setting this node's gauges and querying the cluster, returned by [`Node::aggregate`](crate::Node::aggregate).
 #[derive(Clone, Copy, Debug)]
 pub struct Aggregates<'a> {
     pub(crate) handle: &'a Handle<Full, Event>,
     pub(crate) listeners: Option<&'a Listeners>,
 }
 
-/// What the nodes that answered add up to, by name.
+/// The result of a query, aggregated over the nodes that responded.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Summary {
-    /// Nodes that have the number.
+    /// The number of nodes that have the gauge.
     pub count: u32,
-    /// Their sum.
+    /// The sum of the values.
     pub sum: f64,
-    /// Their average; nothing if nobody has the number.
+    /// The average of the values, or `None` if no node has the gauge.
     pub average: Option<f64>,
-    /// The least, and whose.
-    pub min: Option<Owned>,
-    /// The greatest, and whose.
-    pub max: Option<Owned>,
-    /// The greatest, if a list was asked for, the greatest first.
-    pub top: Vec<Owned>,
-    /// Quantiles, if they were asked for: [`quantile`](aggregate::Sketch::quantile).
+    /// The smallest value and its node.
+    pub min: Option<NodeValue>,
+    /// The largest value and its node.
+    pub max: Option<NodeValue>,
+    /// The largest values in descending order. Empty unless requested with [`Question::with_top`].
+    pub top: Vec<NodeValue>,
+    /// The sketch from which [quantiles](aggregate::Sketch::quantile) are read. Requested with [`Question::with_quantiles`].
     pub sketch: aggregate::Sketch,
-    /// Which numbers there are, and how many nodes have each, if that was asked.
+    /// The name of each gauge and the number of nodes that have it. Empty unless requested with [`Question::names`].
     pub names: BTreeMap<Arc<str>, u32>,
-    /// Members of the group that answered.
+    /// The number of matching members that responded.
     pub answered: u32,
-    /// Members of the group that did not, by name: silent, or without this part. Up to
-    /// [`MAX_MISSING`](aggregate::MAX_MISSING) silent ones.
+    /// The names of the matching members that did not respond or do not have aggregates enabled. At most
+    /// [`MAX_MISSING`](aggregate::MAX_MISSING) unresponsive members are named.
     pub missing: Vec<Arc<str>>,
-    /// More of them.
+    /// The number of missing members that are not listed in `missing`.
     pub unnamed: u32,
 }
 
-/// A number and whose it is.
+/// A gauge's value on one node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Owned {
-    /// The number.
+pub struct NodeValue {
+    /// The value of the gauge.
     pub value: f64,
-    /// The member's name.
+    /// The name of the node.
     pub node: Arc<str>,
 }
 
 impl Summary {
-    /// How many should have answered.
-    pub fn of(&self) -> u32 {
+    /// Returns the number of members that were expected to respond, including the missing ones.
+    pub fn expected(&self) -> u32 {
         self.answered + self.missing.len() as u32 + self.unnamed
     }
 
-    /// `covers`: whether somebody who is not missing was asked.
+    /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a peer.
     fn new(swim: &Swim, question: &Question, totals: &Totals, covers: impl Fn(PeerId) -> bool) -> Summary {
         let name = |peer: PeerId| match (swim.member(peer), totals.called.get(&peer)) {
             (Some(member), _) => member.record.name().into(),
             (None, Some(name)) => name.clone(),
             (None, None) => format!("{peer:?}").into(),
         };
-        let owned = |held: &Held| Owned { value: held.value, node: name(held.peer) };
+        let node_value = |sample: &Held| NodeValue { value: sample.value, node: name(sample.peer) };
         // A wave also reaches nodes that became neighbours after it started.
-        let silent = |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
-        let meant = swim.members().filter(|member| question.group().matches(member.record.name(), member.record.tags()));
-        // Who died since it was asked is missing all the same.
-        let missing = meant.filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && silent(m.id())));
-        // Neighbours of others are not known here.
-        let strangers = totals.missing.iter().filter(|peer| swim.is_partial() && swim.member(**peer).is_none()).count();
+        let is_missing = |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
+        let matching = swim.members().filter(|member| question.group().matches(member.record.name(), member.record.tags()));
+        // A member that died after the query started still counts as missing.
+        let missing = matching.filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
+        // Under partial membership, the neighbours of other nodes have no local record and thus no name.
+        let unknown = totals.missing.iter().filter(|peer| swim.is_partial() && swim.member(**peer).is_none()).count();
         Summary {
             count: totals.count,
             sum: totals.sum,
             average: totals.average(),
-            min: totals.min.as_ref().map(owned),
-            max: totals.max.as_ref().map(owned),
-            top: totals.top.iter().map(owned).collect(),
+            min: totals.min.as_ref().map(node_value),
+            max: totals.max.as_ref().map(node_value),
+            top: totals.top.iter().map(node_value).collect(),
             sketch: totals.sketch.clone(),
             names: totals.names.clone(),
             answered: totals.answered,
             missing: missing.map(|member| member.record.name().into()).collect(),
-            unnamed: totals.unnamed + strangers as u32,
+            unnamed: totals.unnamed + unknown as u32,
         }
     }
 
-    /// Of a round of a question that is kept. Whoever was unknown to the one that asked is missing, too, without a name.
-    fn kept(full: &Full, question: &Question, totals: &Totals) -> Summary {
+    /// Summarises one round of a standing query. Members that its initiator did not know count as missing and unnamed.
+    fn of_standing_query(full: &Full, question: &Question, totals: &Totals) -> Summary {
         let summary = Summary::new(full.swim(), question, totals, |peer| full.adds(peer));
-        let meant = full.swim().members().filter(|m| m.is_live() && question.group().matches(m.record.name(), m.record.tags()));
-        let left_out = (meant.count() as u32).saturating_sub(summary.of());
-        Summary { unnamed: summary.unnamed + left_out, ..summary }
+        let matching =
+            full.swim().members().filter(|m| m.is_live() && question.group().matches(m.record.name(), m.record.tags()));
+        let omitted = (matching.count() as u32).saturating_sub(summary.expected());
+        Summary { unnamed: summary.unnamed + omitted, ..summary }
     }
 }
 
-/// What a question that is kept found last.
+/// The latest result of a standing query.
 #[derive(Clone, Debug)]
-pub struct Known {
-    /// What is asked.
+pub struct StandingResult {
+    /// The query that produced the result.
     pub question: Arc<Question>,
-    /// What all add up to.
+    /// The aggregated values.
     pub summary: Summary,
-    /// How long ago this node heard it.
+    /// The time since this node received the result.
     pub age: Duration,
 }
 
@@ -144,173 +162,191 @@ impl<'a> Aggregates<'a> {
         Ok(result.ok_or(CallError::NoAggregate)??)
     }
 
-    /// Says a number of this node's own. It goes when the process ends.
+    /// Sets a gauge on this node. Gauges are not persisted.
     ///
     /// # Errors
-    /// [`CallError`] if it is no number that can be added up, breaks its schema, or is the 65th, or if the node has no such part or
-    /// has stopped; the number is what it was.
+    /// Returns [`CallError`] if the value is not a valid number or violates the gauge's schema, the node already has 64 other
+    /// gauges, aggregates are not enabled, or the node has stopped. The gauge keeps its previous value.
     ///
-    /// Cancellation: it is said, or not.
+    /// # Cancel safety
+    /// The gauge may or may not have been set.
     pub async fn set(&self, name: &str, value: f64) -> Result<(), CallError> {
         let name = name.to_owned();
-        self.command(move |numbers, cx| numbers.set(cx.now, &name, value)).await
+        self.command(move |aggregate, cx| aggregate.set(cx.now, &name, value)).await
     }
 
-    /// Like [`set`](Aggregates::set), but `read` computes the value for each query. It runs in the node's task and must not block.
-    /// If it panics or returns a value that is not finite, this node has no value in that query; the next query calls it again.
+    /// Sets a gauge whose value is computed by calling `read` for each query.
+    ///
+    /// `read` runs in the node's task and must not block. If it panics or returns a value that is not finite, this node has no
+    /// value in that query; the next query calls it again.
     ///
     /// # Errors
-    /// As [`set`](Aggregates::set).
+    /// Fails in the same cases as [`set`](Aggregates::set).
     ///
-    /// Cancellation: it is offered, or not.
-    pub async fn offer(&self, name: &str, mut read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
+    /// # Cancel safety
+    /// The gauge may or may not have been set.
+    pub async fn set_with(&self, name: &str, mut read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
         let read = move || catch_unwind(AssertUnwindSafe(&mut read)).unwrap_or(f64::NAN);
         let name = name.to_owned();
-        self.command(move |numbers, _| numbers.offer(&name, Box::new(read))).await
+        self.command(move |aggregate, _| aggregate.offer(&name, Box::new(read))).await
     }
 
-    /// Takes a number of this node's own back.
+    /// Removes a gauge from this node.
     ///
     /// # Errors
-    /// [`CallError`] if there is none of this name, or the node has no such part or has stopped.
+    /// Returns [`CallError`] if the gauge does not exist, aggregates are not enabled, or the node has stopped.
     ///
-    /// Cancellation: it is gone, or not.
+    /// # Cancel safety
+    /// The gauge may or may not have been removed.
     pub async fn remove(&self, name: &str) -> Result<(), CallError> {
         let name = name.to_owned();
-        self.command(move |numbers, _| numbers.remove(&name)).await
+        self.command(move |aggregate, _| aggregate.remove(&name)).await
     }
 
-    /// Other schemas hold from now on.
+    /// Replaces the schemas against which gauges are validated.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no such part or has stopped.
+    /// Returns [`CallError`] if aggregates are not enabled or the node has stopped.
     ///
-    /// Cancellation: they hold, or not.
+    /// # Cancel safety
+    /// The schemas may or may not have been replaced.
     pub async fn set_schemas(&self, schemas: BTreeMap<Arc<str>, Schema>) -> Result<(), CallError> {
-        self.command(move |numbers, _| {
-            numbers.set_schemas(schemas);
+        self.command(move |aggregate, _| {
+            aggregate.set_schemas(schemas);
             Ok(())
         })
         .await
     }
 
-    /// Asks all members once. Returns when all have answered, or after `wait`, two seconds being enough at 20 % loss; the summary
-    /// says who is missing. Where [neighbours alone are known](crate::Builder::membership), they ask theirs, and so on: who is missing is
-    /// then whoever did not answer a neighbour.
+    /// Queries the cluster once. Returns when all members have responded or `wait` has elapsed; two seconds are enough at 20%
+    /// packet loss. [`Summary::missing`] lists the members that did not respond.
+    ///
+    /// Under [partial membership](crate::Builder::membership) the query travels from neighbour to neighbour, and a node counts
+    /// as missing if it did not respond to a neighbour.
     ///
     /// # Errors
-    /// [`CallError::NoNumber`] if all answer and nobody has a number of this name, with those that there are; [`CallError`] if 32 questions are
-    /// under way, or the node has no such part or has stopped.
+    /// Returns [`CallError::NoNumber`], which lists the existing gauges, if all members responded and none has the gauge. Also
+    /// fails if 32 queries are already in flight, aggregates are not enabled, or the node has stopped.
     ///
-    /// Cancellation: the query is cancelled and its slot is freed.
-    pub async fn ask(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
+    /// # Cancel safety
+    /// The query is cancelled and its slot is freed.
+    pub async fn query(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
         let deadline = Instant::now() + wait.min(aggregate::MAX_WAIT);
-        let summary = self.ask_once(question.clone(), deadline).await?;
+        let summary = self.query_once(question.clone(), deadline).await?;
         match question.number() {
-            Some(name) if summary.count == 0 && summary.answered > 0 && summary.answered == summary.of() => {
-                let known = self.ask_once(Question::names().within(question.group().clone()), deadline).await?.names;
+            Some(name) if summary.count == 0 && summary.answered > 0 && summary.answered == summary.expected() => {
+                let known = self.query_once(Question::names().within(question.group().clone()), deadline).await?.names;
                 Err(CallError::NoNumber { name: name.to_string(), known: known.into_keys().collect::<Vec<_>>().join(", ") })
             }
             _ => Ok(summary),
         }
     }
 
-    async fn ask_once(&self, question: Question, deadline: Instant) -> Result<Summary, CallError> {
+    async fn query_once(&self, question: Question, deadline: Instant) -> Result<Summary, CallError> {
         let mut events = self.events()?;
         loop {
-            let (question, orders) = (question.clone(), self.handle.orders().clone());
-            let ask = move |numbers: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
-                let id = numbers.ask(cx, question, deadline.saturating_duration_since(Instant::now()))?;
+            let (question, commands) = (question.clone(), self.handle.commands().clone());
+            let start = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
+                let id = aggregate.ask(cx, question, deadline.saturating_duration_since(Instant::now()))?;
                 Ok((
                     id,
-                    ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_aggregate(cx, |numbers, cx| numbers.cancel(cx, id))),
+                    ReleaseOnDrop::new(commands, move |full, cx| {
+                        _ = full.in_aggregate(cx, |aggregate, cx| aggregate.cancel(cx, id))
+                    }),
                 ))
             };
-            let (id, slot) = self.command(ask).await?;
+            let (id, slot) = self.command(start).await?;
             loop {
                 match events.next().await.ok_or(Stopped)? {
-                    News::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
+                    Notification::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
                         slot.disarm();
                         let Answer { question, mut asked, totals, .. } = *answer;
                         asked.sort_unstable();
                         let covers = move |peer| asked.binary_search(&peer).is_ok();
-                        return Ok(self.handle.look(move |full| Summary::new(full.swim(), &question, &totals, covers)).await?);
+                        return Ok(self
+                            .handle
+                            .inspect(move |full| Summary::new(full.swim(), &question, &totals, covers))
+                            .await?);
                     }
-                    // The answer may be among what was lost.
-                    News::Lagged(_) => break,
-                    News::Event(_) => {}
+                    // The result may be among the dropped events, so repeat the query.
+                    Notification::Lagged(_) => break,
+                    Notification::Event(_) => {}
                 }
             }
         }
     }
 
-    fn events(&self) -> Result<Events<News<aggregate::Event>>, CallError> {
+    fn events(&self) -> Result<Events<Notification<aggregate::Event>>, CallError> {
         self.listeners.map(|listeners| listeners.add()).ok_or(CallError::NoAggregate)
     }
 
-    /// Has it asked each second, by one member for all, as long as the [`Watch`] is held.
+    /// Starts a standing query, which runs once a second until the returned [`Watch`] is dropped. One member runs the query
+    /// and distributes the result to all others.
     ///
     /// # Errors
-    /// [`CallError`] if quantiles, lists or names are wanted, which are too long to be told to all; if 32 questions are kept, or the
-    /// node has no such part or has stopped.
+    /// Returns [`CallError`] if the query requests quantiles, top values or gauge names, which are too large to distribute.
+    /// Also fails if there are already 32 standing queries, aggregates are not enabled, or the node has stopped.
     ///
-    /// Cancellation: as if the watch was dropped.
+    /// # Cancel safety
+    /// Cancelling has the same effect as dropping the watch.
     pub async fn watch(&self, question: Question) -> Result<Watch, CallError> {
         let (events, wanted) = (self.events()?, question.clone());
-        let orders = self.handle.orders().clone();
-        let keep = move |numbers: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
-            numbers.keep(cx, wanted.clone())?;
-            Ok(ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_aggregate(cx, |numbers, _| numbers.release(&wanted))))
+        let commands = self.handle.commands().clone();
+        let subscribe = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
+            aggregate.keep(cx, wanted.clone())?;
+            Ok(ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_aggregate(cx, |aggregate, _| aggregate.release(&wanted))))
         };
-        let slot = self.command(keep).await?;
-        Ok(Watch { orders: self.handle.orders().clone(), question, events, request: Request::default(), slot })
+        let slot = self.command(subscribe).await?;
+        Ok(Watch { commands: self.handle.commands().clone(), question, events, request: Request::default(), slot })
     }
 
-    /// What is kept by anybody, as this node heard it last.
+    /// Returns the latest result of each standing query in the cluster, including those that other nodes started.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn kept(&self) -> Result<Vec<Known>, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn standing_results(&self) -> Result<Vec<StandingResult>, Stopped> {
         let now = self.handle.now();
-        let known = move |full: &Full| {
+        let read = move |full: &Full| {
             let found = full.aggregate().into_iter().flat_map(|aggregate| aggregate.found());
-            let known = found.map(|(question, totals, at)| Known {
+            let results = found.map(|(question, totals, at)| StandingResult {
                 question: Arc::clone(question),
-                summary: Summary::kept(full, question, totals),
+                summary: Summary::of_standing_query(full, question, totals),
                 age: now.since(at),
             });
-            known.collect()
+            results.collect()
         };
-        self.handle.look(known).await
+        self.handle.inspect(read).await
     }
 }
 
-/// A question that is asked each second for as long as this is held.
-#[must_use = "when it is dropped, nobody wants to know any more"]
+/// A stream of the results of a standing query, returned by [`Aggregates::watch`]. The query runs until this is dropped.
+#[must_use = "dropping the watch ends the standing query"]
 pub struct Watch {
-    /// No [`Node`](crate::Node), which would run as long as this is held.
-    orders: Orders<Full>,
+    /// Not a [`Node`](crate::Node), which would keep the node running.
+    commands: CommandSender<Full>,
     question: Question,
-    events: Events<News<aggregate::Event>>,
+    events: Events<Notification<aggregate::Event>>,
     request: Request<Summary>,
     slot: ReleaseOnDrop,
 }
 
 impl Watch {
-    /// What all add up to now: once a second. `None` when the node has stopped.
+    /// Waits for the next result, which arrives once a second. Returns `None` once the node has stopped.
     ///
-    /// Cancellation: no result is lost, and this makes progress however often it is cancelled.
+    /// # Cancel safety
+    /// No result is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Summary> {
         while !self.request.is_in_flight() {
-            if let News::Event(aggregate::Event::Found { question, totals }) = self.events.next().await?
+            if let Notification::Event(aggregate::Event::Found { question, totals }) = self.events.next().await?
                 && *question == self.question
             {
-                self.request.send(&self.orders, move |full| Summary::kept(full, &question, &totals)).await;
+                self.request.send(&self.commands, move |full| Summary::of_standing_query(full, &question, &totals)).await;
             }
         }
-        self.request.response(&self.orders).await.ok()
+        self.request.response(&self.commands).await.ok()
     }
 }
 

@@ -1,4 +1,3 @@
-//! Reading packets that were captured elsewhere: what stands in the open, and what is sealed. What their messages say is
-//! written down by [`notes`].
+//! Decoding of captured packets, both plaintext and encrypted. [`notes`] describes the messages in a packet.
 
 pub use bruit_node::{Captured, Note, Unsealed, messages, notes, unseal, verifies};

@@ -1,4 +1,6 @@
-use crate::sockets::dial;
+//! TCP connections. Each runs in its own task and reports to the node's task over a bounded channel.
+
+use crate::sockets::connect;
 use crate::traffic::Meter;
 use bruit_proto::{StreamId, Why};
 use std::io::{ErrorKind, Result};
@@ -11,32 +13,32 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::Sender;
 use tokio::task::AbortHandle;
 
-/// Read from a connection at once.
-const CHUNK: usize = 16 << 10;
-/// Reports of all connections of a node that wait for it: 64 chunks are 1 MiB. Then nobody reads, and TCP slows the
-/// peers down.
-pub(crate) const REPORTS: usize = 64;
+/// The size of a connection's read buffer, in bytes.
+const READ_BUFFER_SIZE: usize = 16 << 10;
+/// The capacity of the event queue that a node's connections share: 64 chunks are 1 MiB. When it is full the connections stop
+/// reading, and TCP applies backpressure to the peers.
+pub(crate) const EVENT_CAPACITY: usize = 64;
 
-/// The most that waits to be written on one connection. The node writes no more than its credit, which is less.
-const UNWRITTEN: usize = 4 << 20;
+/// The maximum number of unwritten bytes on one connection. The node's flow control credit is smaller than this.
+const MAX_UNWRITTEN: usize = 4 << 20;
 
-/// What is still to be written on a connection, and whether that is all.
+/// The bytes that are waiting to be written to a connection, and whether to shut down the write half after them.
 #[derive(Debug, Default)]
 struct Outbox {
     unwritten: Mutex<(Vec<u8>, bool)>,
-    news: Notify,
+    notify: Notify,
 }
 
 impl Outbox {
     fn put(&self, bytes: &[u8], shut: bool) {
         let mut unwritten = self.unwritten.lock().unwrap_or_else(PoisonError::into_inner);
-        assert!(unwritten.0.len() + bytes.len() <= UNWRITTEN, "a node that writes beyond its credit");
+        assert!(unwritten.0.len() + bytes.len() <= MAX_UNWRITTEN, "the node wrote more than its flow control credit");
         unwritten.0.extend_from_slice(bytes);
         unwritten.1 |= shut;
-        self.news.notify_one();
+        self.notify.notify_one();
     }
 
-    /// All that is to be written next; `None` once it was the last.
+    /// Waits for bytes to write and takes all of them. Returns `None` once the outbox is shut down and empty.
     async fn take(&self) -> Option<Vec<u8>> {
         loop {
             {
@@ -48,12 +50,12 @@ impl Outbox {
                     return None;
                 }
             }
-            self.news.notified().await;
+            self.notify.notified().await;
         }
     }
 }
 
-/// What a connection tells the driver.
+/// An event that a connection reports to the node's task.
 #[derive(Debug)]
 pub(crate) enum ConnectionEvent {
     Opened,
@@ -63,7 +65,7 @@ pub(crate) enum ConnectionEvent {
     Failed(Why),
 }
 
-/// The driver's end of a connection. Dropping it closes the socket, whatever was still to be written.
+/// The driver's handle to a connection. Dropping it closes the socket and discards unwritten data.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
@@ -88,7 +90,7 @@ impl Drop for Connection {
     }
 }
 
-/// What connections share: where to report, what to count, whence to dial.
+/// The state that a node's connections share: the event queue, the traffic counters and the local address to connect from.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionContext {
     pub(crate) reports: Sender<(StreamId, ConnectionEvent)>,
@@ -97,79 +99,84 @@ pub(crate) struct ConnectionContext {
 }
 
 impl ConnectionContext {
-    /// Takes over a connection that somebody dialled.
+    /// Spawns the task for an incoming connection.
     pub(crate) fn accepted(&self, stream: StreamId, socket: TcpStream, peer: SocketAddr) -> Connection {
         let outbox = Arc::default();
-        let task = tokio::spawn(carry(self.clone(), stream, socket, Arc::clone(&outbox))).abort_handle();
+        let task = tokio::spawn(run(self.clone(), stream, socket, Arc::clone(&outbox))).abort_handle();
         Connection { peer, outbox, task }
     }
 
-    /// Dials. Behind a cut nobody answers, ever: the node's deadline ends it.
-    pub(crate) fn dial(&self, stream: StreamId, peer: SocketAddr, cut: bool) -> Connection {
+    /// Spawns the task for an outgoing connection. Across an injected partition the attempt hangs until the node times it out.
+    pub(crate) fn connect(&self, stream: StreamId, peer: SocketAddr, is_partitioned: bool) -> Connection {
         let outbox = Arc::<Outbox>::default();
-        let (line, unwritten) = (self.clone(), Arc::clone(&outbox));
+        let (context, unwritten) = (self.clone(), Arc::clone(&outbox));
         let task = tokio::spawn(async move {
-            if cut {
+            if is_partitioned {
                 return std::future::pending().await;
             }
-            match dial(line.local, peer).await {
+            match connect(context.local, peer).await {
                 Ok(socket) => {
-                    line.report(stream, ConnectionEvent::Opened).await;
-                    carry(line, stream, socket, unwritten).await;
+                    context.report(stream, ConnectionEvent::Opened).await;
+                    run(context, stream, socket, unwritten).await;
                 }
                 Err(error) => {
-                    tracing::trace!(target: crate::task::LOG, %peer, %error, "cannot connect");
+                    tracing::trace!(target: crate::task::LOG_TARGET, %peer, %error, "cannot connect");
                     // Only a refusal shows that the peer's host was reached.
                     let why = match error.kind() {
                         ErrorKind::ConnectionRefused => Why::Refused,
                         ErrorKind::TimedOut => Why::Late,
                         _ => Why::Reset,
                     };
-                    line.report(stream, ConnectionEvent::Failed(why)).await;
+                    context.report(stream, ConnectionEvent::Failed(why)).await;
                 }
             }
         });
         Connection { peer, outbox, task: task.abort_handle() }
     }
 
-    async fn report(&self, stream: StreamId, what: ConnectionEvent) {
-        let _ = self.reports.send((stream, what)).await;
+    async fn report(&self, stream: StreamId, event: ConnectionEvent) {
+        let _ = self.reports.send((stream, event)).await;
     }
 }
 
-/// Reads and writes until both sides have closed, or one breaks.
-async fn carry(line: ConnectionContext, stream: StreamId, socket: TcpStream, outbox: Arc<Outbox>) {
-    // A frame is written whole; waiting for more would only delay it.
+/// Reads and writes until both sides have closed or an I/O error occurs.
+async fn run(context: ConnectionContext, stream: StreamId, socket: TcpStream, outbox: Arc<Outbox>) {
+    // Frames are written complete, so Nagle's algorithm would only delay them.
     let _ = socket.set_nodelay(true);
-    let (from, to) = socket.into_split();
-    if tokio::try_join!(read(&line, stream, from), write(&line, stream, to, &outbox)).is_err() {
-        line.report(stream, ConnectionEvent::Failed(Why::Reset)).await;
+    let (reader, writer) = socket.into_split();
+    if tokio::try_join!(read(&context, stream, reader), write(&context, stream, writer, &outbox)).is_err() {
+        context.report(stream, ConnectionEvent::Failed(Why::Reset)).await;
     }
 }
 
-async fn read(line: &ConnectionContext, stream: StreamId, mut from: OwnedReadHalf) -> Result<()> {
-    let mut chunk = vec![0; CHUNK];
+async fn read(context: &ConnectionContext, stream: StreamId, mut reader: OwnedReadHalf) -> Result<()> {
+    let mut chunk = vec![0; READ_BUFFER_SIZE];
     loop {
-        let n = from.read(&mut chunk).await?;
+        let n = reader.read(&mut chunk).await?;
         if n == 0 {
-            line.report(stream, ConnectionEvent::Ended).await;
+            context.report(stream, ConnectionEvent::Ended).await;
             return Ok(());
         }
-        line.meter.stream_bytes_in.add(n);
-        line.report(stream, ConnectionEvent::Received(chunk[..n].to_vec())).await;
+        context.meter.stream_bytes_in.add(n);
+        context.report(stream, ConnectionEvent::Received(chunk[..n].to_vec())).await;
     }
 }
 
-/// Returns the write half: dropping it would shut it, and the node decides when.
-async fn write(line: &ConnectionContext, stream: StreamId, mut to: OwnedWriteHalf, outbox: &Outbox) -> Result<OwnedWriteHalf> {
+/// Writes the outbox to the socket. Returns the write half, because dropping it would close it before the node decides to.
+async fn write(
+    context: &ConnectionContext,
+    stream: StreamId,
+    mut writer: OwnedWriteHalf,
+    outbox: &Outbox,
+) -> Result<OwnedWriteHalf> {
     while let Some(bytes) = outbox.take().await {
-        to.write_all(&bytes).await?;
-        line.meter.stream_bytes_out.add(bytes.len());
-        line.report(stream, ConnectionEvent::Sent(bytes.len())).await;
+        writer.write_all(&bytes).await?;
+        context.meter.stream_bytes_out.add(bytes.len());
+        context.report(stream, ConnectionEvent::Sent(bytes.len())).await;
     }
-    match to.shutdown().await {
-        // The other side may have closed already: it has what it wanted.
+    match writer.shutdown().await {
+        // The peer may have closed already, after receiving everything it needed.
         Err(e) if e.kind() != ErrorKind::NotConnected => Err(e),
-        _ => Ok(to),
+        _ => Ok(writer),
     }
 }

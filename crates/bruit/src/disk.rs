@@ -1,4 +1,5 @@
-//! What a node persists, on threads of its own: no call to a disk ever delays the node. Receipts come back as they are.
+//! Persistence. Each log is written by a dedicated thread, so disk I/O never blocks the node. The outcome of each batch is
+//! reported asynchronously.
 
 mod directory;
 mod files;
@@ -9,64 +10,64 @@ mod writer;
 use bruit_proto::{Batch, Lost, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use directory::Directory;
-use directory::refuse;
+use directory::unsupported_version;
 use files::Files;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 pub use storage::Storage;
-pub(crate) use storage::{StorageMonitor, Work};
+pub(crate) use storage::{DiskState, StorageMonitor};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use writer::Writer;
 
-/// Batches that wait for a log: 256. A node's protocols have at most 67 under way: 64 changes that operators ask for, and one
-/// of each protocol beside them. What is kept [apart](Opened::open) has a few of up to 1 MiB. Of one more the protocol is told
-/// that it is lost.
-const WAITING: usize = 256;
-/// The log of all that is not kept apart.
-const TABLE: &str = "table";
-/// The log of what is.
-const APART: &str = "kv";
+/// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64 history entries, and one batch
+/// for each other protocol. The [separate log](Opened::open) has a few batches of up to 1 MiB. A batch that does not fit is
+/// reported to its protocol as lost.
+const QUEUE_CAPACITY: usize = 256;
+/// The file name of the main log.
+const MAIN_LOG: &str = "table";
+/// The file name of the separate log.
+const SEPARATE_LOG: &str = "kv";
 
-/// What a thread has done with a batch.
+/// The result of writing a batch.
 pub(crate) type Outcome = (Receipt, Result<(), Lost>);
 
-/// A batch on its way to a thread.
+/// A batch in a writer thread's queue.
 pub(crate) struct Queued {
     receipt: Receipt,
     batch: Batch,
-    /// The value of [`Work::markers`] that the node had been informed of when it made the batch.
+    /// The value of [`DiskState::markers`] that the node had been informed of when it made the batch.
     markers_seen: u64,
 }
 
 type Queue = mpsc::Sender<Queued>;
 
-/// The rows that have a log of their own.
+/// The configuration of the separate log.
 #[derive(Clone, Debug)]
-pub(crate) struct Apart {
-    /// The first byte of their keys.
-    pub(crate) lane: u8,
+pub(crate) struct SeparateLog {
+    /// The first byte of every key in this log.
+    pub(crate) prefix: u8,
     pub(crate) options: Options,
 }
 
-/// The node's side.
+/// The node's handle to the writer threads.
 pub(crate) enum Disk {
-    /// What is kept is kept as long as the process: in the protocols themselves.
+    /// There is no data directory. State lives only in the protocols' memory.
     None,
     /// A thread for each log.
     Threads {
         table: Queue,
-        /// Keys that begin with this byte are not in the table.
-        apart: Option<(u8, Queue)>,
+        /// The key prefix and the queue of the separate log.
+        separate: Option<(u8, Queue)>,
         outcomes: mpsc::Receiver<Outcome>,
-        work: Arc<watch::Sender<Work>>,
+        state: Arc<watch::Sender<DiskState>>,
         marked: mpsc::Receiver<()>,
         markers_seen: u64,
     },
 }
 
-/// What a start finds.
+/// The contents of the data directory at startup.
 #[derive(Default)]
 pub(crate) struct Recovered {
     pub(crate) restored: Restored,
@@ -76,30 +77,34 @@ pub(crate) struct Recovered {
 /// Logs that are open and whose threads do not run yet.
 pub(crate) struct Opened<M = Files> {
     table: Log<M>,
-    apart: Option<(u8, Log<M>)>,
+    separate: Option<(u8, Log<M>)>,
 }
 
-/// A table; why it cannot be written, if that is known.
+/// An open log, and the error that prevents writing to it, if one is known.
 struct Log<M>(Table<M>, Option<String>);
 
 impl Opened {
-    /// Opens the logs in this directory and reads what earlier processes left there, which blocks. The rows that are kept
-    /// `apart` have a log of their own, from the first of them on: its compaction, or a large batch, delays no other row.
+    /// Opens the logs in this directory and reads their rows. Blocks.
+    ///
+    /// Rows with the `separate` prefix go to a second log, which is created by its first write. Its compactions and large
+    /// batches then do not delay other rows.
     ///
     /// Both logs keep the intact records that follow damaged ones. For the table that is safer than stopping at the damage, which
     /// would roll back the incarnation, the generation and the delivered events; its protocols tolerate missing rows.
-    pub(crate) fn open(dir: &Arc<Directory>, apart: Option<Apart>) -> io::Result<(Opened, Recovered)> {
+    pub(crate) fn open(dir: &Arc<Directory>, separate: Option<SeparateLog>) -> io::Result<(Opened, Recovered)> {
         let all = || {
-            let (table, rows, damage) = open(dir, TABLE, Options::default())?;
-            let Some(Apart { lane, options }) = apart else { return Ok((Opened { table, apart: None }, rows, damage)) };
-            let (log, mut all, lost) = open(dir, APART, options)?;
+            let (table, rows, damage) = open(dir, MAIN_LOG, Options::default())?;
+            let Some(SeparateLog { prefix, options }) = separate else {
+                return Ok((Opened { table, separate: None }, rows, damage));
+            };
+            let (log, mut all, lost) = open(dir, SEPARATE_LOG, options)?;
             all.apply(rows.iter().map(|(key, value)| (key, Some(value))));
-            // There is one report, and lost data matters more than what peers restore by themselves.
-            Ok((Opened { table, apart: Some((lane, log)) }, all, lost.or(damage)))
+            // Only one damage report is returned. Lost user data matters more than protocol state, which peers restore.
+            Ok((Opened { table, separate: Some((prefix, log)) }, all, lost.or(damage)))
         };
-        let (opened, rows, damage) = all().inspect_err(|why: &io::Error| {
-            if why.kind() == ErrorKind::Unsupported {
-                dir.leave();
+        let (opened, rows, damage) = all().inspect_err(|error: &io::Error| {
+            if error.kind() == ErrorKind::Unsupported {
+                dir.remove_lock_file();
             }
         })?;
         Ok((opened, Recovered { restored: Restored::from(rows), damage }))
@@ -108,32 +113,32 @@ impl Opened {
 
 fn open(dir: &Arc<Directory>, name: &str, options: Options) -> io::Result<(Log<Files>, SortedRows, Option<Damage>)> {
     let opened = Table::open_with(Files::new(Arc::clone(dir), name), options);
-    let (mut table, rows, damage) = opened.map_err(|why| match why.get_ref() {
-        Some(later) if why.kind() == ErrorKind::Unsupported => refuse(name, later),
-        _ => why,
+    let (mut table, rows, damage) = opened.map_err(|error| match error.get_ref() {
+        Some(details) if error.kind() == ErrorKind::Unsupported => unsupported_version(name, details),
+        _ => error,
     })?;
-    let is_there = table.length() > 0 || damage.is_some();
-    // A directory in which no log can be begun is none to start with.
-    let failing = if is_there || name == TABLE { table.settle().err() } else { None };
+    let exists = table.length() > 0 || damage.is_some();
+    // Startup fails if a new log cannot be created. An existing log that is unwritable is only reported as failing.
+    let failing = if exists || name == MAIN_LOG { table.settle().err() } else { None };
     match failing {
-        Some(why) if !is_there => Err(why),
-        failing => Ok((Log(table, failing.map(|why| why.to_string())), rows, damage)),
+        Some(error) if !exists => Err(error),
+        failing => Ok((Log(table, failing.map(|error| error.to_string())), rows, damage)),
     }
 }
 
 impl<M: Medium + Send + 'static> Opened<M> {
-    /// Runs the threads. They end when the node does, all that waits having been written; then `ended` closes, and the
-    /// directory is free.
+    /// Spawns the writer threads. When the node stops, they write the queued batches and exit, which closes `ended` and
+    /// unlocks the directory.
     pub(crate) fn run(self, ended: mpsc::Receiver<()>) -> io::Result<Disk> {
-        // For each log, those that were just written and those that wait.
-        let (done, outcomes) = mpsc::channel(4 * WAITING);
+        // For each of the two logs, this holds the outcomes of the batches just written and of a full queue.
+        let (done, outcomes) = mpsc::channel(4 * QUEUE_CAPACITY);
         let (mark, marked) = mpsc::channel(1);
-        let (work, ended) = (Arc::new(watch::Sender::new(Work::default())), Arc::new(ended));
-        let run = |log: Log<M>, which: usize| {
-            let (batches, waiting) = mpsc::channel(WAITING);
-            work.send_modify(|work| work.logs[which].failing = log.1);
-            let (done, work, ended) = (done.clone(), Arc::clone(&work), Arc::clone(&ended));
-            let writer = Writer { table: log.0, waiting, done, work, which, marked: mark.clone(), reclaim_after: Instant::now() };
+        let (state, ended) = (Arc::new(watch::Sender::new(DiskState::default())), Arc::new(ended));
+        let run = |log: Log<M>, index: usize| {
+            let (batches, queue) = mpsc::channel(QUEUE_CAPACITY);
+            state.send_modify(|state| state.logs[index].failing = log.1);
+            let (done, state, ended) = (done.clone(), Arc::clone(&state), Arc::clone(&ended));
+            let writer = Writer { table: log.0, queue, done, state, index, marked: mark.clone(), reclaim_after: Instant::now() };
             std::thread::Builder::new().name("bruit-disk".into()).spawn(move || {
                 writer.run();
                 drop(ended);
@@ -141,53 +146,53 @@ impl<M: Medium + Send + 'static> Opened<M> {
             io::Result::Ok(batches)
         };
         let table = run(self.table, 0)?;
-        let apart = self.apart.map(|(lane, log)| run(log, 1).map(|batches| (lane, batches))).transpose()?;
-        Ok(Disk::Threads { table, apart, outcomes, work, marked, markers_seen: 0 })
+        let separate = self.separate.map(|(prefix, log)| run(log, 1).map(|batches| (prefix, batches))).transpose()?;
+        Ok(Disk::Threads { table, separate, outcomes, state, marked, markers_seen: 0 })
     }
 }
 
 impl Disk {
-    /// Hands a batch to the thread of its log; what became of it, if that is known at once.
+    /// Queues a batch for its log's writer thread. Returns the outcome if it is known immediately.
     ///
     /// # Panics
-    /// If only some of its keys are kept apart: it could not be kept as a whole.
-    pub(crate) fn keep(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), Lost>> {
-        let Disk::Threads { table, apart, work, markers_seen, .. } = self else { return Some(Ok(())) };
-        let of = |lane: u8| batch.iter().filter(|(key, _)| key.first() == Some(&lane)).count();
-        let log = match apart.as_ref().map(|(lane, log)| (of(*lane), log)) {
+    /// Panics if the batch has keys for both logs, because it could not be written atomically.
+    pub(crate) fn persist(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), Lost>> {
+        let Disk::Threads { table, separate, state, markers_seen, .. } = self else { return Some(Ok(())) };
+        let count_with = |prefix: u8| batch.iter().filter(|(key, _)| key.first() == Some(&prefix)).count();
+        let log = match separate.as_ref().map(|(prefix, log)| (count_with(*prefix), log)) {
             None | Some((0, _)) => table,
-            Some((apart, log)) => {
-                assert_eq!(apart, batch.len(), "a batch is one part's");
+            Some((separate, log)) => {
+                assert_eq!(separate, batch.len(), "a batch must not span both logs");
                 log
             }
         };
         log.try_send(Queued { receipt, batch, markers_seen: *markers_seen }).err().map(|_| {
-            work.send_modify(|work| work.lost += 1);
+            state.send_modify(|state| state.lost += 1);
             Err(Lost)
         })
     }
 
-    /// What becomes of it, for whoever asks.
+    /// Returns a monitor for the health of the data directory.
     pub(crate) fn watch(&self) -> StorageMonitor {
         StorageMonitor(match self {
-            Disk::None => watch::channel(Work::default()).1,
-            Disk::Threads { work, .. } => work.subscribe(),
+            Disk::None => watch::channel(DiskState::default()).1,
+            Disk::Threads { state, .. } => state.subscribe(),
         })
     }
 
     /// Ready when damage was found and a marker row was added. The caller must inform the protocol before it passes on any
     /// further batch.
     pub(crate) fn poll_marked(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Disk::Threads { marked, markers_seen, work, .. } = self else { return Poll::Pending };
+        let Disk::Threads { marked, markers_seen, state, .. } = self else { return Poll::Pending };
         let Poll::Ready(Some(())) = marked.poll_recv(cx) else { return Poll::Pending };
-        *markers_seen = work.borrow().markers;
+        *markers_seen = state.borrow().markers;
         Poll::Ready(())
     }
 
     pub(crate) fn poll_outcome(&mut self, cx: &mut Context<'_>) -> Poll<Outcome> {
         match self {
             Disk::None => Poll::Pending,
-            // The threads outlive the node, unless they panicked: then nothing more comes.
+            // The channel closes before the node stops only if the threads panicked. No further outcomes arrive then.
             Disk::Threads { outcomes, .. } => match outcomes.poll_recv(cx) {
                 Poll::Ready(Some(outcome)) => Poll::Ready(outcome),
                 Poll::Ready(None) | Poll::Pending => Poll::Pending,

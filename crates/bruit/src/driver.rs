@@ -1,13 +1,13 @@
-//! How a node starts: what is bound, who it is, what is spawned.
+//! Starts a node: binds its sockets, establishes its identity and spawns its task.
 
 use crate::address;
-use crate::disk::{Apart, Directory, Disk, Opened, Recovered};
+use crate::disk::{Directory, Disk, Opened, Recovered, SeparateLog};
 use crate::encrypt::{Encrypt, Keys};
 use crate::error::StartError;
 use crate::faults::InjectedFaults;
 use crate::handle::Handle;
 use crate::sockets::Sockets;
-use crate::subscribers::{Lagged, News, Subscribers};
+use crate::subscribers::{Lagged, Notification, Subscribers};
 use crate::task::{Inspect, OnDamage, Task};
 use crate::traffic::Meter;
 use crate::write_ahead::{self, WriteAhead};
@@ -20,37 +20,37 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// Orders that wait for a node; who gives more waits.
-const ORDERS: usize = 64;
+/// The capacity of a node's command queue. Callers wait while it is full.
+const COMMAND_QUEUE_CAPACITY: usize = 64;
 
-/// A protocol that the driver runs: any whose messages have a layout and that may move between threads.
+/// A protocol that the [`Driver`] can run: its messages have a wire format, and it can be sent between threads.
 pub trait Stack: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static {}
 
 impl<P: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static> Stack for P {}
 
-/// What subscribers get: one's own events, and room among them for a gap.
-pub trait Told: Clone + Send + From<Lagged> + 'static {}
+/// An event type that can be delivered to subscribers. It must be able to represent dropped events as [`Lagged`].
+pub trait SubscriberEvent: Clone + Send + From<Lagged> + 'static {}
 
-impl<E: Clone + Send + From<Lagged> + 'static> Told for E {}
+impl<E: Clone + Send + From<Lagged> + 'static> SubscriberEvent for E {}
 
-/// Makes of a protocol's event what subscribers see, or nothing.
-pub(crate) type Tell<P, E> = fn(&P, <P as Protocol>::Event) -> Option<E>;
+/// Converts a protocol event into a subscriber event, or filters it out.
+pub(crate) type MapEvent<P, E> = fn(&P, <P as Protocol>::Event) -> Option<E>;
 
-/// Makes of a node that does not fit what subscribers see, or nothing.
-pub(crate) type Misfit<E> = fn(SocketAddr, Mismatch) -> Option<E>;
+/// Converts a configuration mismatch with a peer into a subscriber event, or filters it out.
+pub(crate) type MapMismatch<E> = fn(SocketAddr, Mismatch) -> Option<E>;
 
-/// Who a node is; what its protocol is made from.
+/// The identity and restored state of the local node, from which its protocol is constructed.
 #[derive(Clone, Debug)]
 pub struct Local {
-    /// Its name, session, advertised addresses and tags.
+    /// The node's name, session, advertised addresses and tags.
     pub record: Arc<Record>,
-    /// The seed of all its dice.
+    /// The seed of all the node's random number generators.
     pub seed: u64,
-    /// What earlier processes left in its [data directory](Driver::data_dir).
+    /// The rows that were restored from the [data directory](Driver::data_dir).
     pub restored: Restored,
 }
 
-/// Runs any protocol, a user's own composition included, on UDP and TCP.
+/// Runs any protocol or composition of protocols over UDP and TCP. To run the default stack, use [`Node`](crate::Node).
 ///
 /// ```no_run
 /// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError> where P::Event: Clone {
@@ -58,26 +58,26 @@ pub struct Local {
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]
-#[must_use = "it starts with `run`"]
+#[must_use = "the node does not run until `run` is called"]
 pub struct Driver {
     bind: String,
     name: Option<String>,
     label: String,
     tags: Vec<(String, String)>,
     advertise: Vec<SocketAddr>,
-    towards: Vec<String>,
+    seeds: Vec<String>,
     packet: usize,
     multicast: Option<SocketAddr>,
     keys: Keys,
     encrypt: Option<Encrypt>,
     seed: Option<u64>,
     data_dir: Option<PathBuf>,
-    apart: Option<Apart>,
+    separate_log: Option<SeparateLog>,
 }
 
 impl Driver {
-    /// For `host:port`. UDP and TCP are bound to the same port; port 0 takes one that is free for both. A link-local address
-    /// names its link, as `[fe80::1%eth0]:7946`.
+    /// Creates a driver that will bind `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both. A
+    /// link-local address must name its interface, as in `[fe80::1%eth0]:7946`.
     pub fn bind(address: impl Into<String>) -> Driver {
         Driver {
             bind: address.into(),
@@ -85,160 +85,167 @@ impl Driver {
             label: String::new(),
             tags: Vec::new(),
             advertise: Vec::new(),
-            towards: Vec::new(),
+            seeds: Vec::new(),
             packet: 1200,
             multicast: None,
             keys: Keys::None,
             encrypt: None,
             seed: None,
             data_dir: None,
-            apart: None,
+            separate_log: None,
         }
     }
 
-    /// The node's name, unique in its cluster, 1 to 128 bytes. Without it, the advertised address is the name.
+    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults to the advertised address.
     pub fn name(mut self, name: impl Into<String>) -> Driver {
         self.name = Some(name.into());
         self
     }
 
-    /// The cluster's label: nodes of other labels are not heard. Empty unless set.
+    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default is empty.
     pub fn label(mut self, label: impl Into<String>) -> Driver {
         self.label = label.into();
         self
     }
 
-    /// One more tag; all together have at most [`Tags::MAX`] bytes.
+    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`] bytes.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Driver {
         self.tags.push((key.into(), value.into()));
         self
     }
 
-    /// One more address that others reach this node by, in order of preference, up to eight. Port 0 stands for the
-    /// bound port. Without any it is the bound address, or, bound to all interfaces, the source address of the route to a
-    /// seed, or else of the default route.
+    /// Adds an address at which other nodes can reach this one, in order of preference, up to eight. Port 0 stands for the
+    /// bound port.
+    ///
+    /// The default is the bound address. A node bound to all interfaces uses the source address of the route to a seed, or
+    /// else that of the default route.
     pub fn advertise(mut self, address: SocketAddr) -> Driver {
         self.advertise.push(address);
         self
     }
 
-    /// Whether others reach it where the machine is, not where somebody said.
-    pub(crate) fn goes_by_route(&self) -> bool {
+    /// Returns whether the advertised address is detected rather than configured.
+    pub(crate) fn detects_address(&self) -> bool {
         self.advertise.is_empty()
     }
 
-    /// The seeds whose routes select the advertised address of a node that is bound to all interfaces.
-    pub(crate) fn towards(mut self, seeds: Vec<String>) -> Driver {
-        self.towards = seeds;
+    /// Sets the seeds whose routes select the advertised address of a node that is bound to all interfaces.
+    pub(crate) fn seeds(mut self, seeds: Vec<String>) -> Driver {
+        self.seeds = seeds;
         self
     }
 
-    /// The largest datagram, in bytes. 1,200 unless set, which survives tunnels. A message is never cut: one that a lower limit
-    /// does not hold travels alone, in up to 1,200 bytes.
-    pub fn packet(mut self, bytes: usize) -> Driver {
+    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels. Messages are never
+    /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
+    pub fn max_packet_size(mut self, bytes: usize) -> Driver {
         self.packet = bytes;
         self
     }
 
-    /// The group of IP multicast on the link that the node is bound to, by which a protocol may [say](bruit_proto::Context::send_group)
-    /// something once to all there, as 239.77.0.1:7947. The same for all nodes of a cluster on a link.
+    /// Sets an IP multicast group, such as `239.77.0.1:7947`, on the link of the bound address. The protocol can then reach all
+    /// nodes on that link with one [`send_group`](bruit_proto::Context::send_group). They must all use the same group.
     pub fn multicast(mut self, group: SocketAddr) -> Driver {
         self.multicast = Some(group);
         self
     }
 
-    /// The file of the cluster's keys; it is read when the node starts. With a key everything is sealed, unless
-    /// [`encrypt`](Driver::encrypt) says otherwise; without one nothing is, which is refused outside of loopback.
+    /// Sets the encryption [key file](crate::read_keys), which is read at startup.
+    ///
+    /// With a key, all traffic is encrypted unless [`encrypt`](Driver::encrypt) sets another mode. Without a key, the node
+    /// starts only on a loopback address or with [`Encrypt::Off`].
     pub fn key_file(mut self, path: impl Into<PathBuf>) -> Driver {
         self.keys = Keys::File(path.into());
         self
     }
 
-    /// The cluster's keys themselves, instead of a [file](Driver::key_file).
+    /// Sets the encryption keys directly instead of reading a [key file](Driver::key_file).
     pub fn keys(mut self, ring: KeyRing) -> Driver {
         self.keys = Keys::Ring(ring);
         self
     }
 
-    /// What is sealed.
+    /// Sets the encryption mode. The default is [`Encrypt::Require`] if there is a key.
     pub fn encrypt(mut self, encrypt: Encrypt) -> Driver {
         self.encrypt = Some(encrypt);
         self
     }
 
-    /// Where what the protocol persists is kept, and found by the next process: a directory for this node alone, made if it
-    /// is not there. Without it, what is persisted is kept as long as the process.
+    /// Sets the directory in which the protocol's state is persisted. It is created if necessary and must not be shared with
+    /// another node. Without a data directory, all state is lost when the process exits.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Driver {
         self.data_dir = Some(path.into());
         self
     }
 
-    /// What the protocol persists under keys that begin with this byte has a log of its own in the data directory: large or many
-    /// writes there delay no others. For a large part of a composition, whose keys begin with its lane. A batch has such keys
-    /// alone, or none.
-    pub fn apart(self, lane: u8) -> Driver {
-        self.apart_with(lane, Options::default())
+    /// Stores the keys that start with the byte `prefix` in a separate log, so that large or frequent writes to them do not
+    /// delay other writes. This suits a protocol with much data in a composition, where each protocol has its own prefix.
+    ///
+    /// A batch must not mix keys with and without the prefix.
+    pub fn separate_log(self, prefix: u8) -> Driver {
+        self.separate_log_with(prefix, Options::default())
     }
 
-    /// As [`apart`](Driver::apart), with options for that log.
-    pub(crate) fn apart_with(mut self, lane: u8, options: Options) -> Driver {
-        self.apart = Some(Apart { lane, options });
+    /// Like [`separate_log`](Driver::separate_log), with options for that log.
+    pub(crate) fn separate_log_with(mut self, prefix: u8, options: Options) -> Driver {
+        self.separate_log = Some(SeparateLog { prefix, options });
         self
     }
 
-    /// The seed of all dice, for tests; the operating system's entropy unless set.
+    /// Seeds the node's random number generators, for tests. By default the seed comes from the operating system.
     pub fn seed(mut self, seed: u64) -> Driver {
         self.seed = Some(seed);
         self
     }
 
-    /// Binds, makes the protocol and runs it in a task of the current tokio runtime.
+    /// Binds the sockets, constructs the protocol with `make` and spawns it on the current tokio runtime.
     ///
     /// # Errors
-    /// [`StartError`]; nothing is left behind.
+    /// Returns a [`StartError`], and leaves no socket or task behind.
     ///
-    /// Cancellation: nothing is left behind.
+    /// # Cancel safety
+    /// The node does not start, and no socket or task is left behind.
     ///
     /// # Panics
-    /// Outside a tokio runtime with I/O and time enabled.
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn run<P: Stack>(self, make: impl FnOnce(&Local) -> P) -> Result<Handle<P>, StartError>
     where
         P::Event: Clone,
     {
-        self.run_with(make, |_, event| Some(News::Event(event))).await
+        self.run_with(make, |_, event| Some(Notification::Event(event))).await
     }
 
-    /// As [`run`](Driver::run), where `tell` makes of the protocol's events what subscribers see, or nothing. It runs
-    /// between turns and may look at the protocol.
+    /// Like [`run`](Driver::run), but `map_event` converts or filters the protocol's events before subscribers receive them. It
+    /// runs in the node's task, between calls into the protocol.
     ///
     /// # Errors
-    /// [`StartError`]; nothing is left behind.
+    /// Returns a [`StartError`], and leaves no socket or task behind.
     ///
-    /// Cancellation: nothing is left behind.
+    /// # Cancel safety
+    /// The node does not start, and no socket or task is left behind.
     ///
     /// # Panics
-    /// Outside a tokio runtime with I/O and time enabled.
-    pub async fn run_with<P: Stack, E: Told>(
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn run_with<P: Stack, E: SubscriberEvent>(
         self,
         make: impl FnOnce(&Local) -> P,
-        tell: fn(&P, P::Event) -> Option<E>,
+        map_event: fn(&P, P::Event) -> Option<E>,
     ) -> Result<Handle<P, E>, StartError> {
         let bound = self.open().await?;
         let loaded = bound.load(bound.loader()).await?;
-        bound.run(loaded, |local| make(local), (tell, |_, _| None, |_, _| {}), Box::new(|_| None))
+        bound.run(loaded, |local| make(local), (map_event, |_, _| None, |_, _| {}), Box::new(|_| None))
     }
 
     /// Locks the data directory and binds the sockets.
     pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
-        // The lock first: the mistake to name is that a copy of this node runs.
+        // Lock first. If a second copy of the node is started, that is a clearer error than a port in use.
         let dir = match self.data_dir.clone() {
-            Some(path) => Some(Arc::new(unblock(|| Directory::lock(path)).await.map_err(|source| self.directory(source))?)),
+            Some(path) => Some(Arc::new(unblock(|| Directory::lock(path)).await.map_err(|source| self.data_error(source))?)),
             None => None,
         };
         let mut sockets = Sockets::bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
         let local = self.local(sockets.local()).await?;
-        let seal = std::mem::take(&mut self.keys).seal(self.encrypt, sockets.local(), local.record.session())?;
+        let seal = std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), local.record.session())?;
         let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
         Ok(Bound { driver: self, dir, sockets, local, settings: Settings { seal, group, ..settings } })
     }
@@ -252,11 +259,11 @@ impl Driver {
         self.tags.iter().cloned().collect()
     }
 
-    fn directory(&self, source: io::Error) -> StartError {
+    fn data_error(&self, source: io::Error) -> StartError {
         let path = self.data_dir.clone().unwrap_or_default();
         match source.kind() {
             ErrorKind::ResourceBusy => StartError::DataInUse { path, source },
-            // With a text it is ours: the system has only a number.
+            // Only this crate attaches a message to `Unsupported`. An operating system error has just a code.
             ErrorKind::Unsupported if source.get_ref().is_some() => StartError::DataLater { path, why: source.to_string() },
             _ => StartError::Data { path, source },
         }
@@ -266,7 +273,7 @@ impl Driver {
         let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
         addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(bound.port()));
         if addresses.is_empty() {
-            addresses.push(address::initial(bound, &self.towards).await?);
+            addresses.push(address::initial(bound, &self.seeds).await?);
         }
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
         let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
@@ -291,12 +298,12 @@ impl Bound {
         &self.local.record
     }
 
-    /// A blocking function that reads the data directory.
+    /// Returns a blocking function that reads the data directory.
     pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
-        let (dir, apart) = (self.dir.clone(), self.driver.apart.clone());
+        let (dir, separate_log) = (self.dir.clone(), self.driver.separate_log.clone());
         move || match dir {
             Some(dir) => {
-                let (opened, mut found) = Opened::open(&dir, apart)?;
+                let (opened, mut found) = Opened::open(&dir, separate_log)?;
                 found.restored.add_missing(write_ahead::recover(dir.path()));
                 Ok((Some(opened), found))
             }
@@ -312,21 +319,21 @@ impl Bound {
         let driver = &self.driver;
         async move {
             let loaded = if driver.data_dir.is_some() { unblock(loader).await } else { loader() };
-            loaded.map_err(|source| driver.directory(source))
+            loaded.map_err(|source| driver.data_error(source))
         }
     }
 
-    /// The error for a failure of the [`loader`](Bound::loader).
+    /// Converts a failure of the [`loader`](Bound::loader) into a start error.
     pub(crate) fn data_error(&self, source: io::Error) -> StartError {
-        self.driver.directory(source)
+        self.driver.data_error(source)
     }
 
-    /// Makes the protocol, which may take what it is made from instead of copying it, and runs it in a task.
-    pub(crate) fn run<P: Stack, E: Told>(
+    /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out instead of copying them.
+    pub(crate) fn run<P: Stack, E: SubscriberEvent>(
         self,
         (opened, found): Loaded,
         make: impl FnOnce(&mut Local) -> P,
-        (tell, misfit, on_damage): (Tell<P, E>, Misfit<E>, OnDamage<P>),
+        (map_event, map_mismatch, on_damage): (MapEvent<P, E>, MapMismatch<E>, OnDamage<P>),
         inspect: Inspect<P, E>,
     ) -> Result<Handle<P, E>, StartError> {
         let Bound { driver, sockets, mut local, settings, .. } = self;
@@ -336,20 +343,21 @@ impl Bound {
         let mut node = Node::new(settings, make(&mut local), Box::new(Nobody));
         let (v4, v6) = sockets.families();
         node.bound(v4, v6);
-        let (orders, control) = mpsc::channel(ORDERS);
+        let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let subscribers = Arc::new(Subscribers::default());
         let meter = Arc::new(Meter::default());
         let (ended, end) = mpsc::channel(1);
         let disk = match opened {
-            Some(opened) => opened.run(end).map_err(|source| driver.directory(source))?,
+            Some(opened) => opened.run(end).map_err(|source| driver.data_error(source))?,
             None => Disk::None,
         };
-        let write_ahead = WriteAhead::start(driver.data_dir.as_deref()).map_err(|source| driver.directory(source))?;
+        let write_ahead = WriteAhead::start(driver.data_dir.as_deref()).map_err(|source| driver.data_error(source))?;
         let storage = disk.watch();
-        let told = (tell, misfit, Arc::clone(&subscribers));
-        let task = Task::new(sockets, node, control, (faults, disk, on_damage), told, (write_ahead, inspect), Arc::clone(&meter));
-        let (who, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
-        Ok(Handle::new(orders, subscribers, meter, who, disk, tokio::spawn(task.run()).abort_handle()))
+        let publishing = (map_event, map_mismatch, Arc::clone(&subscribers));
+        let task =
+            Task::new(sockets, node, control, (faults, disk, on_damage), publishing, (write_ahead, inspect), Arc::clone(&meter));
+        let (identity, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
+        Ok(Handle::new(commands, subscribers, meter, identity, disk, tokio::spawn(task.run()).abort_handle()))
     }
 }
 

@@ -1,3 +1,5 @@
+//! Encryption modes and key files.
+
 use crate::error::{KeyFileError, StartError};
 use bruit_node::{Fresh, KeyRing, Mode, Seal};
 use std::fs::File;
@@ -6,36 +8,37 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The most bytes of a key file: eight keys with a page of comments.
-const LONGEST: u64 = 16 << 10;
+/// The maximum size of a key file in bytes: enough for eight keys and a page of comments.
+const MAX_KEY_FILE_SIZE: u64 = 16 << 10;
 
-/// What of a cluster's traffic is sealed by its key. A cluster in the open is sealed node by node: first all become
-/// permissive, then all require.
+/// A node's encryption mode.
+///
+/// To enable encryption in a running plaintext cluster, first switch every node to `Permissive`, then to `Require`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encrypt {
-    /// Nothing: whoever can send packets to the node can read everything, join, and speak as anyone.
+    /// No encryption. Anyone with network access to the node can read all traffic, join, and impersonate any member.
     Off,
-    /// What goes to whoever seals; the open is taken as well, from anyone.
+    /// Encrypts traffic to peers that use encryption, and still accepts plaintext from any sender.
     Permissive,
-    /// Everything, and nothing in the open is taken.
+    /// Encrypts all traffic and rejects plaintext.
     Require,
 }
 
 impl Encrypt {
-    /// What a node is sealed with.
-    pub(crate) fn seal(self, keys: KeyRing, session: u64) -> Option<Seal> {
+    /// Returns the node's encryption settings for this mode, or `None` for plaintext.
+    pub(crate) fn encryption_config(self, keys: KeyRing, session: u64) -> Option<Seal> {
         let mode = match self {
             Encrypt::Off => return None,
             Encrypt::Permissive => Mode::Permissive,
             Encrypt::Require => Mode::Require,
         };
-        // It gave the seed of all dice when the node started; without it no nonce would be safe.
+        // The same source already worked at startup. Without entropy no nonce would be safe, so failure is fatal.
         let fresh: Fresh = Arc::new(|| getrandom::u64().expect("the operating system gives entropy"));
         Some(Seal { mode, keys, session, fresh })
     }
 }
 
-/// Where the keys come from.
+/// The source of the encryption keys.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Keys {
     #[default]
@@ -45,15 +48,20 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
-    /// What a node that is bound there is sealed with.
-    pub(crate) fn seal(self, encrypt: Option<Encrypt>, bound: SocketAddr, session: u64) -> Result<Option<Seal>, StartError> {
+    /// Loads the keys and returns the encryption settings. Plaintext is the default only on a loopback address.
+    pub(crate) fn encryption_config(
+        self,
+        encrypt: Option<Encrypt>,
+        bound: SocketAddr,
+        session: u64,
+    ) -> Result<Option<Seal>, StartError> {
         let keys = match self {
             Keys::None => None,
             Keys::Ring(ring) => Some(ring),
             Keys::File(path) => Some(read_keys(&path)?),
         };
         match (keys, encrypt) {
-            (Some(keys), encrypt) => Ok(encrypt.unwrap_or(Encrypt::Require).seal(keys, session)),
+            (Some(keys), encrypt) => Ok(encrypt.unwrap_or(Encrypt::Require).encryption_config(keys, session)),
             (None, Some(Encrypt::Off)) => Ok(None),
             (None, None) if bound.ip().to_canonical().is_loopback() => Ok(None),
             (None, _) => Err(StartError::NoKey { bound }),
@@ -61,15 +69,17 @@ impl Keys {
     }
 }
 
-/// Reads a key file: one key a line, 32 bytes as hex or base64; empty lines, and what follows a `#`, do not count. The first
-/// key seals, all open. Nothing of it is kept but the keys.
+/// Reads an encryption key file. The first key encrypts; any key can decrypt.
+///
+/// The file has one 32-byte key per line, in hex or base64. Empty lines and comments starting with `#` are ignored. Only the
+/// parsed keys are retained in memory.
 ///
 /// # Errors
-/// [`KeyFileError`], which names the file and the line, and never what stands on it.
+/// Returns a [`KeyFileError`] that names the file and the line number, but never the line's contents.
 pub fn read_keys(path: impl AsRef<Path>) -> Result<KeyRing, KeyFileError> {
     let path = path.as_ref();
-    let mut bytes = Vec::with_capacity(LONGEST as usize + 1);
-    let read = File::open(path).and_then(|file| file.take(LONGEST + 1).read_to_end(&mut bytes));
+    let mut bytes = Vec::with_capacity(MAX_KEY_FILE_SIZE as usize + 1);
+    let read = File::open(path).and_then(|file| file.take(MAX_KEY_FILE_SIZE + 1).read_to_end(&mut bytes));
     read.map_err(|source| KeyFileError::Unreadable { path: path.into(), source })?;
     KeyRing::read(bytes).map_err(|source| KeyFileError::Bad { path: path.into(), source })
 }

@@ -1,146 +1,149 @@
-//! Each error's text names its cause, so [`source`](std::error::Error::source) does not give it again: whoever prints a chain
-//! would print it twice. `r#source` is what keeps thiserror from it.
+//! Error types.
+//!
+//! Each message includes its cause, so [`source`](std::error::Error::source) does not return the cause again; an error chain
+//! would print it twice. Spelling the field `r#source` stops thiserror from treating it as the source.
 
 use bruit_proto::BadRecord;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Why a node did not start. Nothing is left behind: no socket, no task.
+/// An error from starting a node. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// A node that is to know its neighbours alone was given the settings of something that needs all members.
-    #[error("{0} needs all members, and this node is to know its neighbours alone: leave it out, or take another membership")]
+    /// The named feature requires full membership, but the node is configured for partial membership.
+    #[error("{0} requires full membership, but this node uses partial membership; disable it or change the membership mode")]
     Partial(&'static str),
-    /// The address to bind is no address.
-    #[error("cannot resolve {address:?} ({source}): give host:port, as in 0.0.0.0:7946")]
+    /// The bind address cannot be parsed or resolved.
+    #[error("cannot resolve the bind address {address:?} ({source}); expected host:port, such as 0.0.0.0:7946")]
     Resolve {
-        /// As it was given.
+        /// The configured bind address.
         address: String,
-        /// What the resolver said.
+        /// The resolver's error.
         r#source: io::Error,
     },
-    /// Somebody else has the port.
-    #[error(
-        "{address} is in use by another process, on UDP or TCP: stop that one, or bind another port (port 0 takes a free one)"
-    )]
+    /// Another process is using the port.
+    #[error("{address} is in use by another process (UDP or TCP); stop it, or bind another port (port 0 selects a free one)")]
     InUse {
-        /// As it was tried.
+        /// The address that could not be bound.
         address: SocketAddr,
     },
-    /// No interface has the address.
-    #[error("{address} is not an address of this machine: bind one that is, or 0.0.0.0 and advertise this one")]
+    /// No local interface has the bind address.
+    #[error("{address} is not an address of this machine; bind a local address, or bind 0.0.0.0 and advertise this one")]
     NotOurs {
-        /// As it was tried.
+        /// The address that could not be bound.
         address: SocketAddr,
     },
-    /// The system forbids it.
-    #[error("no permission to bind {address}: ports below 1024 need a privilege, take a higher one")]
+    /// The operating system denied permission to bind the address.
+    #[error("no permission to bind {address}: ports below 1024 are privileged; use a higher port")]
     Forbidden {
-        /// As it was tried.
+        /// The address that could not be bound.
         address: SocketAddr,
     },
-    /// Any other trouble with sockets.
+    /// Binding failed for another reason.
     #[error("cannot bind {address}: {source}")]
     Socket {
-        /// As it was tried.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         r#source: io::Error,
     },
-    /// What was given as a group of IP multicast is none.
-    #[error("{group} is no group of IP multicast: give one of 224.0.0.0 to 239.255.255.255, as 239.77.0.1:7947, or of ff00::/8")]
+    /// The multicast group is not a multicast address.
+    #[error(
+        "{group} is not an IP multicast address; use one in 224.0.0.0 to 239.255.255.255, such as 239.77.0.1:7947, or in ff00::/8"
+    )]
     NoGroup {
-        /// As it was given.
+        /// The configured group.
         group: SocketAddr,
     },
-    /// The group cannot be joined on the link that the node is bound to.
+    /// The multicast group cannot be joined on the link of the bound address.
     #[error(
-        "cannot join the group {group} at {bound}: {source}; bind the address of the interface whose link it is for, of the \
-         group's family and with another port than the group's; a group of ff02::/16 names the interface's number, as \
+        "cannot join the multicast group {group} from {bound}: {source}; bind an address of the intended interface, in the \
+         group's address family and with a different port; a group in ff02::/16 needs the interface index, as in \
          [ff02::77%2]:7947"
     )]
     Group {
-        /// As it was given.
+        /// The configured group.
         group: SocketAddr,
-        /// Where the sockets are bound.
+        /// The bound address.
         bound: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         r#source: io::Error,
     },
     /// The node is bound to all interfaces, and no route selects an address to advertise.
     #[error(
-        "bound to {bound}, but there is no route to a seed and no default route to take an address from: set the address to advertise"
+        "bound to {bound}, but there is no route to a seed and no default route to take an address from; \
+         set the address to advertise"
     )]
     NoAddress {
-        /// Where the sockets are bound.
+        /// The bound address.
         bound: SocketAddr,
     },
-    /// Others reach the node, or it was told to seal, and it has no key.
+    /// There is no encryption key, although encryption was requested or the node is bound to a non-loopback address.
     #[error(
-        "bound to {bound}, and there is no key to seal with: name a key file (`bruit keys generate` makes one), or bind a \
-         loopback address, or say that the cluster travels in the open (encryption off)"
+        "bound to {bound} without an encryption key; set a key file (`bruit keys generate` creates one), bind a loopback \
+         address, or allow plaintext by turning encryption off"
     )]
     NoKey {
-        /// Where the sockets are bound.
+        /// The bound address.
         bound: SocketAddr,
     },
-    /// The key file is of no use.
+    /// The key file is unreadable or invalid.
     #[error(transparent)]
     Keys(#[from] KeyFileError),
-    /// Another process has the data directory.
-    #[error("data directory {path:?} is in use ({source}): one node, one directory; stop that one, or give this one another")]
+    /// Another process has locked the data directory.
+    #[error("data directory {path:?} is in use ({source}); each node needs its own: stop that process or use another directory")]
     DataInUse {
-        /// As it was given.
+        /// The configured data directory.
         path: PathBuf,
-        /// Which process.
+        /// The error that names the other process.
         r#source: io::Error,
     },
-    /// A later version wrote in the data directory. Nothing there was changed.
+    /// A newer version of bruit wrote to the data directory. The directory was not modified.
     #[error(
-        "data directory {path:?} is of a later version than this one, {}: {why}; start that version again, or give this node \
+        "data directory {path:?} was written by a later version than this one ({}): {why}; run that version again, or use \
          another directory",
         env!("CARGO_PKG_VERSION")
     )]
     DataLater {
-        /// As it was given.
+        /// The configured data directory.
         path: PathBuf,
-        /// Which file says so, and how.
+        /// The file that has an unsupported format, and the details.
         why: String,
     },
-    /// The data directory cannot be made, read or written.
+    /// The data directory cannot be created, read or written.
     #[error("data directory {path:?}: {source}")]
     Data {
-        /// As it was given.
+        /// The configured data directory.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         r#source: io::Error,
     },
-    /// Name, addresses or tags are out of their bounds.
+    /// The node's name, addresses or tags exceed their limits.
     #[error(transparent)]
     Record(#[from] BadRecord),
-    /// Settings of events are out of their bounds.
+    /// The event configuration is invalid.
     #[error(transparent)]
     Events(#[from] bruit_stacks::events::BadConfig),
-    /// Settings of endpoint state are out of their bounds.
+    /// The endpoint state configuration is invalid.
     #[cfg(feature = "state")]
     #[error(transparent)]
     State(#[from] bruit_stacks::state::BadConfig),
-    /// Settings of the database are out of their bounds.
+    /// The key-value store configuration is invalid.
     #[cfg(feature = "kv")]
-    #[error("database: {0}")]
+    #[error("invalid key-value store configuration: {0}")]
     Kv(String),
-    /// Settings of aggregates are out of their bounds.
+    /// The aggregate configuration is invalid.
     #[cfg(feature = "aggregate")]
-    #[error("aggregates: {0}")]
+    #[error("invalid aggregate configuration: {0}")]
     Aggregate(String),
-    /// The name of its zone is too long.
+    /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
     Zone(#[from] crate::ring::LongZone),
-    /// No entropy for seed and session.
-    #[error("the operating system gave no entropy: {0}")]
+    /// The operating system could not provide entropy for the random seed and the session id.
+    #[error("cannot get entropy from the operating system: {0}")]
     Entropy(String),
 }
 
@@ -155,89 +158,89 @@ impl StartError {
     }
 }
 
-/// Why a key file was not taken.
+/// An error from reading an encryption key file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyFileError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read key file {path:?}: {source}")]
     Unreadable {
-        /// As it was given.
+        /// The path of the key file.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         r#source: io::Error,
     },
-    /// It is no key file.
+    /// The file's contents are invalid.
     #[error("key file {path:?}: {source}")]
     Bad {
-        /// As it was given.
+        /// The path of the key file.
         path: PathBuf,
-        /// Which line, and never what stands on it.
+        /// The parse error, which never includes key material.
         r#source: bruit_node::BadKeys,
     },
 }
 
-/// The node runs no more: it left, was stopped, or its runtime ended. The call did nothing.
+/// The call had no effect because the node has left the cluster, was stopped, or its runtime has shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
 pub struct Stopped;
 
-/// Why a join did not succeed. The node runs on, and tries its contacts again while it knows nobody else.
+/// An error from [`Node::join`](crate::Node::join). The node keeps running, and retries the seeds while it has no peers.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// A seed's name leads nowhere.
-    #[error("cannot resolve seed {seed:?} ({source}): give host:port of a running node")]
+    /// No seed could be resolved. The error describes the first one.
+    #[error("cannot resolve seed {seed:?} ({source}); expected the host:port of a running node")]
     Resolve {
-        /// As it was given.
+        /// The seed as it was passed in.
         seed: String,
-        /// What the resolver said.
+        /// The resolver's error.
         r#source: io::Error,
     },
-    /// Nobody let this node in.
-    #[error("no seed lets this node in: {seeds}")]
+    /// Every seed was unreachable or rejected this node.
+    #[error("cannot join through any seed: {seeds}")]
     Unreachable {
-        /// Those that were asked, each with what became of it, and what to look for.
+        /// Each seed with the reason for its failure, followed by a suggested remedy.
         seeds: String,
     },
-    /// The cluster has a node of this name.
-    #[error("another running node is called {name:?}: stop that one, or start this one under another name")]
+    /// Another running node in the cluster has the same name.
+    #[error("another running node is called {name:?}; stop it, or start this node under another name")]
     NameTaken {
         /// This node's name.
         name: String,
     },
-    /// The node stopped meanwhile.
+    /// The node stopped during the join.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
-/// Why a call was refused. Nothing was changed and nothing said.
+/// An error from a call to a running node. Unless a variant states otherwise, the call had no effect.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// This needs all members, and this node knows its neighbours alone.
-    #[error("{0} needs all members, and this node knows its neighbours alone: its membership is partial")]
+    /// The named operation requires full membership, but the node uses partial membership.
+    #[error("{0} requires full membership, but this node uses partial membership")]
     Partial(&'static str),
-    /// By the membership.
+    /// The membership protocol rejected the call.
     #[error(transparent)]
     Membership(#[from] bruit_stacks::swim::Refused),
-    /// By the events.
+    /// The event is invalid.
     #[error(transparent)]
     Event(#[from] bruit_stacks::events::Refused),
-    /// The cluster says events faster than all its members can be sure to hear them, and went on for as long as a call waits.
-    #[error("too many events: this one would have pushed others out that some member may still lack; try again in a second")]
+    /// The cluster's event rate stayed above the limit for reliable delivery for the five seconds that the call waited.
+    #[error("too many events: sending this one could evict events that some members have not received; try again in a second")]
     TooManyEvents,
-    /// There is no key to seal with.
-    #[error("sealing needs a key: name a key file, or switch encryption off")]
+    /// Encryption was requested without a key.
+    #[error("encryption requires a key; set a key file, or turn encryption off")]
     NoKey,
-    /// By the history.
+    /// The history rejected the entry.
     #[error(transparent)]
     History(#[from] bruit_stacks::history::Refused),
-    /// By endpoint state.
+    /// Endpoint state rejected the call.
     #[cfg(feature = "state")]
     #[error(transparent)]
     State(#[from] bruit_stacks::state::Refused),
-    /// By endpoint state, which keeps a key.
+    /// A key could not be removed from endpoint state.
     #[cfg(feature = "state")]
     #[error(transparent)]
     NotRemoved(#[from] bruit_stacks::state::NotRemoved),
@@ -245,28 +248,28 @@ pub enum CallError {
     #[cfg(feature = "state")]
     #[error("cannot change state key {0}: it is reserved, because nodes announce their protocols with it; use another name")]
     ReservedKey(bruit_stacks::state::Key),
-    /// This node has no endpoint state.
+    /// Endpoint state is not enabled on this node.
     #[cfg(feature = "state")]
-    #[error("this node was started without state: give its builder the settings of it")]
+    #[error("endpoint state is not enabled; call `Builder::state`")]
     NoState,
-    /// By what adds up numbers.
+    /// The aggregation protocol rejected the call.
     #[cfg(feature = "aggregate")]
     #[error(transparent)]
     Aggregate(#[from] bruit_stacks::aggregate::Refused),
-    /// Nobody in the group has such a number.
+    /// No queried member has the gauge.
     #[cfg(feature = "aggregate")]
-    #[error("nobody has a number {name:?}; there are: {known}")]
+    #[error("no member has a gauge named {name:?}; existing gauges: {known}")]
     NoNumber {
-        /// As it was asked for.
+        /// The name of the requested gauge.
         name: String,
-        /// Those that there are.
+        /// The names of the existing gauges, separated by commas.
         known: String,
     },
-    /// This node takes no part in adding up numbers.
+    /// Aggregates are not enabled on this node.
     #[cfg(feature = "aggregate")]
-    #[error("this node was started without aggregates: give its builder the settings of them")]
+    #[error("aggregates are not enabled; call `Builder::aggregate`")]
     NoAggregate,
-    /// By the database.
+    /// The key-value store rejected the call.
     #[cfg(feature = "kv")]
     #[error(transparent)]
     Kv(#[from] bruit_stacks::kv::Refused),
@@ -274,16 +277,17 @@ pub enum CallError {
     #[cfg(feature = "kv")]
     #[error(transparent)]
     InvalidWrite(#[from] crate::kv::InvalidWrite),
-    /// It is written, and not yet safe where it was to be: the time was up, or the disk failed.
+    /// The write was applied, but too few nodes acknowledged it before the timeout or a disk failed. It is not rolled back.
     #[cfg(feature = "kv")]
     #[error(
-        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full or a node is unreachable; it is not rolled back",
+        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full or a node is unreachable; \
+         it is not rolled back",
         written.safe.nodes()
     )]
     NotSafe {
-        /// What was written, and where it is safe.
+        /// The write's version, and the number of nodes that have stored it.
         written: crate::kv::Written,
-        /// At how many nodes it was to be.
+        /// The number of acknowledgements that the write required.
         wanted: u32,
     },
     /// No other replica confirmed this node's data in time. The node still runs, and accepts writes again.
@@ -293,31 +297,31 @@ pub enum CallError {
         /// How long the node waited.
         timeout: std::time::Duration,
     },
-    /// This node has no database.
+    /// The key-value store is not enabled on this node.
     #[cfg(feature = "kv")]
-    #[error("this node was started without a database: give its builder the settings of it")]
+    #[error("the key-value store is not enabled; call `Builder::kv`")]
     NoKv,
-    /// Nobody owns any key.
+    /// No member of the ring owns any keys.
     #[cfg(feature = "ring")]
     #[error(transparent)]
     Unowned(#[from] crate::ring::Unowned),
-    /// This node takes no part in the ring.
+    /// The ring is not enabled on this node.
     #[cfg(feature = "ring")]
-    #[error("this node takes no part in the ring: start it with `Builder::ring`, an agent with `--ring ready`")]
+    #[error("the ring is not enabled on this node; call `Builder::ring`, or start the agent with `--ring ready`")]
     NoRing,
-    /// No member of this name takes part in the ring.
+    /// The ring has no member with this name.
     #[cfg(feature = "ring")]
     #[error("no member of the ring is called {0:?}")]
     NotInRing(String),
-    /// The name of its zone is too long.
+    /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
     Zone(#[from] crate::ring::LongZone),
-    /// A message to one member was not acknowledged.
+    /// A direct message was not acknowledged.
     #[error(transparent)]
     Undelivered(#[from] crate::Undelivered),
-    /// The disk did not take what was to be recorded.
-    #[error("the disk lost the entry of the history; is it full?")]
+    /// The history entry could not be written to disk.
+    #[error("cannot write the history entry to disk; check whether the disk is full")]
     NotRecorded,
     /// The node has stopped.
     #[error(transparent)]
@@ -330,7 +334,7 @@ mod tests {
     use std::error::Error;
 
     #[test]
-    fn a_chain_of_errors_names_each_cause_once() {
+    fn error_chain_names_each_cause_once() {
         let cause = || io::Error::other("the cause");
         let address = SocketAddr::from(([127, 0, 0, 1], 1));
         let path = PathBuf::from("a");

@@ -1,3 +1,5 @@
+//! The [`Event`] type that subscribers receive, and its conversion from the protocol stack's events.
+
 use crate::error::CallError;
 use crate::handle::Handle;
 use crate::subscribers::Lagged;
@@ -13,123 +15,126 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long an event waits until the others of the cluster have had time to reach all: twenty times as long as one turn of it.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms periods.
+const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum time between two [`Event::Missed`]. Losses in between are added up.
 const MISSED_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What happens in the cluster, as one node sees it.
+/// A change in the cluster, as observed by the local node. [`Node::events`](crate::Node::events) subscribes to these.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// A member came, or came back.
+    /// A member joined or recovered.
     Up(Member),
-    /// It does not answer somebody; it may still refute.
+    /// A member failed a probe and is suspected. It can still refute the suspicion.
     Suspect {
-        /// Who.
+        /// The suspected member.
         member: Member,
-        /// Who says so first.
+        /// The member that first reported the suspicion.
         by: PeerId,
     },
-    /// It was suspected, and answers.
+    /// A suspected member refuted the suspicion and is alive.
     Refuted(Member),
-    /// It failed.
+    /// A member was declared dead.
     Down(Member),
-    /// It said goodbye, or an operator did for it. Where neighbours alone are known, also: it is a neighbour no more.
+    /// A member left gracefully or was removed by an operator. Under partial membership, this is also emitted when a member
+    /// stops being a neighbour.
     Left(Member),
-    /// Its record changed: tags or addresses.
+    /// A member's tags or addresses changed.
     Changed(Member),
-    /// Somebody said something to this node, to its group or to all.
+    /// A user event addressed to this node, to a group that includes it, or to all members was delivered.
     Delivered(Delivered),
     /// This many events were sent while this node was a member, and peers no longer had them when it could have received them.
     /// The count includes events addressed to other members only.
     Missed(u64),
-    /// This node does not tell this event any more, unless somebody turns out to lack it: of susceptible, infective and
-    /// removed, it is removed now.
+    /// This node stopped gossiping the event, and will send it again only to a peer that turns out to lack it. In epidemic
+    /// terms, the node went from infective to removed.
     Quiet(EventId),
-    /// More is known of who has an event that this node waits for: see [`Node::event_wait`](crate::Node::event_wait).
+    /// More members have confirmed delivery of an event that [`Node::event_wait`](crate::Node::event_wait) is waiting for.
     Covered(EventId),
-    /// A member that was asked how an event came to it has answered: see [`Node::event_tree`](crate::Node::event_tree).
+    /// A member responded to a trace request from [`Node::event_tree`](crate::Node::event_tree).
     Traced {
-        /// Who.
+        /// The member that responded.
         peer: PeerId,
-        /// Which event.
+        /// The traced event.
         id: EventId,
-        /// How; nothing if it does not keep the event.
+        /// How the event reached the member, or `None` if the member does not have it.
         trace: Option<Trace>,
     },
-    /// A join reached the cluster through this contact.
+    /// This node joined the cluster through a contact.
     Joined {
-        /// Through whom.
+        /// The contact's id. [`Node::contact`](crate::Node::contact) returns its address.
         contact: PeerId,
     },
-    /// A contact could not be reached; it is tried again while nobody else is known.
+    /// A join through a contact failed. The contact is retried for as long as this node has no peers.
     JoinFailed {
-        /// Through whom; [`Node::contact`](crate::Node::contact) says where that is.
+        /// The contact's id. [`Node::contact`](crate::Node::contact) returns its address.
         contact: PeerId,
-        /// Why not.
+        /// The reason for the failure.
         why: Why,
     },
-    /// The node at this address and this one reach each other and cannot talk. Told by both, of each address once a minute.
+    /// A remote node is reachable but incompatible, for example because its key or label differs. Both nodes emit this, at most
+    /// once a minute per address.
     Mismatch {
-        /// Where it is; of a node that dialled this one the port is the connection's.
+        /// The remote node's address. For an incoming connection, the port is the connection's source port.
         address: SocketAddr,
-        /// Why not.
+        /// The kind of incompatibility.
         why: Mismatch,
     },
-    /// A member that this node was told to ping answered, after so long, or did not: see [`Node::ping`](crate::Node::ping).
+    /// A ping from [`Node::ping`](crate::Node::ping) was answered or timed out.
     Pinged {
-        /// Who.
+        /// The pinged member.
         peer: PeerId,
-        /// Which ping.
+        /// The sequence number of the ping.
         seq: u32,
-        /// `None` if it was silent for a period.
+        /// The round-trip time, or `None` if no reply arrived within a probe period.
         rtt: Option<Duration>,
     },
-    /// The name of a seed cannot be looked up; it is tried again.
+    /// A seed's name could not be resolved. The lookup will be retried.
     SeedUnresolved {
-        /// As it was given.
+        /// The configured seed.
         seed: Arc<str>,
-        /// What the resolver said.
+        /// The resolver's error message.
         why: Arc<str>,
     },
-    /// Another process holds this node's name and wins: stop this one, or give it another name.
+    /// Another process has the same node name and won the conflict. Stop this node or rename it.
     NameTaken,
-    /// This node's leave has reached the cluster, or its time is up.
+    /// This node's graceful leave was acknowledged or timed out.
     Gone,
-    /// Nobody answers any more (`true`), or somebody does again.
+    /// This node lost contact with all peers (`true`), or regained contact (`false`).
     Isolated(bool),
-    /// What an operator asked for is part of the history: here, or elsewhere. Here it is on the disk.
+    /// An operator action on this or another node was added to the history. A local entry is already on disk.
     Recorded(Arc<Entry>),
-    /// The disk lost what an operator asked for here: it is not part of the history.
+    /// A local history entry could not be written to disk and was discarded.
     NotRecorded(EntryId),
-    /// The newest that an operator asked for here was handed on: it outlives this node.
+    /// The newest local history entry was replicated to another node, so it survives the loss of this one.
     HandedOn(EntryId),
-    /// The disk lost this many entries that were asked for elsewhere. They are kept in memory, and written again.
+    /// This many history entries from other nodes could not be written to disk. They stay in memory and the write is retried.
     Unsaved(usize),
-    /// A node says something else under a key of its own, or a shared key has another value now.
+    /// A key of endpoint state was set: either one of a node's own keys or a shared key.
     #[cfg(feature = "state")]
     State {
-        /// Who said it.
+        /// The node that wrote the value.
         node: PeerId,
-        /// Under what.
+        /// The key that changed.
         key: bruit_stacks::state::Key,
-        /// What.
+        /// The new value.
         value: Arc<str>,
     },
-    /// A node removed a key, and nothing stands under it any more.
+    /// A key of endpoint state was removed and no longer has a value.
     #[cfg(feature = "state")]
     StateRemoved {
-        /// Who removed it.
+        /// The node that removed the key.
         node: PeerId,
-        /// What.
+        /// The removed key.
         key: bruit_stacks::state::Key,
     },
-    /// Something has been wrong with the ring for five seconds, or is not any more.
+    /// The ring has been unhealthy for five seconds, or has recovered.
     #[cfg(feature = "ring")]
     Ring(crate::ring::Health),
-    /// So many events were dropped here because they were not taken in time: look at the members again.
+    /// This many events were dropped because the subscriber fell behind. Read [`Node::members`](crate::Node::members) again to
+    /// resynchronise.
     Lagged(u64),
 }
 
@@ -139,8 +144,8 @@ impl From<Lagged> for Event {
     }
 }
 
-/// Who does not fit.
-pub(crate) fn misfit(address: SocketAddr, why: Mismatch) -> Option<Event> {
+/// Converts a configuration mismatch into an event.
+pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
     Some(Event::Mismatch { address, why })
 }
 
@@ -157,62 +162,62 @@ pub(crate) fn report_missed() -> Inspect<Full, Event> {
     })
 }
 
-/// Says an event in a turn of the node, as soon as there is room for it.
-pub(crate) async fn say<R: Send + 'static>(
+/// Runs `send` in the node's task as soon as the event rate limit allows another event.
+pub(crate) async fn send_rate_limited<R: Send + 'static>(
     handle: &Handle<Full, Event>,
-    say: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
+    send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
 ) -> Result<R, CallError> {
-    let (say, end) = (Arc::new(say), Instant::now() + PATIENCE);
+    let (send, end) = (Arc::new(send), Instant::now() + RATE_LIMIT_TIMEOUT);
     loop {
-        let say = Arc::clone(&say);
+        let send = Arc::clone(&send);
         let turn = move |full: &mut Full, cx: &mut Context<'_, Full>| match full.events().pause(cx.now, full.swim().len()) {
             Some(pause) => Err(pause),
-            None => Ok(say(full, cx)),
+            None => Ok(send(full, cx)),
         };
         match handle.command(turn).await? {
-            Ok(said) => return Ok(said?),
+            Ok(sent) => return Ok(sent?),
             Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
             Err(pause) => sleep(pause).await,
         }
     }
 }
 
-/// What the default stack says, with members where it names peers.
-pub(crate) fn told(full: &Full, event: FullEvent) -> Option<Event> {
+/// Converts an event of the default stack into an [`Event`], resolving peer ids to members.
+pub(crate) fn from_stack_event(full: &Full, event: FullEvent) -> Option<Event> {
     match event {
-        FullEvent::Core(event) => of_core(full, event),
+        FullEvent::Core(event) => from_core_event(full, event),
         FullEvent::Own(history::Event::Stored(id)) => full.history().book().get(&id).cloned().map(Event::Recorded),
         FullEvent::Own(history::Event::Learned(entry)) => Some(Event::Recorded(entry)),
         FullEvent::Own(history::Event::Lost(id)) => Some(Event::NotRecorded(id)),
         FullEvent::Own(history::Event::Shared(id)) => Some(Event::HandedOn(id)),
         FullEvent::Own(history::Event::Unsaved(entries)) => Some(Event::Unsaved(entries)),
         #[cfg(feature = "state")]
-        FullEvent::Also(event) => of_state(full, event),
+        FullEvent::Also(event) => from_state_event(full, event),
         #[cfg(not(feature = "state"))]
         #[allow(unreachable_patterns)]
         FullEvent::Also(_) => None,
     }
 }
 
-/// Who lives, membership has said already.
+/// Converts an endpoint state event. Liveness changes are dropped, because membership already reports them.
 #[cfg(feature = "state")]
-fn of_state(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
+fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
     let bruit_stacks::state::Event::Changed { node, key, value } = event else { return None };
-    let stands = |state: &bruit_stacks::state::State| {
+    let has_value = |state: &bruit_stacks::state::State| {
         if key.is_shared() { state.get_in(&key.namespace, &key.name).is_some() } else { state.get(node, &key.name).is_some() }
     };
-    let removed = value.is_empty() && !full.state().is_some_and(stands);
+    let removed = value.is_empty() && !full.state().is_some_and(has_value);
     Some(if removed { Event::StateRemoved { node, key } } else { Event::State { node, key, value } })
 }
 
-fn of_core(full: &Full, event: bruit_stacks::Event) -> Option<Event> {
+fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option<Event> {
     let member = |peer, make: fn(Member) -> Event| full.swim().last_known(peer).cloned().map(make);
     match event {
         bruit_stacks::Event::Member { peer, change: Change::Up } => member(peer, Event::Up),
         bruit_stacks::Event::Member { peer, change: Change::Down } => member(peer, Event::Down),
         bruit_stacks::Event::Member { peer, change: Change::Left } => member(peer, Event::Left),
         bruit_stacks::Event::Member { peer, change: Change::Changed } => member(peer, Event::Changed),
-        // Told as an event of its own, with who says so.
+        // The separate `Suspected` event below also names the accuser.
         bruit_stacks::Event::Member { change: Change::Suspected, .. } => None,
         bruit_stacks::Event::Suspected { peer, by } => {
             full.swim().member(peer).cloned().map(|member| Event::Suspect { member, by })

@@ -1,3 +1,5 @@
+//! Fault injection for nodes on real sockets.
+
 use crate::driver::Stack;
 use crate::error::Stopped;
 use crate::task::ControlMessage;
@@ -5,120 +7,124 @@ use bruit_proto::{PeerId, Rng};
 use std::net::SocketAddr;
 use tokio::sync::{mpsc, oneshot};
 
-/// Does to a running node what networks and operators do, so that a program can be tried against it.
+/// Injects pauses, partitions and packet loss into a running node, for testing. Returned by
+/// [`Node::faults`](crate::Node::faults).
 ///
-/// Orders are carried out in turn with the node's commands; a paused node carries out none.
+/// Faults go through the node's command queue, in order with other commands. A paused node processes none of them.
 #[derive(Debug)]
 pub struct Faults<'a, P: Stack>(pub(crate) &'a mpsc::Sender<ControlMessage<P>>);
 
-/// Who is cut off from a node.
+/// The peers from which [`Faults::partition`] cuts a node off.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Cut {
-    /// No one.
+pub enum Partition {
+    /// No partition.
     #[default]
     Nobody,
-    /// Everyone: no packet in or out, no connection either way.
+    /// All peers. No packets or connections pass in either direction.
     Everyone,
-    /// These, by the address they are bound to. Cut both ends: who dials in does so from a port of its own.
+    /// The peers bound to these addresses. Apply the partition on both sides, because incoming connections use ephemeral source
+    /// ports and cannot be matched.
     These(Vec<SocketAddr>),
-    /// One way, or each way somebody else: no packet comes in `from` these, none goes out `to` those, and there is no
-    /// connection with any of them, for a connection needs both ways.
+    /// An asymmetric partition. Connections need both directions, so they fail with the peers in either list.
     OneWay {
-        /// Not heard.
+        /// The peers whose packets are dropped on receipt.
         from: Vec<SocketAddr>,
-        /// Not spoken to.
+        /// The peers to which no packets are sent.
         to: Vec<SocketAddr>,
     },
 }
 
-/// Which way a datagram goes.
+/// The direction of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     In,
     Out,
 }
 
-/// A node stands still while this lives; see [`Faults::pause`].
+/// A guard that keeps a node paused until it is dropped. Returned by [`Faults::pause`].
 #[derive(Debug)]
-#[must_use = "dropping it lets the node go on"]
+#[must_use = "dropping the guard resumes the node"]
 pub struct Paused {
     _gate: oneshot::Sender<()>,
 }
 
 impl<P: Stack> Faults<'_, P> {
-    /// Stops the node as SIGSTOP stops a process: it reads nothing, says nothing and lets its timers pass, until the
-    /// result is dropped. Returns when it stands.
+    /// Pauses the node as SIGSTOP would: it receives nothing, sends nothing and runs no timers until the returned guard is
+    /// dropped. Returns once the node is paused.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: the node may stand for a moment, and goes on.
+    /// # Cancel safety
+    /// The node may pause briefly and then resumes.
     pub async fn pause(&self) -> Result<Paused, Stopped> {
         let (gate, closed) = oneshot::channel();
-        let (standing, stands) = oneshot::channel();
-        self.0.send(ControlMessage::Pause { standing, until: closed }).await.map_err(|_| Stopped)?;
-        stands.await.map_err(|_| Stopped)?;
+        let (paused, is_paused) = oneshot::channel();
+        self.0.send(ControlMessage::Pause { paused, until: closed }).await.map_err(|_| Stopped)?;
+        is_paused.await.map_err(|_| Stopped)?;
         Ok(Paused { _gate: gate })
     }
 
-    /// Cuts peers off, or heals what was cut. Connections that cross the cut end.
+    /// Replaces the node's partition, and resets the connections that cross it. [`Partition::Nobody`] heals it.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: the cut is made, or not.
-    pub async fn cut(&self, cut: Cut) -> Result<(), Stopped> {
-        self.0.send(ControlMessage::Cut(cut)).await.map_err(|_| Stopped)
+    /// # Cancel safety
+    /// The partition may or may not have been applied.
+    pub async fn partition(&self, partition: Partition) -> Result<(), Stopped> {
+        self.0.send(ControlMessage::Partition(partition)).await.map_err(|_| Stopped)
     }
 
-    /// Loses this share of all datagrams, in a million, each way.
+    /// Drops this fraction of datagrams in each direction, in parts per million.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: it is set, or not.
-    pub async fn lose(&self, ppm: u32) -> Result<(), Stopped> {
-        self.0.send(ControlMessage::Lose(ppm)).await.map_err(|_| Stopped)
+    /// # Cancel safety
+    /// The loss rate may or may not have been set.
+    pub async fn set_packet_loss(&self, ppm: u32) -> Result<(), Stopped> {
+        self.0.send(ControlMessage::SetPacketLoss(ppm)).await.map_err(|_| Stopped)
     }
 }
 
-/// The driver's side: what is cut and how much is lost.
+/// The faults that the node's task currently applies.
 #[derive(Debug)]
 pub(crate) struct InjectedFaults {
-    pub(crate) cut: Cut,
+    pub(crate) partition: Partition,
     pub(crate) loss_ppm: u32,
-    dice: Rng,
+    rng: Rng,
 }
 
 impl InjectedFaults {
     pub(crate) fn none(seed: u64, id: PeerId) -> InjectedFaults {
-        InjectedFaults { cut: Cut::Nobody, loss_ppm: 0, dice: Rng::named(seed, id, "damage") }
+        InjectedFaults { partition: Partition::Nobody, loss_ppm: 0, rng: Rng::named(seed, id, "damage") }
     }
 
-    /// Whether this peer is cut off from connections.
-    pub(crate) fn cuts(&self, peer: SocketAddr) -> bool {
-        self.cuts_way(peer, Direction::In) || self.cuts_way(peer, Direction::Out)
+    /// Returns whether the partition blocks connections with this peer.
+    pub(crate) fn blocks_connections(&self, peer: SocketAddr) -> bool {
+        self.blocks(peer, Direction::In) || self.blocks(peer, Direction::Out)
     }
 
-    fn cuts_way(&self, peer: SocketAddr, way: Direction) -> bool {
-        match (&self.cut, way) {
-            (Cut::Nobody, _) => false,
-            (Cut::Everyone, _) => true,
-            (Cut::These(peers), _) => peers.contains(&peer),
-            (Cut::OneWay { from: peers, .. }, Direction::In) | (Cut::OneWay { to: peers, .. }, Direction::Out) => {
+    fn blocks(&self, peer: SocketAddr, direction: Direction) -> bool {
+        match (&self.partition, direction) {
+            (Partition::Nobody, _) => false,
+            (Partition::Everyone, _) => true,
+            (Partition::These(peers), _) => peers.contains(&peer),
+            (Partition::OneWay { from: peers, .. }, Direction::In) | (Partition::OneWay { to: peers, .. }, Direction::Out) => {
                 peers.contains(&peer)
             }
         }
     }
 
-    /// Whether a datagram from or to this peer is lost.
-    pub(crate) fn loses(&mut self, peer: SocketAddr, way: Direction) -> bool {
-        self.cuts_way(peer, way) || self.loss_ppm > 0 && self.dice.chance(self.loss_ppm)
+    /// Returns whether to drop a datagram from or to this peer.
+    pub(crate) fn drops(&mut self, peer: SocketAddr, direction: Direction) -> bool {
+        self.blocks(peer, direction) || self.loss_ppm > 0 && self.rng.chance(self.loss_ppm)
     }
 
-    /// Whether connections from outside reach us.
-    pub(crate) fn lets_in(&self) -> bool {
-        self.cut != Cut::Everyone
+    /// Returns whether incoming connections are accepted.
+    pub(crate) fn accepts_connections(&self) -> bool {
+        self.partition != Partition::Everyone
     }
 }
 
@@ -127,15 +133,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_one_way_lets_the_other_way_through_but_no_connection() {
+    fn one_way_partition_blocks_one_direction_and_all_connections() {
         let [a, b, c] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         let mut faults = InjectedFaults::none(1, PeerId(1));
-        faults.cut = Cut::OneWay { from: vec![a], to: vec![b] };
-        let lost = |faults: &mut InjectedFaults, at| (faults.loses(at, Direction::In), faults.loses(at, Direction::Out));
+        faults.partition = Partition::OneWay { from: vec![a], to: vec![b] };
+        let lost = |faults: &mut InjectedFaults, at| (faults.drops(at, Direction::In), faults.drops(at, Direction::Out));
         assert_eq!(
             (lost(&mut faults, a), lost(&mut faults, b), lost(&mut faults, c)),
             ((true, false), (false, true), (false, false))
         );
-        assert_eq!([a, b, c].map(|at| faults.cuts(at)), [true, true, false]);
+        assert_eq!([a, b, c].map(|at| faults.blocks_connections(at)), [true, true, false]);
     }
 }

@@ -1,9 +1,11 @@
+//! The handle through which other tasks control a running node.
+
 use crate::disk::{Storage, StorageMonitor};
-use crate::driver::{Stack, Told};
+use crate::driver::{Stack, SubscriberEvent};
 use crate::encrypt::Encrypt;
 use crate::error::{CallError, Stopped};
 use crate::faults::Faults;
-use crate::subscribers::{Events, News, Subscribers};
+use crate::subscribers::{Events, Notification, Subscribers};
 use crate::task::ControlMessage;
 use crate::traffic::{Meter, Traffic};
 use bruit_node::{Counters, Group, KeyId, KeyRing, Node, Now, Tally, Tapped};
@@ -17,202 +19,218 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
-/// A node that stops waits so long for its disk.
-const DISK: Duration = Duration::from_secs(10);
+/// How long [`Handle::stop`] waits for pending disk writes.
+const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A running node of any protocol. Clones are the same node; when the last one is dropped, it stops without a word.
-#[must_use = "when the last clone is dropped, the node stops"]
-pub struct Handle<P: Stack, E: Told = News<<P as Protocol>::Event>>(Arc<Inner<P, E>>);
+/// A handle to a running node with any protocol, returned by [`Driver::run`](crate::Driver::run).
+///
+/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying its peers.
+#[must_use = "the node stops when its last clone is dropped"]
+pub struct Handle<P: Stack, E: SubscriberEvent = Notification<<P as Protocol>::Event>>(Arc<Inner<P, E>>);
 
-struct Inner<P: Stack, E: Told> {
-    orders: Orders<P>,
+struct Inner<P: Stack, E: SubscriberEvent> {
+    commands: CommandSender<P>,
     subscribers: Arc<Subscribers<E>>,
     meter: Arc<Meter>,
     epoch: Instant,
     local: SocketAddr,
     record: Arc<Record>,
     label: String,
-    /// Closed when the data directory is free.
+    /// Closes once the writer threads have exited and unlocked the data directory.
     disk: mpsc::Sender<()>,
     damage: Option<Damage>,
     storage: StorageMonitor,
     task: AbortHandle,
 }
 
-impl<P: Stack, E: Told> Clone for Handle<P, E> {
+impl<P: Stack, E: SubscriberEvent> Clone for Handle<P, E> {
     fn clone(&self) -> Self {
         Handle(Arc::clone(&self.0))
     }
 }
 
-impl<P: Stack, E: Told> std::fmt::Debug for Handle<P, E> {
+impl<P: Stack, E: SubscriberEvent> std::fmt::Debug for Handle<P, E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Handle({:?})", self.0.record)
     }
 }
 
-impl<P: Stack, E: Told> Handle<P, E> {
+impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     pub(crate) fn new(
-        orders: mpsc::Sender<ControlMessage<P>>,
+        commands: mpsc::Sender<ControlMessage<P>>,
         subscribers: Arc<Subscribers<E>>,
         meter: Arc<Meter>,
         (epoch, local, record, label): (Instant, SocketAddr, Arc<Record>, String),
         (disk, damage, storage): (mpsc::Sender<()>, Option<Damage>, StorageMonitor),
         task: AbortHandle,
     ) -> Self {
-        let orders = Orders(orders);
-        Handle(Arc::new(Inner { orders, subscribers, meter, epoch, local, record, label, disk, damage, storage, task }))
+        let commands = CommandSender(commands);
+        Handle(Arc::new(Inner { commands, subscribers, meter, epoch, local, record, label, disk, damage, storage, task }))
     }
 
-    /// Runs one turn of the protocol: `handle.command(|p, cx| p.say(cx, ..))`.
+    /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f` must not block.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: the turn runs, or not; its result is lost.
+    /// # Cancel safety
+    /// `f` may or may not run, and its result is discarded.
     pub async fn command<R: Send + 'static>(
         &self,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
-        self.order(move |node, now| node.command(now, f)).await
+        self.call(move |node, now| node.command(now, f)).await
     }
 
-    /// Looks at the protocol, without a turn.
+    /// Runs `f` in the node's task with read-only access to the protocol, and returns its result. `f` must not block.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn look<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
-        self.order(move |node, _| f(node.protocol())).await
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&P) -> R + Send + 'static) -> Result<R, Stopped> {
+        self.call(move |node, _| f(node.protocol())).await
     }
 
-    /// The contact that stands for this address, to join through.
+    /// Returns a contact id for `address`. A protocol uses it to reach a node whose identity is still unknown, such as a seed.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: the contact may be known already, which does nothing.
+    /// # Cancel safety
+    /// The contact may have been registered, which is harmless.
     pub async fn contact(&self, address: SocketAddr) -> Result<PeerId, Stopped> {
-        self.order(move |node, _| node.contact(address)).await
+        self.call(move |node, _| node.contact(address)).await
     }
 
-    pub(crate) async fn order<R: Send + 'static>(
+    pub(crate) async fn call<R: Send + 'static>(
         &self,
         f: impl FnOnce(&mut Node<P>, Now) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
-        self.0.orders.order(f).await
+        self.0.commands.call(f).await
     }
 
-    /// Somebody watches: the node keeps what so many packets a second say, sent and received, for
-    /// [`tapped`](Handle::tapped). Zero ends it; who is not watched pays nothing.
+    /// Captures up to `per_second` sent and received packets each second, for [`tapped`](Handle::tapped). Zero turns capturing
+    /// off, after which it has no overhead.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: it is watched, or not.
+    /// # Cancel safety
+    /// The rate may or may not have been set.
     pub async fn tap(&self, per_second: u32) -> Result<(), Stopped> {
-        self.order(move |node, now| node.tap(now, per_second)).await
+        self.call(move |node, now| node.tap(now, per_second)).await
     }
 
-    /// Of the last [`TAPPED`](crate::TAPPED) packets that were kept those with a higher number, oldest first, and how many were
-    /// not kept since somebody began to watch. Their messages are written down by [`notes`](crate::capture::notes).
+    /// Returns the captured packets with a number above `after`, oldest first, and the number of packets skipped since
+    /// [`tap`](Handle::tap) enabled capturing.
+    ///
+    /// Only the last [`TAPPED`](crate::TAPPED) packets are retained. [`notes`](crate::capture::notes) describes their messages.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn tapped(&self, after: u64) -> Result<(Vec<Tapped>, u64), Stopped> {
-        self.order(move |node, _| (node.tapped(after).cloned().collect(), node.tap_counts().1)).await
+        self.call(move |node, _| (node.tapped(after).cloned().collect(), node.tap_counts().1)).await
     }
 
-    /// The timers that are set, earliest first, and how long each has to go.
+    /// Returns the protocol's pending timers, earliest first, each with its remaining time.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn timers(&self) -> Result<Vec<(P::Timer, Duration)>, Stopped> {
-        self.order(|node, now| node.timers().map(|(at, timer)| (timer, at.since(now.mono))).collect()).await
+        self.call(|node, now| node.timers().map(|(at, timer)| (timer, at.since(now.mono))).collect()).await
     }
 
-    /// What came, went and was refused, by reason.
+    /// Returns the node's counters of received, sent and rejected input, with the reasons for rejections.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn counters(&self) -> Result<Counters, Stopped> {
-        self.order(|node, _| node.counters().clone()).await
+        self.call(|node, _| node.counters().clone()).await
     }
 
-    /// What went by the group of IP multicast; nothing without one.
+    /// Returns the IP multicast group's statistics, or `None` if no group is configured.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn group(&self) -> Result<Option<Group>, Stopped> {
-        self.order(|node, _| node.group().cloned()).await
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn multicast_group(&self) -> Result<Option<Group>, Stopped> {
+        self.call(|node, _| node.group().cloned()).await
     }
 
-    /// What sealing did; `None` if nothing was ever sealed.
+    /// Returns the encryption statistics, or `None` if encryption has never been enabled.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn sealing(&self) -> Result<Option<Tally>, Stopped> {
-        self.order(|node, _| node.sealing()).await
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn encryption_stats(&self) -> Result<Option<Tally>, Stopped> {
+        self.call(|node, _| node.sealing()).await
     }
 
-    /// The ids of the keys that are used now, the one that seals first; none in the open.
+    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty if encryption is off.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn key_ids(&self) -> Result<Vec<KeyId>, Stopped> {
-        self.order(|node, _| node.key_ids()).await
+        self.call(|node, _| node.key_ids()).await
     }
 
-    /// Other keys, and what is sealed, from now on: the first key seals, all open.
+    /// Replaces the encryption mode and keys. The first key encrypts; any key can decrypt.
     ///
     /// # Errors
-    /// [`CallError`] if there is no key to seal with, or the node has stopped; nothing was changed.
+    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has stopped. Nothing is changed.
     ///
-    /// Cancellation: it is changed, or not.
-    pub async fn reseal(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
+    /// # Cancel safety
+    /// The change may or may not have been applied.
+    pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
         let seal = match keys {
-            Some(keys) => encrypt.seal(keys, self.record().session()),
+            Some(keys) => encrypt.encryption_config(keys, self.record().session()),
             None if encrypt == Encrypt::Off => None,
             None => return Err(CallError::NoKey),
         };
         let label = self.0.label.clone();
-        Ok(self.order(move |node, _| node.reseal(&label, seal)).await?)
+        Ok(self.call(move |node, _| node.reseal(&label, seal)).await?)
     }
 
-    /// Everything that the protocol tells, from now on; bounded by [`EVENTS_KEPT`](crate::EVENTS_KEPT).
+    /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.
     pub fn events(&self) -> Events<E> {
         self.0.subscribers.add()
     }
 
-    /// Where it is bound.
+    /// Returns the address that the node is bound to.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local
     }
 
-    /// What it was started as: name, session, advertised addresses, first tags.
+    /// Returns the node's record as it was at startup: its name, session, advertised addresses and initial tags.
     pub fn record(&self) -> &Arc<Record> {
         &self.0.record
     }
 
-    /// The node's own time, in which its protocol says when something happened.
+    /// Returns the current time on the node's monotonic clock, which its protocol uses for timestamps.
     pub fn now(&self) -> Time {
         Time(self.0.epoch.elapsed().as_micros() as u64)
     }
 
-    /// What of the data directory could not be read at the start: it was set aside, and the node goes on with the rest.
+    /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs
+    /// with the intact records.
     pub fn damage(&self) -> Option<&Damage> {
         self.0.damage.as_ref()
     }
@@ -220,26 +238,28 @@ impl<P: Stack, E: Told> Handle<P, E> {
     /// Waits until compaction finds damaged records in the data directory. They are dropped, and the log is set aside.
     ///
     /// # Errors
-    /// [`Stopped`], also if there is no data directory.
+    /// Returns [`Stopped`] if the node has stopped or has no data directory.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn next_damage(&self) -> Result<Damage, Stopped> {
         self.0.storage.next_damage().await
     }
 
-    /// Whether the data directory takes what the node persists.
+    /// Returns the current health of the data directory.
     pub fn storage(&self) -> Storage {
         self.0.storage.now()
     }
 
-    /// Waits until nothing can be written (`true`), or it can again.
+    /// Waits until writes to the data directory are failing (if `failing` is true) or working (if it is false).
     ///
     /// # Errors
-    /// [`Stopped`], also if there is no data directory.
+    /// Returns [`Stopped`] if the node has stopped or has no data directory.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn storage_turns(&self, failing: bool) -> Result<Storage, Stopped> {
-        self.0.storage.turns(failing).await
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn wait_for_storage(&self, failing: bool) -> Result<Storage, Stopped> {
+        self.0.storage.wait_for_failing(failing).await
     }
 
     #[cfg(feature = "forward")]
@@ -251,67 +271,70 @@ impl<P: Stack, E: Told> Handle<P, E> {
         &self.0.subscribers
     }
 
-    pub(crate) fn orders(&self) -> &Orders<P> {
-        &self.0.orders
+    pub(crate) fn commands(&self) -> &CommandSender<P> {
+        &self.0.commands
     }
 
-    /// What went over its sockets so far.
+    /// Returns the node's socket traffic counters.
     pub fn traffic(&self) -> Traffic {
         self.0.meter.read()
     }
 
-    /// Faults to try a program against.
+    /// Returns a handle for injecting faults into this node, for testing.
     pub fn faults(&self) -> Faults<'_, P> {
-        Faults(&self.0.orders.0)
+        Faults(&self.0.commands.0)
     }
 
-    /// Whether it still runs.
+    /// Returns whether the node is still running.
     pub fn is_running(&self) -> bool {
-        !self.0.orders.0.is_closed()
+        !self.0.commands.0.is_closed()
     }
 
-    /// Stops it at once, without a word to anyone; returns when its sockets are closed and what was persisted is written. A disk
-    /// that hangs is waited for ten seconds: it keeps the data directory until it comes back.
+    /// Stops the node immediately, without notifying its peers. Returns once the sockets are closed and pending writes are on
+    /// disk.
     ///
-    /// Cancellation: it stops all the same.
+    /// This waits at most ten seconds for a stalled disk. The data directory then stays locked until the disk responds.
+    ///
+    /// # Cancel safety
+    /// The node stops regardless.
     pub async fn stop(&self) {
         self.0.task.abort();
         // The task's end of the channel is dropped after its sockets.
-        self.0.orders.0.closed().await;
-        let _ = timeout(DISK, self.0.disk.closed()).await;
+        self.0.commands.0.closed().await;
+        let _ = timeout(DISK_FLUSH_TIMEOUT, self.0.disk.closed()).await;
     }
 }
 
-/// The way to a node's task. It does not keep the node alive.
-pub(crate) struct Orders<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>);
+/// Sends commands to a node's task. Unlike a [`Handle`], it does not keep the node running.
+pub(crate) struct CommandSender<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>);
 
-impl<P: Stack> Clone for Orders<P> {
+impl<P: Stack> Clone for CommandSender<P> {
     fn clone(&self) -> Self {
-        Orders(self.0.clone())
+        CommandSender(self.0.clone())
     }
 }
 
-impl<P: Stack> Orders<P> {
-    pub(crate) async fn order<R: Send + 'static>(
+impl<P: Stack> CommandSender<P> {
+    pub(crate) async fn call<R: Send + 'static>(
         &self,
         f: impl FnOnce(&mut Node<P>, Now) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
-        let answer = self.ask(Box::new(move |node, now| Box::new(f(node, now)))).await?;
-        Ok(*answer.downcast().expect("what `f` returned"))
+        let response = self.call_erased(Box::new(move |node, now| Box::new(f(node, now)))).await?;
+        Ok(*response.downcast().expect("the response has the return type of `f`"))
     }
 
-    /// The same for any type, so that the channels are compiled once and not for each of some hundred calls.
-    async fn ask(&self, f: Question<P>) -> Result<Box<dyn Any + Send>, Stopped> {
-        let (answer, answered) = oneshot::channel();
-        let order = Box::new(move |node: &mut Node<P>, now| drop(answer.send(f(node, now))));
-        self.0.send(ControlMessage::Command(order)).await.map_err(|_| Stopped)?;
-        answered.await.map_err(|_| Stopped)
+    /// Runs a type-erased call, so that the channel code is compiled once instead of for each of several hundred call sites.
+    async fn call_erased(&self, f: ErasedCall<P>) -> Result<Box<dyn Any + Send>, Stopped> {
+        let (response, receiver) = oneshot::channel();
+        let command = Box::new(move |node: &mut Node<P>, now| drop(response.send(f(node, now))));
+        self.0.send(ControlMessage::Command(command)).await.map_err(|_| Stopped)?;
+        receiver.await.map_err(|_| Stopped)
     }
 }
 
-type Question<P> = Box<dyn FnOnce(&mut Node<P>, Now) -> Box<dyn Any + Send> + Send>;
+type ErasedCall<P> = Box<dyn FnOnce(&mut Node<P>, Now) -> Box<dyn Any + Send> + Send>;
 
-impl<P: Stack, E: Told> Drop for Inner<P, E> {
+impl<P: Stack, E: SubscriberEvent> Drop for Inner<P, E> {
     fn drop(&mut self) {
         self.task.abort();
     }

@@ -1,4 +1,23 @@
-//! Direct messages to one member.
+//! Direct messages: acknowledged, at-most-once delivery of up to 32 KiB to a single member.
+//!
+//! No feature or builder option is needed. The receiver opens its [`Node::inbox`], and the sender calls [`Node::send_to`].
+//!
+//! ```
+//! use bruit::{Node, PeerId};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let worker = Node::bind("127.0.0.1:0").name("worker").start().await?;
+//! let mut inbox = worker.inbox();
+//!
+//! let client = Node::bind("127.0.0.1:0").name("client").start().await?;
+//! client.join([worker.local_addr().to_string()]).await?;
+//! client.send_to(PeerId::named("worker"), b"flush").await?;
+//!
+//! let message = inbox.next().await.expect("the worker is running");
+//! assert_eq!((message.from, &message.payload[..]), (PeerId::named("client"), &b"flush"[..]));
+//! # Ok(()) }
+//! ```
 
 mod slots;
 
@@ -12,30 +31,31 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{mpsc, oneshot};
 
-/// The port of a node's user.
-const PROGRAM: u8 = 0;
-/// Messages that wait in an inbox: 256 of the largest are 8 MiB.
-const KEPT: usize = 256;
+/// The unicast port for the application's messages.
+const APPLICATION_PORT: u8 = 0;
+/// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
+const INBOX_CAPACITY: usize = 256;
 
-/// What a member has [told](Node::tell) this node.
+/// A direct message that a member sent with [`Node::send_to`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Received {
-    /// Who.
+    /// The sender.
     pub from: PeerId,
-    /// What.
+    /// The contents of the message.
     pub payload: Vec<u8>,
 }
 
-/// What members tell this node: [`Node::inbox`].
+/// A stream of the direct messages sent to this node, returned by [`Node::inbox`].
 #[derive(Debug)]
-#[must_use = "messages come by `next`, and are refused once this is dropped"]
+#[must_use = "incoming messages are refused once the inbox is dropped"]
 pub struct Inbox(mpsc::Receiver<Received>);
 
 impl Inbox {
-    /// The next message; `None` when the node has stopped or has another inbox, and all are read.
+    /// Waits for the next message. Returns `None` once the inbox is empty and the node has stopped or opened another inbox.
     ///
-    /// Cancellation: nothing is lost.
+    /// # Cancel safety
+    /// This method is cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<Received> {
         self.0.recv().await
     }
@@ -44,7 +64,7 @@ impl Inbox {
 /// A node's inboxes, and the callers that wait for acknowledgements.
 #[derive(Debug)]
 pub(crate) struct Inboxes {
-    /// Nothing once the node has stopped.
+    /// `None` once the node has stopped.
     queues: Mutex<Option<Queues>>,
     slots: Slots,
 }
@@ -56,10 +76,10 @@ struct Queues {
 }
 
 impl Inboxes {
-    /// With the stack's end of it.
+    /// Creates the inboxes, and the mailbox through which the protocol stack delivers to them.
     pub(crate) fn new() -> (Arc<Inboxes>, Box<dyn Mailbox>) {
-        let post = Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
-        (post.clone(), Box::new(Delivery(post)))
+        let inboxes = Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
+        (inboxes.clone(), Box::new(Delivery(inboxes)))
     }
 
     fn queues(&self) -> MutexGuard<'_, Option<Queues>> {
@@ -67,7 +87,7 @@ impl Inboxes {
     }
 
     pub(crate) fn open(&self, port: u8) -> Inbox {
-        let (sender, inbox) = mpsc::channel(KEPT);
+        let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
         if let Some(queues) = &mut *self.queues() {
             queues.inboxes.insert(port, sender);
         }
@@ -81,12 +101,12 @@ impl Inboxes {
     }
 }
 
-/// Gone when the node is.
+/// Owned by the protocol stack. Closes the inboxes and fails the pending sends when the node stops.
 struct Delivery(Arc<Inboxes>);
 
 impl Mailbox for Delivery {
-    fn take(&mut self, from: PeerId, letter: Letter) -> bool {
-        self.0.take(from, letter).is_ok()
+    fn take(&mut self, from: PeerId, message: Letter) -> bool {
+        self.0.take(from, message).is_ok()
     }
 
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>) {
@@ -103,41 +123,43 @@ impl Drop for Delivery {
 }
 
 impl Node {
-    /// Sends up to 32 KiB to one live member, maybe this node, and waits until they are in its [inbox](Node::inbox). The member is
-    /// named by [`Record::id`](crate::Record::id), [`Received::from`] or [`PeerId::named`].
+    /// Sends up to 32 KiB to one live member, which may be this node, and waits until the message is in its
+    /// [inbox](Node::inbox). `member` comes from [`Record::id`](crate::Record::id), [`Received::from`] or [`PeerId::named`].
     ///
-    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half of
-    /// these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others. Each message
-    /// takes a TCP connection: use this for commands and replies, not for bulk traffic.
+    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half
+    /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others. Each
+    /// message takes a TCP connection: use this for commands and replies, not for bulk traffic.
     ///
     /// # Errors
-    /// [`CallError::Undelivered`] says why it was not acknowledged; or the node has stopped.
+    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or [`CallError::Stopped`].
     ///
-    /// Cancellation: a message that is already in flight keeps its slot until it is acknowledged or times out.
-    pub async fn tell(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
-        self.send(member, PROGRAM, payload.as_ref()).await
+    /// # Cancel safety
+    /// A message that is already in flight keeps its slot until it is acknowledged or times out.
+    pub async fn send_to(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+        self.send(member, APPLICATION_PORT, payload.as_ref()).await
     }
 
-    /// What members [tell](Node::tell) this node from now on. A node has one inbox: this ends the last one. Senders are refused
-    /// while there is none, or 256 messages wait in it.
+    /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes the previous one.
+    ///
+    /// Incoming messages are refused while no inbox is open or while it holds 256 unread messages.
     pub fn inbox(&self) -> Inbox {
-        self.post().open(PROGRAM)
+        self.inboxes().open(APPLICATION_PORT)
     }
 
     pub(crate) async fn send(&self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
-        let (letter, post) = (Letter { port, payload: payload.into() }, Arc::clone(self.post()));
-        letter.check()?;
+        let (message, inboxes) = (Letter { port, payload: payload.into() }, Arc::clone(self.inboxes()));
+        message.check()?;
         if to == self.handle().record().id() {
-            return post.take(to, letter);
+            return inboxes.take(to, message);
         }
-        let slot = post.slots.acquire(to).await;
+        let slot = inboxes.slots.acquire(to).await;
         let (sender, outcome) = oneshot::channel();
         let sent = self.handle().command(move |full, cx| {
             if sender.is_closed() {
                 return Ok(());
             }
-            let id = full.send(cx, to, letter).expect("each node has a mailbox")?;
-            if let Some(queues) = &mut *post.queues() {
+            let id = full.send(cx, to, message).expect("each node has a mailbox")?;
+            if let Some(queues) = &mut *inboxes.queues() {
                 queues.senders.insert(id, (sender, slot));
             }
             Ok::<_, Undelivered>(())

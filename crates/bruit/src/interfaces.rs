@@ -72,9 +72,9 @@ mod tests {
     use crate::test_namespace::isolated;
 
     #[test]
-    fn an_address_that_can_be_bound_is_not_local_for_that() {
+    fn bindable_address_is_not_necessarily_local() {
         let setup = "ip addr add 10.1.0.1/24 dev eth0 && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind";
-        if !isolated("interfaces::tests::an_address_that_can_be_bound_is_not_local_for_that", setup) {
+        if !isolated("interfaces::tests::bindable_address_is_not_necessarily_local", setup) {
             return;
         }
         let [own, other]: [IpAddr; 2] = ["10.1.0.1", "10.1.0.2"].map(|ip| ip.parse().unwrap());

@@ -80,7 +80,7 @@ fn join_v6(mut group: SocketAddrV6, local: SocketAddrV6, udp: &UdpSocket) -> Res
 }
 
 fn other_family() -> Error {
-    Error::new(ErrorKind::AddrNotAvailable, "one is IPv4, the other IPv6")
+    Error::new(ErrorKind::AddrNotAvailable, "one address is IPv4 and the other IPv6")
 }
 
 #[cfg(all(test, target_os = "linux"))]

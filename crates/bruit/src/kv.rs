@@ -1,7 +1,30 @@
-//! An eventually consistent key-value store, fully replicated on every node: [`Node::kv`](crate::Node::kv).
+//! An eventually consistent key-value store, fully replicated on every node. Requires the feature `kv`.
 //!
 //! Each node serves reads and writes from its own replica, also during a partition, and the last write wins. The store is not
 //! linearizable, and has no locks, elections or unique names.
+//!
+//! Enable it with [`Builder::kv`](crate::Builder::kv) and use it through [`Node::kv`](crate::Node::kv). With a
+//! [data directory](crate::Builder::data_dir) the replica survives restarts.
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::kv::{Config, WatchEvent, Write};
+//! use std::time::Duration;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::bind("127.0.0.1:0").kv(Config::default()).start().await?;
+//! let kv = node.kv();
+//! assert!(kv.ready(Duration::from_secs(30)).await?);
+//!
+//! kv.put("config/colour", "blue").await?;
+//! assert_eq!(kv.get("config/colour").await?.map(|entry| entry.value), Some(b"blue".to_vec()));
+//!
+//! let mut watch = kv.watch("sessions/", None).await?;
+//! kv.write(Write::new().put("sessions/17", "alice").ttl(Duration::from_secs(600))).await?;
+//! assert!(matches!(watch.next().await, Some(WatchEvent::Put(entry)) if entry.key == "sessions/17"));
+//! # Ok(()) }
+//! ```
 
 mod delete;
 mod memory;
@@ -11,8 +34,9 @@ mod write;
 
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::memory::{max_for_memory, memory_for_max};
-pub use self::watch::{Seen, Watch};
+pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{InvalidWrite, Versions, Write};
+pub use crate::deprecated::kv::Seen;
 
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
@@ -30,11 +54,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The most entries that come at once: a look at them takes the node a fifth of a millisecond. And their bytes, or one: 1 MiB.
+/// The maximum number of entries in a page of [`Database::list`]. Reading a full page occupies the node's task for 0.2 ms.
 pub const PAGE: usize = 1000;
+/// A page ends once its values reach this many bytes. It always has room for one entry.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// As many rows as a page has.
+/// Limits `rows` to one page.
 fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row> {
     let mut left = PAGE_BYTES;
     rows.take(PAGE).take_while(move |row| {
@@ -44,29 +69,31 @@ fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row
     })
 }
 
-/// Who waits for what the database says.
+/// The pending writes and watches that wait for events from the replica.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     writes: Mutex<BTreeMap<u32, oneshot::Sender<(Safe, bool)>>>,
-    /// Marked when something changed.
+    /// Signalled whenever the data or the sync state changes.
     changed: tokio::sync::watch::Sender<()>,
     /// How often the node has become synced. A watch restarts its snapshot when this changes.
     syncs: AtomicU64,
 }
 
-/// The protocol's end of it: gone when the node is.
+/// Owned by the protocol stack. Passes the replica's events to the waiters, and wakes them when the node stops.
 struct ChangeSender(Arc<Waiters>);
 
 impl ChangeSender {
-    fn tell(&self, event: &kv::Event) {
+    fn dispatch(&self, event: &kv::Event) {
         if *event == kv::Event::Whole {
             self.0.syncs.fetch_add(1, Ordering::Relaxed);
         }
         match event {
             kv::Event::Written { id, safe, done } => {
                 let write = self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
-                // Nobody waits any more: it is written all the same.
-                write.into_iter().for_each(|write| _ = write.send((*safe, *done)));
+                // The caller may have been cancelled. The write is applied regardless.
+                if let Some(write) = write {
+                    _ = write.send((*safe, *done));
+                }
             }
             kv::Event::Changed(_) | kv::Event::Whole | kv::Event::Apart(_) => self.0.changed.send_modify(|()| ()),
         }
@@ -82,30 +109,30 @@ impl Drop for ChangeSender {
 
 /// Builds the database from its restored rows, which takes seconds for millions of keys.
 pub(crate) fn restore(me: PeerId, config: Config, memory_limit: u64, restored: &mut bruit_proto::Restored) -> Kv {
-    let mut kv = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("its settings are checked at the start");
+    let mut kv = Kv::new(me, Arc::new(config), Full::take_kv(restored)).expect("the configuration was validated at startup");
     kv.limit_memory(memory::cap(memory_limit));
     kv
 }
 
 /// Adds a replica to the stack. If the node `has_seeds`, [`seed_check`] must run.
-pub(crate) fn add(full: Full, mut part: Kv, has_seeds: bool, waiting: Arc<Waiters>) -> Full {
-    part.set_awaiting_seeds(has_seeds);
-    let telling = ChangeSender(waiting);
-    full.with_kv(part, Box::new(move |event| telling.tell(&event)))
+pub(crate) fn add(full: Full, mut replica: Kv, has_seeds: bool, waiters: Arc<Waiters>) -> Full {
+    replica.set_awaiting_seeds(has_seeds);
+    let sender = ChangeSender(waiters);
+    full.with_kv(replica, Box::new(move |event| sender.dispatch(&event)))
 }
 
-/// A key with its value.
+/// A key, its value and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The key.
     pub key: String,
     /// The value.
     pub value: Vec<u8>,
-    /// Its version: what a conditional write is given.
+    /// The version of the value, for use in conditional writes.
     pub version: Stamp,
-    /// How long it still holds, if it has an end.
+    /// The remaining time to live, or `None` if the value does not expire.
     pub left: Option<Duration>,
-    /// Who brought it to this node; nothing: it was written here, or was on the disk.
+    /// The peer from which this node received the value, or `None` if it was written locally or loaded from disk.
     pub via: Option<PeerId>,
 }
 
@@ -121,56 +148,56 @@ impl Entry {
     }
 }
 
-/// A write that is safe.
+/// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
-    /// The version that all its keys have now.
+    /// The new version of every key in the write.
     pub version: Stamp,
-    /// Where it is safe. A node without a data directory has it in memory alone.
+    /// The number of nodes that have stored the write, on disk or, if they have no data directory, in memory.
     pub safe: Safe,
 }
 
-/// How the database is, as one node sees it.
+/// The status of the local replica, returned by [`Database::status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// How much of it is here.
+    /// The replica's bootstrap progress.
     pub stage: Stage,
-    /// Its number, by chance; zero: none yet.
+    /// The random id of the database, or zero if the replica does not have one yet.
     pub id: u64,
-    /// Keys that have a value.
+    /// The number of keys that have a value.
     pub keys: usize,
-    /// Deleted keys that are remembered.
+    /// The number of tombstones.
     pub deleted: usize,
-    /// Bytes that all of it takes in memory.
+    /// The memory that the data takes, in bytes.
     pub bytes: u64,
-    /// The most that it may take.
+    /// The limit on `bytes`.
     pub max: u64,
-    /// The sum of all: equal databases have the same.
+    /// A checksum of the data. Replicas with the same data have the same checksum.
     pub sum: u64,
-    /// Changes that are not on this node's disk yet.
+    /// The number of changes that are not yet on this node's disk.
     pub unsaved: usize,
-    /// Whether the disk lost what was written last.
+    /// Whether the latest write to disk failed.
     pub failing: bool,
-    /// Members that have this database, too.
+    /// The other members that replicate this database.
     pub with: Vec<PeerId>,
-    /// Members that have another, which was written apart from this one: see [`Database::merge`].
+    /// The members that hold a different, independently created database. [`Database::merge`] resolves the conflict.
     pub apart: Vec<PeerId>,
-    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of the two is wrong.
+    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of the two clocks is wrong.
     pub fast_clock: Option<(PeerId, Duration)>,
-    /// What this node did for it.
+    /// The replica's write and replication counters.
     pub counters: Counters,
 }
 
-/// The database, as this node has it.
+/// A handle to the local replica of the key-value store, returned by [`Node::kv`](crate::Node::kv).
 #[derive(Clone, Copy, Debug)]
 pub struct Database<'a> {
     pub(crate) handle: &'a Handle<Full, Event>,
-    pub(crate) waiting: Option<&'a Arc<Waiters>>,
+    pub(crate) waiters: Option<&'a Arc<Waiters>>,
 }
 
 impl Database<'_> {
-    async fn look<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Result<R, CallError> {
-        self.handle.look(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
+    async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Result<R, CallError> {
+        self.handle.inspect(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
     }
 
     async fn command<R: Send + 'static>(
@@ -182,9 +209,9 @@ impl Database<'_> {
 
     /// Waits until `check` returns a value. It is called at once and after each change.
     async fn wait_for<R: Send + 'static>(&self, check: fn(&Kv) -> Option<R>) -> Result<R, CallError> {
-        let mut changed = self.waiting.ok_or(CallError::NoKv)?.changed.subscribe();
+        let mut changed = self.waiters.ok_or(CallError::NoKv)?.changed.subscribe();
         loop {
-            if let Some(result) = self.look(check).await? {
+            if let Some(result) = self.inspect(check).await? {
                 return Ok(result);
             }
             changed.changed().await.map_err(|_| Stopped)?;
@@ -197,32 +224,35 @@ impl Database<'_> {
     /// is not ready until it has the cluster's data. [`sync_status`](Database::sync_status) shows what a node is waiting for.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no database or has stopped.
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn ready(&self, within: Duration) -> Result<bool, CallError> {
         let ready = self.wait_for(|kv| kv.is_ready().then_some(()));
         tokio::time::timeout(within, ready).await.map_or(Ok(false), |ready| ready.map(|()| true))
     }
 
-    /// The sync state of the replica, what it is waiting for, and how far it lags.
+    /// Returns the sync state of the replica, what it is waiting for, and how far it lags.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no database or has stopped.
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn sync_status(&self) -> Result<SyncStatus, CallError> {
-        self.handle.order(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono))).await?.ok_or(CallError::NoKv)
+        self.handle.call(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono))).await?.ok_or(CallError::NoKv)
     }
 
     /// Prepares the node to leave: refuses further writes, and waits until other replicas have persisted everything that this one
     /// holds. The last node of a cluster has nothing to wait for.
     ///
     /// # Errors
-    /// [`CallError::NotHandedOver`] after `timeout`, after which writes are accepted again. Or the node has no database, or has
-    /// stopped.
+    /// Returns [`CallError::NotHandedOver`] after `timeout`, and then accepts writes again. Also fails if the store is not
+    /// enabled or the node has stopped.
     ///
-    /// Cancellation: the handover continues.
+    /// # Cancel safety
+    /// The handover continues.
     pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
         self.handle.command(move |full, cx| full.hand_over_kv(cx, timeout)).await?;
         match self.wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running)).await? {
@@ -231,79 +261,88 @@ impl Database<'_> {
         }
     }
 
-    /// What a key has; nothing: no value.
+    /// Reads a key from the local replica. Returns `None` if the key has no value.
     ///
     /// # Errors
-    /// [`CallError::Kv`] with [`Refused::NotWhole`] if it may have a value that is not here yet; or the node has no database, or has
-    /// stopped.
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced and may be missing the key. Also fails
+    /// if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn get(&self, key: &str) -> Result<Option<Entry>, CallError> {
         let key = key.to_owned();
-        Ok(self.look(move |kv| kv.get(&key).map(|row| row.map(|row| Entry::new(kv, row)))).await??)
+        Ok(self.inspect(move |kv| kv.get(&key).map(|row| row.map(|row| Entry::new(kv, row)))).await??)
     }
 
-    /// Up to `most` keys that begin like this, in the order of their bytes; those after `after`, if it is given. At most [`PAGE`] come at
-    /// once, or about a mebibyte: fewer than `most` are not the end, none are.
+    /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after the key `after` if given.
+    ///
+    /// A page holds at most [`PAGE`] entries or about 1 MiB, so it may be shorter than `limit` even if more keys match. To read
+    /// all keys, pass the last key of each page as `after` until a page is empty.
     ///
     /// # Errors
-    /// As [`get`](Database::get).
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced. Also fails if the store is not
+    /// enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn list(&self, prefix: &str, after: Option<&str>, most: usize) -> Result<Vec<Entry>, CallError> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
         let rows = move |kv: &Kv| {
             kv.must_be_whole()?;
-            let rows = page(kv.base().scan(&prefix, after.as_deref())).take(most);
+            let rows = page(kv.base().scan(&prefix, after.as_deref())).take(limit);
             Ok::<_, Refused>(rows.map(|row| Entry::new(kv, row)).collect())
         };
-        Ok(self.look(rows).await??)
+        Ok(self.inspect(rows).await??)
     }
 
-    /// A key is to have this value.
+    /// Sets the value of a key. Returns once the local replica has stored it; replication continues in the background.
     ///
     /// # Errors
-    /// As [`write`](Database::write).
+    /// Fails in the same cases as [`write`](Database::write).
     ///
-    /// Cancellation: as there.
+    /// # Cancel safety
+    /// The write may or may not be applied.
     pub async fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> Result<Written, CallError> {
         self.write(Write::new().put(key, value)).await
     }
 
-    /// A key is to have no value.
+    /// Deletes a key. Returns once the local replica has stored the tombstone; replication continues in the background.
     ///
     /// # Errors
-    /// As [`write`](Database::write); [`Refused::Unknown`] if it has none.
+    /// Fails with [`Refused::Unknown`] if the key has no value, and in the same cases as [`write`](Database::write).
     ///
-    /// Cancellation: as there.
+    /// # Cancel safety
+    /// The delete may or may not be applied.
     pub async fn delete(&self, key: &str) -> Result<Written, CallError> {
         self.write(Write::new().delete(key)).await
     }
 
-    /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::place) of an earlier watch.
+    /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::cursor) of an earlier watch.
     /// `Place::default()` starts with a snapshot. On a node that is not synced, the watch waits.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no database or has stopped.
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn watch(&self, prefix: &str, from: Option<Place>) -> Result<Watch, CallError> {
-        let waiters = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
-        let place = match from {
-            Some(place) => place,
-            None => self.look(|kv| kv.base().place()).await?,
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        let cursor = match from {
+            Some(cursor) => cursor,
+            None => self.inspect(|kv| kv.base().place()).await?,
         };
-        Ok(Watch::new(self.handle.orders().clone(), waiters, prefix, place))
+        Ok(Watch::new(self.handle.commands().clone(), waiters, prefix, cursor))
     }
 
-    /// How it is.
+    /// Returns the size, health and counters of the local replica.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no database or has stopped.
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn status(&self) -> Result<Status, CallError> {
-        self.look(|kv| {
+        self.inspect(|kv| {
             let (base, (unsaved, failing)) = (kv.base(), kv.unsaved());
             Status {
                 stage: kv.stage(),
@@ -324,15 +363,16 @@ impl Database<'_> {
         .await
     }
 
-    /// The operator's override, which cannot be undone.
+    /// Forces the replica out of a stalled bootstrap or a conflict between databases. This cannot be undone.
     ///
     /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as complete. A readable one merges
     /// its database with an independently created one, as after joining two clusters; for a key in both, the last write wins.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no database or has stopped.
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
-    /// Cancellation: it is said, or not.
+    /// # Cancel safety
+    /// The merge may or may not have been started.
     pub async fn merge(&self) -> Result<(), CallError> {
         self.command(Kv::merge).await
     }

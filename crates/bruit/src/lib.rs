@@ -1,4 +1,4 @@
-//! A gossip node in your own program: who is in the cluster, who has failed, and events that reach every member.
+//! An embeddable gossip node for tokio: cluster membership, failure detection and event broadcast.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
@@ -11,9 +11,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! # The first ten minutes
+//! # Getting started
 //!
-//! **Two nodes.** A node needs tokio and an address; port 0 takes a free one. A second node joins through the first:
+//! A node needs a tokio runtime and a bind address; port 0 selects a free port. Here a second node joins the first:
 //!
 //! ```
 //! use bruit::{Event, Node};
@@ -40,49 +40,58 @@
 //!     }
 //! }
 //!
-//! // A goodbye: the others see `Left`. A node that is dropped stops without one, and is found to have failed.
+//! // After a graceful leave, peers see `Event::Left`. A node that is only dropped is detected as failed: `Event::Down`.
 //! two.leave().await?;
 //! # Ok(()) }
 //! ```
 //!
-//! **Seeds.** In production give the addresses of a few members to [`Builder::seeds`]. [`Builder::start`] does not wait for them;
-//! the node tries again until it knows somebody.
+//! **Seeds.** In production, pass the addresses of a few members to [`Builder::seeds`]. [`Builder::start`] does not wait for
+//! them; the node retries in the background until it has a peer.
 //!
-//! **More than loopback.** There a node needs the cluster's key, and seals all traffic with it: [`Builder::key_file`].
+//! **Encryption.** A node on a non-loopback address needs the cluster's key, set with [`Builder::key_file`], and encrypts all
+//! traffic with it.
 //!
-//! **Restarts.** With a [data directory](Builder::data_dir) a node comes back as the same member, without seeds, and delivers no
-//! event twice.
+//! **Restarts.** With a [data directory](Builder::data_dir), a restarted node rejoins as the same member without seeds and does
+//! not deliver an event twice.
 //!
-//! **A group, and who has it.** [`Node::event_to`] sends to members by their tags. [`Node::event_wait`] returns when a share of them
-//! has delivered the event.
+//! **Addressing and confirmation.** [`Node::event_to`] sends an event to the members with matching tags. [`Node::event_wait`]
+//! also waits until enough of them have delivered it. [`Node::send_to`] sends a [direct message](inbox) to one member.
 //!
-//! **Tests.** The feature `testkit` runs the cluster of your program in virtual time, with partitions and crashes: `testkit`.
+//! # Cargo features
 //!
-//! # Where to go on
+//! [`Node`] always provides membership, failure detection, events, direct messages and a history of operator actions.
 //!
-//! * [`Node`]: membership, failure detection, events, and the history of what operators asked for, on UDP and TCP.
-//! * `Node::state` (feature `state`): values that each node publishes, and values that all share.
-//! * `Node::aggregate` (feature `aggregate`): a number that each node says, and what all of them add up to.
-//! * `Node::kv` (feature `kv`): a small database that is whole on every node.
-//! * `Node::ring` (feature `ring`): who owns a key, and who is to handle a request for it. With the feature `forward`, a layer that
-//!   brings HTTP requests there.
-//! * [`Faults`] pauses a running node, cuts it off and loses its packets.
-//! * [`Builder::beside`] puts a protocol of yours beside all that, over the same sockets and members. [`Driver`] runs any protocol,
-//!   or a composition of yours and ours, without the rest.
-//! * Feature `srv`: seeds by the name of a service (DNS SRV).
+//! | Feature | Module | Adds |
+//! |---|---|---|
+//! | `state` | `state` | endpoint state: key-value pairs that each node publishes by gossip |
+//! | `kv` | `kv` | an eventually consistent key-value store, fully replicated on every node |
+//! | `aggregate` | `aggregate` | cluster-wide sums, averages and quantiles of per-node gauges |
+//! | `ring` | `ring` | consistent hashing over the members |
+//! | `forward` | `ring::forward` | HTTP middleware that forwards each request to the owner of its key |
+//! | `srv` | | seed discovery through DNS SRV records |
+//! | `testkit` | `testkit` | a deterministic simulator that runs your cluster in virtual time |
 //!
-//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for each
-//! peer and reason. At the `trace` level every packet is.
+//! # Custom protocols and fault injection
 //!
-//! A node is one task, woken by packets, orders, connections and the next deadline. Each connection is a small task of its own,
-//! and each log of the data directory has a thread, if there is one.
+//! [`Builder::custom_protocol`] adds your own protocol to a node, sharing its sockets and member list. [`Driver`] runs any
+//! protocol or composition without the default stack. [`Faults`] injects pauses, partitions and packet loss into a running node.
+//!
+//! # Logging and runtime
+//!
+//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at most once in 30 seconds for
+//! each peer and reason. At the `trace` level every packet is logged.
+//!
+//! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has its own task, and each log in
+//! the data directory has a writer thread.
 
 mod address;
 #[cfg(feature = "aggregate")]
-mod aggregate;
+pub mod aggregate;
 mod builder;
 pub mod capture;
 mod connection;
+mod custom;
+mod deprecated;
 mod disk;
 mod driver;
 mod encrypt;
@@ -90,17 +99,16 @@ mod error;
 mod event;
 mod faults;
 mod handle;
-mod inbox;
+pub mod inbox;
 mod interfaces;
 mod ip_multicast;
 #[cfg(feature = "kv")]
 pub mod kv;
-mod live;
+mod member_watch;
 mod mismatch;
 mod network_fault;
 mod node;
 mod operator_log;
-mod own;
 mod release;
 mod request;
 #[cfg(feature = "ring")]
@@ -111,7 +119,7 @@ mod sockets;
 mod srv;
 mod starting;
 #[cfg(feature = "state")]
-mod state;
+pub mod state;
 mod subscribers;
 mod task;
 #[cfg(all(test, target_os = "linux"))]
@@ -125,12 +133,13 @@ mod wait;
 mod write_ahead;
 
 #[cfg(feature = "aggregate")]
-pub use aggregate::{Aggregates, Known, Owned, Summary, Watch};
+#[doc(inline)]
+pub use aggregate::{Aggregates, NodeValue, StandingResult, Summary, Watch};
 pub use bruit_node::{BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAPPED, Tally as Sealing, Tapped};
-/// The seam, for protocols of your own.
+/// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;
 pub use bruit_proto::{PeerId, Record, Tags};
-/// The stacks and their parts, for compositions of your own.
+/// The protocol stacks and the protocols in them, for building custom compositions.
 pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;
@@ -147,24 +156,38 @@ pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
 pub use bruit_store::Damage;
 pub use builder::Builder;
+pub use custom::CustomProtocol;
 pub use disk::Storage;
-pub use driver::{Driver, Local, Stack, Told};
+pub use driver::{Driver, Local, Stack, SubscriberEvent};
 pub use encrypt::{Encrypt, read_keys};
 pub use error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use event::Event;
-pub use faults::{Cut, Faults, Paused};
+pub use faults::{Faults, Partition, Paused};
 pub use handle::Handle;
+#[doc(inline)]
 pub use inbox::{Inbox, Received};
-pub use live::Live;
+pub use member_watch::MemberWatch;
 pub use network_fault::{NetworkFault, NetworkFaultKind};
 pub use node::Node;
-pub use own::Own;
 pub use seeds::{Contact, resolve};
 pub use starting::Starting;
 #[cfg(feature = "state")]
-pub use state::{Shared, State};
-pub use subscribers::{EVENTS_KEPT, Events, Lagged, News};
+#[doc(inline)]
+pub use state::{SharedValue, State};
+pub use subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notification};
 pub use traffic::Traffic;
-pub use tree::{Branch, Recent, Tree};
+pub use tree::{Branch, RecentEvents, Tree};
 pub use view::View;
-pub use wait::{BadShare, Share, Waited};
+pub use wait::{Coverage, DeliveryReport, ParseCoverageError};
+
+// Former names.
+#[doc(no_inline)]
+pub use deprecated::Told;
+#[cfg(feature = "aggregate")]
+#[allow(deprecated)]
+pub use deprecated::aggregate::{Known, Owned};
+#[cfg(feature = "state")]
+#[allow(deprecated)]
+pub use deprecated::state::Shared;
+#[allow(deprecated)]
+pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Share, Waited};

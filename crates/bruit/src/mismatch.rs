@@ -1,6 +1,6 @@
-//! With whom a node cannot talk, and why.
+//! Explains why a node cannot communicate with a peer or join through its seeds.
 
-use crate::driver::{Stack, Told};
+use crate::driver::{Stack, SubscriberEvent};
 use crate::error::{JoinError, Stopped};
 use crate::handle::Handle;
 use crate::seeds::Contact;
@@ -8,51 +8,55 @@ use bruit_node::Mismatch;
 use bruit_proto::{PeerId, Why};
 use std::io;
 
-impl<P: Stack, E: Told> Handle<P, E> {
-    /// Why the last stream to this [contact](Handle::contact) led nowhere, if it is known that the two nodes do not fit: another
-    /// key, another label, the same name. [`Event::Mismatch`](crate::Event::Mismatch) tells it unasked.
+impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
+    /// Returns the incompatibility that made the last connection to this [contact](Handle::contact) fail, such as a different
+    /// key or label or a duplicate name. [`Event::Mismatch`](crate::Event::Mismatch) reports the same to subscribers.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn mismatch(&self, contact: PeerId) -> Result<Option<Mismatch>, Stopped> {
-        self.order(move |node, _| node.mismatch(contact)).await
+        self.call(move |node, _| node.mismatch(contact)).await
     }
 }
 
-/// What became of the seeds that a join asked.
+/// Collects the reason why each seed of a join failed.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub(crate) struct JoinFailures {
     seeds: Vec<String>,
-    /// One of them was not reached.
-    missed: bool,
+    /// Whether any seed was unreachable, as opposed to incompatible.
+    any_unreachable: bool,
 }
 
-impl Refusals {
-    /// This address did not let us in.
+impl JoinFailures {
+    /// Records an address that was unreachable or rejected the join.
     pub(crate) fn add(&mut self, contact: Contact, why: Why, mismatch: Option<Mismatch>) {
-        self.missed |= mismatch.is_none();
+        self.any_unreachable |= mismatch.is_none();
         self.seeds.push(match mismatch {
             Some(mismatch) => format!("{contact} (it {mismatch})"),
             None => format!("{contact} ({})", format!("{why:?}").to_lowercase()),
         });
     }
 
-    /// This node cannot reach the address because of its own configuration.
+    /// Records an address that this node cannot reach because of its own configuration.
     pub(crate) fn unroutable(&mut self, contact: Contact, problem: &str) {
         self.seeds.push(format!("{contact} ({problem})"));
     }
 
-    /// This name leads nowhere.
+    /// Records a seed whose name did not resolve.
     pub(crate) fn unresolved(&mut self, seed: &str, why: &io::Error) {
         self.seeds.push(format!("{seed} ({why})"));
     }
 
-    /// All of them together, with the remedy for those that were not reached.
+    /// Combines the failures into one error, with a remedy if any seed was unreachable.
     pub(crate) fn error(self) -> JoinError {
-        let remedy =
-            if self.missed { ": check that a node of this cluster runs there and that UDP and TCP reach it" } else { "" };
+        let remedy = if self.any_unreachable {
+            ": check that a node of this cluster runs there and that UDP and TCP reach it"
+        } else {
+            ""
+        };
         JoinError::Unreachable { seeds: self.seeds.join(", ") + remedy }
     }
 }

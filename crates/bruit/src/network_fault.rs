@@ -7,13 +7,13 @@ use bruit_stacks::swim::Unreachable;
 use std::fmt;
 use std::net::SocketAddr;
 
-/// What is wrong in a [`NetworkFault`].
+/// The kind of a [`NetworkFault`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NetworkFaultKind {
     /// Members answer over TCP, but not over UDP.
     UdpBlocked,
-    /// Members send datagrams, but cannot be dialled over TCP.
+    /// Datagrams from members arrive, but TCP connections to them fail.
     TcpBlocked,
     /// Members cannot reach the address that this node advertises.
     AddressUnreachable,
@@ -26,7 +26,7 @@ pub enum NetworkFaultKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NetworkFault {
-    /// What is wrong.
+    /// The kind of fault.
     pub kind: NetworkFaultKind,
     /// Whether the evidence points to this node. Otherwise the fault may be a peer's.
     pub is_local: bool,
@@ -52,26 +52,28 @@ impl fmt::Display for NetworkFault {
             ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
-                "the node at {other} has the same name as this one, so each misses messages; stop one of them, or give it another name"
+                "the node at {other} has the same name as this one, so each misses messages; \
+                 stop one of them, or give it another name"
             ),
             NetworkFaultKind::AddressUnreachable => write!(
                 f,
-                "members cannot reach this node at its advertised address {advertised} and keep suspecting it; set `advertise` to \
-                 an address that they can reach, or allow incoming UDP and TCP there"
+                "members cannot reach this node at its advertised address {advertised} and keep suspecting it; \
+                 set `advertise` to an address that they can reach, or allow incoming UDP and TCP there"
             ),
         }
     }
 }
 
 impl Node {
-    /// The network fault that this node has evidence of, if any. Detection takes a few probe periods.
+    /// Returns the network fault that this node has evidence of, if any. Detection takes a few probe periods.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn network_fault(&self) -> Result<Option<NetworkFault>, Stopped> {
-        let find = self.handle().order(|node, now| {
+        let find = self.handle().call(|node, now| {
             let swim = node.protocol().swim();
             let (kind, is_local, peers) = match (swim.duplicate_name(now.mono), swim.unreachable()) {
                 (Some(other), _) => (NetworkFaultKind::DuplicateName(other), true, Vec::new()),
@@ -90,22 +92,26 @@ impl Node {
         find.await
     }
 
-    /// The sender of the latest input that this node rejected, and the reason, if there was any in the last minute. A peer with
-    /// another key or label shows up here.
+    /// Returns the sender of the latest input that this node rejected in the last minute, and the reason. A peer with a different
+    /// key or label shows up here.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn last_rejection(&self) -> Result<Option<(SocketAddr, &'static str)>, Stopped> {
-        self.handle().order(|node, now| node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))).await
+        self.handle().call(|node, now| node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))).await
     }
 
     /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback and `address` is not.
     pub fn loopback_problem(&self, address: SocketAddr) -> Option<String> {
         let bound = self.local_addr();
         (bound.ip().to_canonical().is_loopback() && !address.ip().to_canonical().is_loopback()).then(|| {
-            format!("this node is bound to the loopback address {bound} and cannot reach other machines; set `bind` to an address of this machine's network")
+            format!(
+                "this node is bound to the loopback address {bound} and cannot reach other machines; \
+                 set `bind` to an address of this machine's network"
+            )
         })
     }
 }

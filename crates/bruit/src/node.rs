@@ -1,16 +1,18 @@
+//! [`Node`], the handle to a running node with the default protocol stack.
+
 use crate::builder::Builder;
+use crate::custom::{CustomProtocol, Listeners};
 use crate::driver::Stack;
 use crate::encrypt::Encrypt;
 use crate::error::{CallError, JoinError, Stopped};
-use crate::event::{Event, say};
+use crate::event::{Event, send_rate_limited};
 use crate::faults::Faults;
 use crate::handle::Handle;
 use crate::inbox::Inboxes;
-use crate::live::Live;
-use crate::mismatch::Refusals;
+use crate::member_watch::MemberWatch;
+use crate::mismatch::JoinFailures;
 use crate::operator_log::{PendingJoins, record_joins};
-use crate::own::{Listeners, Own};
-use crate::seeds::{Contact, Names, OwnAddresses, join, resolve_all};
+use crate::seeds::{Contact, OwnAddresses, SeedNames, join, resolve_all};
 use crate::subscribers::Events;
 use crate::traffic::Traffic;
 use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
@@ -25,104 +27,111 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// A leave waits so long for the history: two rounds of comparing with others.
-const RECORD: Duration = Duration::from_secs(2);
-/// A leave ends after this at the latest, whatever the settings say.
-const LEAVE: Duration = Duration::from_secs(10);
+/// How long a leave waits for its history entry to be replicated: two anti-entropy rounds.
+const LEAVE_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+/// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long [`Node::leave`] waits for other replicas to take over the key-value store.
 #[cfg(feature = "kv")]
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
-/// A member is pinged again so often if the answer may have been among lost events.
-const PINGS: u32 = 4;
+/// The maximum number of attempts for a ping whose result may have been dropped from the event queue.
+const MAX_PING_ATTEMPTS: u32 = 4;
 
-/// A running node of the default stack: membership, failure detection, events, history.
+/// A running node with the default protocol stack: membership, failure detection, events and the operator history.
 ///
-/// Clones are the same node; when the last one is dropped, it stops without a word, and the others find out. Many nodes
-/// can live in one process.
+/// Clones refer to the same node. When the last clone is dropped, the node stops without notifying its peers, which then detect
+/// it as failed. A process can run many nodes.
 #[derive(Clone, Debug)]
-#[must_use = "when the last clone is dropped, it stops"]
+#[must_use = "the node stops when its last clone is dropped"]
 pub struct Node {
     handle: Handle<Full, Event>,
-    /// Who asks, for the history.
-    by: Arc<str>,
+    /// The name under which this handle's actions are recorded in the history.
+    requester: Arc<str>,
     pub(crate) pending_joins: PendingJoins,
-    names: Arc<Names>,
-    post: Arc<Inboxes>,
-    /// Of its own protocol, if it has one.
+    names: Arc<SeedNames>,
+    inboxes: Arc<Inboxes>,
+    /// The subscribers of the custom protocol, if there is one.
     listeners: Option<Listeners>,
     #[cfg(feature = "aggregate")]
-    adding: Option<crate::aggregate::Listeners>,
+    aggregate_subscribers: Option<crate::aggregate::Listeners>,
     #[cfg(feature = "kv")]
-    writing: Option<Arc<crate::kv::Waiters>>,
+    kv_waiters: Option<Arc<crate::kv::Waiters>>,
     #[cfg(feature = "ring")]
-    part: Option<crate::ring::Part>,
+    ring: Option<crate::ring::RingState>,
 }
 
 impl Node {
-    pub(crate) fn new(handle: Handle<Full, Event>, by: Arc<str>, post: Arc<Inboxes>, listeners: Option<Listeners>) -> Node {
+    pub(crate) fn new(
+        handle: Handle<Full, Event>,
+        requester: Arc<str>,
+        inboxes: Arc<Inboxes>,
+        listeners: Option<Listeners>,
+    ) -> Node {
         Node {
             handle,
-            by,
+            requester,
             pending_joins: PendingJoins::default(),
             names: Arc::default(),
-            post,
+            inboxes,
             listeners,
             #[cfg(feature = "aggregate")]
-            adding: None,
+            aggregate_subscribers: None,
             #[cfg(feature = "kv")]
-            writing: None,
+            kv_waiters: None,
             #[cfg(feature = "ring")]
-            part: None,
+            ring: None,
         }
     }
 
     #[cfg(feature = "aggregate")]
-    pub(crate) fn adding(self, adding: Option<crate::aggregate::Listeners>) -> Node {
-        Node { adding, ..self }
+    pub(crate) fn with_aggregate(self, aggregate_subscribers: Option<crate::aggregate::Listeners>) -> Node {
+        Node { aggregate_subscribers, ..self }
     }
 
     #[cfg(feature = "kv")]
-    pub(crate) fn writing(self, writing: Option<Arc<crate::kv::Waiters>>) -> Node {
-        Node { writing, ..self }
+    pub(crate) fn with_kv(self, kv_waiters: Option<Arc<crate::kv::Waiters>>) -> Node {
+        Node { kv_waiters, ..self }
     }
 
     #[cfg(feature = "ring")]
-    pub(crate) fn sharing(self, setup: Option<crate::ring::Setup>) -> Node {
-        Node { part: setup.map(|setup| setup.start(&self)), ..self }
+    pub(crate) fn with_ring(self, setup: Option<crate::ring::Setup>) -> Node {
+        Node { ring: setup.map(|setup| setup.start(&self)), ..self }
     }
 
-    /// A node for `host:port`. UDP and TCP are bound to the same port; port 0 takes one that is free for both.
+    /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both.
     pub fn bind(address: impl Into<String>) -> Builder {
-        Builder::at(address)
+        Builder::new(address)
     }
 
-    /// The protocol of yours that was put [beside](Builder::beside) the rest; nothing if there is none of this type.
-    pub fn beside<P: Stack<Event: Clone>>(&self) -> Option<Own<'_, P>> {
-        Own::of(&self.handle, self.listeners.as_ref()?)
+    /// Returns the protocol that was added with [`Builder::custom_protocol`], or `None` if the node has none of type `P`.
+    pub fn custom_protocol<P: Stack<Event: Clone>>(&self) -> Option<CustomProtocol<'_, P>> {
+        CustomProtocol::of(&self.handle, self.listeners.as_ref()?)
     }
 
-    /// The same node, asked by somebody: a user, or the subject of a token, at most 128 bytes. What it is asked for is
-    /// recorded under this name; without one, under the node's own.
-    pub fn asked_by(&self, who: impl Into<Arc<str>>) -> Node {
-        Node { by: who.into(), ..self.clone() }
+    /// Returns a handle to the same node that attributes joins and leaves in the history to `requester`, such as a user name or
+    /// a token's subject of at most 128 bytes. By default they are attributed to the node's own name.
+    pub fn on_behalf_of(&self, requester: impl Into<Arc<str>>) -> Node {
+        Node { requester: requester.into(), ..self.clone() }
     }
 
-    /// Joins through these nodes, `host:port` each, and waits until the first has told us who is there. All are asked nearly at
-    /// once; the answer is about them, whoever else this node knows. That somebody asked for it is recorded as soon as this node
-    /// knows the history.
+    /// Joins the cluster through these seeds, each a `host:port`, and waits until one of them has sent its member list.
+    ///
+    /// The seeds are contacted concurrently, and the result refers only to them, even if the node already has other peers. The
+    /// join is recorded in the history once the node has received the history.
     ///
     /// # Errors
-    /// [`JoinError`], naming each seed, after [`JOIN_MAX`](Node::JOIN_MAX) at the latest; the node runs on.
+    /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at most. The node keeps running.
     ///
-    /// Cancellation: the node goes on joining.
+    /// # Cancel safety
+    /// The join continues in the background.
     pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
         let end = Instant::now() + Node::JOIN_MAX;
         let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.as_ref().to_owned()).collect();
-        let (mut addresses, mut failed, mut unresolved) = (Vec::new(), Refusals::default(), None);
+        let (mut addresses, mut failed, mut unresolved) = (Vec::new(), JoinFailures::default(), None);
         for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
             match found.into_result() {
                 Ok(found) => {
-                    self.names.led(seed, &found);
+                    self.names.insert(seed, &found);
                     addresses.extend(found);
                 }
                 Err(source) => {
@@ -135,17 +144,17 @@ impl Node {
             return Err(error);
         }
         let mut events = self.events();
-        let mut asked: Vec<(PeerId, SocketAddr)> =
-            join(self.handle.orders(), addresses.clone()).await?.into_iter().zip(addresses).collect();
-        while !asked.is_empty() {
+        let mut pending: Vec<(PeerId, SocketAddr)> =
+            join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
+        while !pending.is_empty() {
             let Ok(event) = timeout_at(end, events.next()).await else {
-                asked.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), Why::Late, None));
+                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), Why::Late, None));
                 break;
             };
             match event.ok_or(Stopped)? {
-                Event::Joined { contact } if asked.iter().any(|x| x.0 == contact) => {
-                    self.pending_joins.push(Arc::clone(&self.by));
-                    tokio::spawn(record_joins(self.handle.orders().clone(), self.pending_joins.clone()));
+                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => {
+                    self.pending_joins.push(Arc::clone(&self.requester));
+                    tokio::spawn(record_joins(self.handle.commands().clone(), self.pending_joins.clone()));
                     return Ok(());
                 }
                 Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
@@ -155,7 +164,7 @@ impl Node {
                     if mismatch == Some(Mismatch::Name) {
                         return Err(JoinError::NameTaken { name: self.name().into() });
                     }
-                    let over = asked.extract_if(.., |x| x.0 == contact);
+                    let over = pending.extract_if(.., |x| x.0 == contact);
                     over.for_each(|(_, at)| {
                         match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != Why::Refused) {
                             Some(problem) => failed.unroutable(self.names.contact(at), &problem),
@@ -163,9 +172,9 @@ impl Node {
                         }
                     });
                 }
-                // The answer may be among what was lost: they are asked again.
+                // The result may be among the dropped events, so contact the remaining seeds again.
                 Event::Lagged(_) => {
-                    join(self.handle.orders(), asked.iter().map(|x| x.1).collect()).await?;
+                    join(self.handle.commands(), pending.iter().map(|x| x.1).collect()).await?;
                 }
                 _ => {}
             }
@@ -173,201 +182,216 @@ impl Node {
         Err(failed.error())
     }
 
-    /// The longest that a [join](Node::join) is waited for: 256 addresses at which nobody answers take 42 s.
+    /// The maximum duration of [`join`](Node::join). Trying 256 unresponsive addresses takes 42 s.
     pub const JOIN_MAX: Duration = Duration::from_secs(50);
 
-    /// Where the contact of an [`Event::Joined`] or [`Event::JoinFailed`] is, and which seed led there; nothing if it was
-    /// forgotten.
+    /// Returns the address and seed name of the contact in an [`Event::Joined`] or [`Event::JoinFailed`], or `None` if the
+    /// contact has been evicted.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn contact(&self, contact: PeerId) -> Result<Option<Contact>, Stopped> {
-        let address = self.handle.order(move |node, _| node.address(contact)).await?;
+        let address = self.handle.call(move |node, _| node.address(contact)).await?;
         Ok(address.map(|address| self.names.contact(address)))
     }
 
-    /// Everyone known, self first, the dead and the left included.
+    /// Returns all known members, starting with this node and including those that are dead or have left.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        self.handle.look(|full| full.swim().members().cloned().collect()).await
+        self.handle.inspect(|full| full.swim().members().cloned().collect()).await
     }
 
-    /// The live members whose names and tags match, now and as they change: those among whom work is shared out.
-    pub fn live(&self, group: Filter) -> Live {
-        Live {
+    /// Watches the live members whose names and tags match `group`, for example to distribute work among them.
+    pub fn watch_members(&self, group: Filter) -> MemberWatch {
+        MemberWatch {
             group,
             events: self.events(),
-            orders: self.handle.orders().clone(),
-            told: None,
+            commands: self.handle.commands().clone(),
+            last_returned: None,
             stale: true,
             request: Default::default(),
         }
     }
 
-    /// The member of this name, if one is known.
+    /// Returns the member with this name, if it is known.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn member(&self, name: &str) -> Result<Option<Member>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.look(move |full| full.swim().member(peer).cloned()).await
+        self.handle.inspect(move |full| full.swim().member(peer).cloned()).await
     }
 
-    /// Why the member of this name is believed to be what it is: its last suspicion, who accused it when, what this node's own
-    /// probe tried, how it ended. Nothing if there was none among the last 64 of all members.
+    /// Returns the last suspicion of the named member: its accusers and their times, this node's own probe attempts, and the
+    /// outcome. Returns `None` if none of the last 64 suspicions in the cluster concerned this member.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn why(&self, name: &str) -> Result<Option<Case>, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn last_suspicion(&self, name: &str) -> Result<Option<Case>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.look(move |full| full.swim().case(peer).cloned()).await
+        self.handle.inspect(move |full| full.swim().case(peer).cloned()).await
     }
 
-    /// Says something to all members, this one included: each is told once. It is on its way when this returns; a node
-    /// that has only just joined holds it back until its clock is the cluster's, for a second at most.
+    /// Broadcasts an event to all members, including this node. Each member delivers it once, as [`Event::Delivered`].
     ///
-    /// All members together may say 512 events at once and 2,000 a second, or 128 KiB and 512 KiB of them: what is said faster
-    /// could be lost where a packet was. Beyond that this waits, for five seconds at most. A name has 1 to 128 bytes, a payload
-    /// 512 unless the [settings](crate::stacks::events::Config::payload) say more.
+    /// This returns without waiting for delivery. A node that has just joined holds the event for up to a second, until its
+    /// clock has caught up with the cluster's. The name must be 1 to 128 bytes long, and the payload at most 512 bytes unless
+    /// [configured](crate::stacks::events::Config::payload) otherwise.
+    ///
+    /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or 512 KiB a second. Above that
+    /// rate, packet loss could lose events permanently, so this call waits for capacity for up to five seconds.
     ///
     /// # Errors
-    /// [`CallError`] if it is too long, if the others leave no room for so long, or if the node has stopped; nothing was said.
+    /// Returns [`CallError`] if the event is too large, the wait times out, or the node has stopped. Nothing is sent.
     ///
-    /// Cancellation: it was said, or not.
+    /// # Cancel safety
+    /// The event may or may not have been sent.
     #[doc(alias = "broadcast", alias = "disseminate")]
     pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
         self.event_to(Filter::all(), name, payload).await
     }
 
-    /// As [`event`](Node::event), to the members whose tags match: `Filter::parse(["role=web"])`.
+    /// Broadcasts an event to the members that match `group`, such as `Filter::parse(["role=web"])`.
     ///
     /// # Errors
-    /// As [`event`](Node::event).
+    /// Has the same limits and errors as [`event`](Node::event).
     ///
-    /// Cancellation: it was said, or not.
+    /// # Cancel safety
+    /// The event may or may not have been sent.
     pub async fn event_to(&self, group: Filter, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
         let (name, payload) = (name.to_owned(), payload.as_ref().to_vec());
-        say(&self.handle, move |full, cx| full.event(cx, &name, &payload, group.clone())).await
+        send_rate_limited(&self.handle, move |full, cx| full.event(cx, &name, &payload, group.clone())).await
     }
 
-    /// What happens from now on. Whoever wants to miss nothing asks for this first, then for the members.
+    /// Subscribes to future events. To miss no membership change, subscribe first and then read [`members`](Node::members).
     pub fn events(&self) -> Events<Event> {
         self.handle.events()
     }
 
-    /// What operators asked for, oldest first: the last 10,000 joins, leaves and force-leaves, with who and when. The same on
-    /// all nodes, within seconds.
+    /// Returns the history of operator actions, oldest first: the last 10,000 joins, leaves and force-leaves, each with its
+    /// requester and time. All nodes converge on the same history within seconds.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn history(&self) -> Result<Vec<Arc<history::Entry>>, Stopped> {
-        self.handle.look(|full| full.history().book().iter().cloned().collect()).await
+        self.handle.inspect(|full| full.history().book().iter().cloned().collect()).await
     }
 
-    /// What each node says of itself, and values that all share: see [`Builder::state`].
+    /// Returns a handle to [endpoint state](crate::state), which [`Builder::state`] enables.
     #[cfg(feature = "state")]
     pub fn state(&self) -> crate::state::State<'_> {
         crate::state::State(&self.handle)
     }
 
-    /// Numbers that each node says, and what all of them add up to: see [`Builder::aggregate`].
+    /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which [`Builder::aggregate`] enables.
     #[cfg(feature = "aggregate")]
     pub fn aggregate(&self) -> crate::aggregate::Aggregates<'_> {
-        crate::aggregate::Aggregates { handle: &self.handle, listeners: self.adding.as_ref() }
+        crate::aggregate::Aggregates { handle: &self.handle, listeners: self.aggregate_subscribers.as_ref() }
     }
 
-    /// A small database that is whole on every node: see [`Builder::kv`].
+    /// Returns a handle to the [key-value store](crate::kv), which [`Builder::kv`] enables.
     #[cfg(feature = "kv")]
     pub fn kv(&self) -> crate::kv::Database<'_> {
-        crate::kv::Database { handle: &self.handle, waiting: self.writing.as_ref() }
+        crate::kv::Database { handle: &self.handle, waiters: self.kv_waiters.as_ref() }
     }
 
-    /// Who owns which key, and who is to handle a request for it: see [`Builder::ring`].
+    /// Returns a handle to the [hash ring](crate::ring), which [`Builder::ring`] enables.
     #[cfg(feature = "ring")]
-    pub fn ring(&self) -> crate::ring::Sharing<'_> {
-        crate::ring::Sharing { node: self, part: self.part.as_ref() }
+    pub fn ring(&self) -> crate::ring::RingHandle<'_> {
+        crate::ring::RingHandle { node: self, state: self.ring.as_ref() }
     }
 
-    /// What of the data directory could not be read at the start: it was set aside, and the node goes on with the rest.
+    /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs
+    /// with the intact records.
     pub fn damage(&self) -> Option<&Damage> {
         self.handle.damage()
     }
 
-    /// This node's tags.
+    /// Returns this node's tags.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn tags(&self) -> Result<Tags, Stopped> {
-        self.handle.look(|full| full.swim().me().record.tags().clone()).await
+        self.handle.inspect(|full| full.swim().me().record.tags().clone()).await
     }
 
-    /// Replaces this node's tags. Changes that come faster than news is told are told as one.
+    /// Replaces this node's tags. Changes in quick succession are merged into one membership update.
     ///
     /// # Errors
-    /// [`CallError`] if they are too long together, or the node leaves or has stopped; nothing was changed.
+    /// Returns [`CallError`] if the tags are too large, or the node is leaving or has stopped. Nothing is changed.
     ///
-    /// Cancellation: they are changed, or not.
+    /// # Cancel safety
+    /// The tags may or may not have been replaced.
     pub async fn set_tags<K: Into<String>, V: Into<String>>(
         &self,
         tags: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), CallError> {
         let tags: Tags = tags.into_iter().collect();
         #[cfg(feature = "ring")]
-        self.part.iter().try_for_each(|part| part.config.check(&tags))?;
+        self.ring.iter().try_for_each(|ring| ring.config.check(&tags))?;
         Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
     }
 
-    /// Declares a failed member to have left; `prune` forgets it as well. One that lives refutes it. When this returns, it is
-    /// recorded, too, and no slots of the ring are held for it any more.
+    /// Marks a failed member as left, and with `prune` also removes it from the member list. A live member refutes this.
+    ///
+    /// On return, the action is recorded in the history and any ring slots held for the member are released.
     ///
     /// # Errors
-    /// [`CallError`] if no such member is known, or this node leaves or has stopped: nothing was changed. If it cannot be
-    /// recorded, for want of a disk that takes it, it is declared nonetheless.
+    /// Returns [`CallError`] and changes nothing if the member is unknown, or this node is leaving or has stopped. After
+    /// [`CallError::NotRecorded`] the member is marked as left, but the history entry could not be written.
     ///
-    /// Cancellation: it is declared and recorded, or not.
+    /// # Cancel safety
+    /// The member may or may not have been marked, and the action recorded.
     pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), CallError> {
         if self.is_partial().await? {
-            return Err(CallError::Partial("to send a member away"));
+            return Err(CallError::Partial("a force-leave"));
         }
         let name = name.to_owned();
         let what = if prune { What::Prune } else { What::ForceLeave };
-        let gone = name.clone();
-        self.handle.command(move |full, cx| full.force_leave(cx, &gone, prune)).await??;
+        let departed = name.clone();
+        self.handle.command(move |full, cx| full.force_leave(cx, &departed, prune)).await??;
         #[cfg(feature = "ring")]
         self.ring().release(PeerId::named(&name)).await?;
         self.record(what, name).await.map(|_| ())
     }
 
-    /// Pings this member directly, whatever is believed of it: the round trip, or nothing if it was silent for a period.
-    /// Failure detection takes no notice.
+    /// Pings a member directly, regardless of its status. Returns the round-trip time, or `None` if no reply arrives within a
+    /// probe period. The result does not affect failure detection.
     ///
     /// # Errors
-    /// [`CallError`] if no other member has this name, too many pings are under way, or this node has stopped.
+    /// Returns [`CallError`] if no other member has this name, too many pings are in flight, or this node has stopped.
     ///
-    /// Cancellation: it is pinged, or not.
+    /// # Cancel safety
+    /// The ping may or may not have been sent.
     pub async fn ping(&self, name: &str) -> Result<Option<Duration>, CallError> {
         let mut events = self.events();
-        for _ in 0..PINGS {
+        for _ in 0..MAX_PING_ATTEMPTS {
             let name = name.to_owned();
-            let asked = self.handle.command(move |full, cx| full.ping(cx, &name)).await??;
+            let sent_seq = self.handle.command(move |full, cx| full.ping(cx, &name)).await??;
             loop {
                 match events.next().await.ok_or(Stopped)? {
-                    Event::Pinged { seq, rtt, .. } if seq == asked => return Ok(rtt),
-                    // The answer may be among what was lost.
+                    Event::Pinged { seq, rtt, .. } if seq == sent_seq => return Ok(rtt),
+                    // The result may be among the dropped events, so ping again.
                     Event::Lagged(_) => break,
                     _ => {}
                 }
@@ -378,13 +402,14 @@ impl Node {
 
     /// Leaves the cluster gracefully and stops the node.
     ///
-    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed. Call
-    /// `kv().hand_over()` beforehand to learn the outcome or to wait longer. The rest is as in [`leave_now`](Node::leave_now).
+    /// A node with a key-value store first hands its data over, for up to eight seconds, and then leaves even if that failed.
+    /// Call `kv().hand_over()` beforehand to learn the outcome or to wait longer. It then calls [`leave_now`](Node::leave_now).
     ///
     /// # Errors
-    /// [`Stopped`] if it had stopped before.
+    /// Returns [`Stopped`] if the node had already stopped.
     ///
-    /// Cancellation: the node is leaving, and goes on running until it is stopped.
+    /// # Cancel safety
+    /// The node may already be leaving, and keeps running until it is stopped.
     pub async fn leave(&self) -> Result<(), Stopped> {
         #[cfg(feature = "kv")]
         let _ = self.kv().hand_over(HANDOVER_TIMEOUT).await;
@@ -397,122 +422,128 @@ impl Node {
     /// notifies its peers and waits up to ten seconds for their acknowledgement.
     ///
     /// # Errors
-    /// [`Stopped`] if it had stopped before.
+    /// Returns [`Stopped`] if the node had already stopped.
     ///
-    /// Cancellation: the node is leaving, and goes on running until it is stopped.
+    /// # Cancel safety
+    /// The node may already be leaving, and keeps running until it is stopped.
     pub async fn leave_now(&self) -> Result<(), Stopped> {
-        // With or without: a disk that is full or a cut is no reason to stay.
-        let _ = timeout(RECORD, self.record_for_others(What::Leave)).await;
+        // A full disk or a partition must not prevent the leave.
+        let _ = timeout(LEAVE_RECORD_TIMEOUT, self.record_and_replicate(What::Leave)).await;
         let mut events = self.events();
         self.handle.command(|full, cx| full.leave(cx)).await?;
-        let gone = async { while !matches!(events.next().await, None | Some(Event::Gone)) {} };
-        // Late or not, it was said.
-        let _ = timeout(LEAVE, gone).await;
+        let departed = async { while !matches!(events.next().await, None | Some(Event::Gone)) {} };
+        // The leave has been sent, so stop even if it is not acknowledged.
+        let _ = timeout(LEAVE_TIMEOUT, departed).await;
         self.stop().await;
         Ok(())
     }
 
-    /// Stops the node at once, without a word: the others find out. Returns when its sockets are closed.
+    /// Stops the node immediately and waits until its sockets are closed. Peers are not notified and detect it as failed.
     ///
-    /// Cancellation: it stops all the same.
+    /// # Cancel safety
+    /// The node stops regardless.
     pub async fn stop(&self) {
         self.handle.stop().await;
     }
 
-    /// Whether it still runs.
+    /// Returns whether the node is still running.
     pub fn is_running(&self) -> bool {
         self.handle.is_running()
     }
 
-    /// Its name.
+    /// Returns the node's name.
     pub fn name(&self) -> &str {
         self.handle.record().name()
     }
 
-    /// Where it is bound.
+    /// Returns the address that the node is bound to.
     pub fn local_addr(&self) -> SocketAddr {
         self.handle.local_addr()
     }
 
-    /// Where others reach it, in order of preference, as it started. Bound to all interfaces it follows its machine to another
-    /// address, which the first of its [`members`](Node::members) has.
+    /// Returns the addresses that the node advertised at startup, in order of preference. A node bound to all interfaces follows
+    /// address changes of its machine; the first entry of [`members`](Node::members) has the current addresses.
     pub fn advertised(&self) -> &[SocketAddr] {
         self.handle.record().addresses()
     }
 
-    /// Whether `address` leads to this node. A node that is bound to all interfaces has every address of its machine.
+    /// Returns whether `address` reaches this node. A node bound to all interfaces has every address of its machine.
     pub fn has_address(&self, address: SocketAddr) -> bool {
         OwnAddresses::of(self).contains(address)
     }
 
-    /// Its own time, in which [`Member::since`] counts.
+    /// Returns the current time on the node's monotonic clock, which [`Member::since`] refers to.
     pub fn now(&self) -> Time {
         self.handle.now()
     }
 
-    /// What went over its sockets so far.
+    /// Returns the node's socket traffic counters.
     pub fn traffic(&self) -> Traffic {
         self.handle.traffic()
     }
 
-    /// What came, went and was refused, by reason.
+    /// Returns the node's counters of received, sent and rejected input, with the reasons for rejections.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn counters(&self) -> Result<Counters, Stopped> {
         self.handle.counters().await
     }
 
-    /// What went by the [group](Builder::multicast) of IP multicast; nothing without one.
+    /// Returns the statistics of the [IP multicast group](Builder::multicast), or `None` if no group is configured.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn group(&self) -> Result<Option<Group>, Stopped> {
-        self.handle.group().await
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn multicast_group(&self) -> Result<Option<Group>, Stopped> {
+        self.handle.multicast_group().await
     }
 
-    /// The ids of the keys that are used now, the one that seals first; none in the open.
+    /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty if encryption is off.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn key_ids(&self) -> Result<Vec<KeyId>, Stopped> {
         self.handle.key_ids().await
     }
 
-    /// Other keys, and what is sealed, from now on; how keys are rotated and a cluster is sealed while it runs.
+    /// Replaces the encryption mode and keys, to rotate keys or enable encryption without a restart. The first key encrypts.
     ///
     /// # Errors
-    /// [`CallError`] if there is no key to seal with, or the node has stopped; nothing was changed.
+    /// Returns [`CallError`] if the mode requires a key and `keys` is `None`, or if the node has stopped. Nothing is changed.
     ///
-    /// Cancellation: it is changed, or not.
-    pub async fn reseal(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
-        self.handle.reseal(encrypt, keys).await
+    /// # Cancel safety
+    /// The change may or may not have been applied.
+    pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
+        self.handle.set_encryption(encrypt, keys).await
     }
 
-    /// Faults to try a program against.
+    /// Returns a handle for injecting faults into this node, for testing.
     pub fn faults(&self) -> Faults<'_, Full> {
         self.handle.faults()
     }
 
-    pub(crate) fn by(&self) -> &Arc<str> {
-        &self.by
+    pub(crate) fn requester(&self) -> &Arc<str> {
+        &self.requester
     }
 
-    pub(crate) fn post(&self) -> &Arc<Inboxes> {
-        &self.post
+    pub(crate) fn inboxes(&self) -> &Arc<Inboxes> {
+        &self.inboxes
     }
 
-    pub(crate) fn names(&self) -> &Arc<Names> {
+    pub(crate) fn names(&self) -> &Arc<SeedNames> {
         &self.names
     }
 
-    /// The handle below, for commands and looks that have no method here.
+    /// Returns the underlying [`Handle`], for low-level access to the protocol stack.
     pub fn handle(&self) -> &Handle<Full, Event> {
         &self.handle
     }

@@ -1,6 +1,6 @@
 //! Frees a slot of the node when its holder is dropped.
 
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::task::ControlMessage;
 use bruit_node::Node;
 use bruit_proto::Context;
@@ -15,7 +15,7 @@ type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
 /// Create it inside the command that takes the slot, and return it from there. If the caller was cancelled meanwhile, the result
 /// is dropped, which frees the slot. A guard that is created after the `await` would leak it.
 pub(crate) struct ReleaseOnDrop {
-    orders: Orders<Full>,
+    commands: CommandSender<Full>,
     runtime: Handle,
     release: Option<Release>,
 }
@@ -23,10 +23,10 @@ pub(crate) struct ReleaseOnDrop {
 impl ReleaseOnDrop {
     /// Must be called in the node's task.
     pub(crate) fn new(
-        orders: Orders<Full>,
+        commands: CommandSender<Full>,
         release: impl FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync + 'static,
     ) -> ReleaseOnDrop {
-        ReleaseOnDrop { orders, runtime: Handle::current(), release: Some(Box::new(release)) }
+        ReleaseOnDrop { commands, runtime: Handle::current(), release: Some(Box::new(release)) }
     }
 
     /// Drops the guard without a command, because the node has freed the slot itself.
@@ -39,8 +39,8 @@ impl ReleaseOnDrop {
     pub(crate) fn release(&mut self) {
         let Some(release) = self.release.take() else { return };
         let command = ControlMessage::Command(Box::new(move |node: &mut Node<Full>, now| node.command(now, release)));
-        if let Err(TrySendError::Full(command)) = self.orders.0.try_send(command) {
-            let queue = self.orders.0.clone();
+        if let Err(TrySendError::Full(command)) = self.commands.0.try_send(command) {
+            let queue = self.commands.0.clone();
             self.runtime.spawn(async move { drop(queue.send(command).await) });
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::driver::Stack;
 use crate::error::Stopped;
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::task::ControlMessage;
 use bruit_node::Node;
 use tokio::sync::mpsc::error::TrySendError;
@@ -27,13 +27,13 @@ impl<R: Send + 'static> Request<R> {
     }
 
     /// Queues `read` for the node's task. Inside a tokio runtime this completes on its first poll.
-    pub(crate) async fn send<P: Stack>(&mut self, orders: &Orders<P>, read: impl FnOnce(&P) -> R + Send + 'static) {
+    pub(crate) async fn send<P: Stack>(&mut self, commands: &CommandSender<P>, read: impl FnOnce(&P) -> R + Send + 'static) {
         let (respond, response) = oneshot::channel();
         let command = ControlMessage::Command(Box::new(move |node: &mut Node<P>, _| drop(respond.send(read(node.protocol())))));
         // If the node has stopped, the command is dropped and `response` reports it.
-        if let Err(TrySendError::Full(command)) = orders.0.try_send(command) {
+        if let Err(TrySendError::Full(command)) = commands.0.try_send(command) {
             // A task waits for capacity. A future stored here would hold a slot of the queue while it is not polled.
-            let queue = orders.0.clone();
+            let queue = commands.0.clone();
             let enqueue = async move { drop(queue.send(command).await) };
             match tokio::runtime::Handle::try_current() {
                 Ok(runtime) => drop(runtime.spawn(enqueue)),
@@ -44,12 +44,12 @@ impl<R: Send + 'static> Request<R> {
     }
 
     /// Waits for the response to the request in flight. Cancel safe.
-    pub(crate) async fn response<P: Stack>(&mut self, orders: &Orders<P>) -> Result<R, Stopped> {
+    pub(crate) async fn response<P: Stack>(&mut self, commands: &CommandSender<P>) -> Result<R, Stopped> {
         let pending = self.0.as_mut().expect("a request is in flight");
         let response = tokio::select! {
             biased;
             response = pending => response.map_err(|_| Stopped),
-            () = orders.0.closed() => Err(Stopped),
+            () = commands.0.closed() => Err(Stopped),
         };
         self.0 = None;
         response

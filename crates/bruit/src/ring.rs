@@ -1,14 +1,36 @@
-//! A hash ring that assigns keys to the members of the cluster.
+//! Consistent hashing: a ring that assigns each key to a member of the cluster. Requires the feature `ring`.
+//!
+//! Every node computes the ring from the member list and the statuses that members publish, so a lookup needs no network
+//! round trip. Enable it with [`Builder::ring`](crate::Builder::ring) and use it through [`Node::ring`].
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::ring::{Config, Route, Standing};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::bind("127.0.0.1:0").ring(Config::default()).start().await?;
+//! // A node owns no keys until it is ready.
+//! node.ring().set_status(Standing::Ready).await?;
+//!
+//! match node.ring().route("user-17")? {
+//!     Route::Here => println!("this node owns the key"),
+//!     Route::To(owner) => println!("{} owns the key", owner.record.name()),
+//! }
+//! # Ok(()) }
+//! ```
 
 #[cfg(feature = "forward")]
 pub mod forward;
-mod part;
+mod runtime;
 
+#[allow(deprecated)]
+pub use crate::deprecated::ring::Sharing;
 pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
 pub use bruit_stacks::ring::control::{Health, Role};
 pub use bruit_stacks::ring::{EVEN, Move, Ring, SLOTS, TooMany, slot};
 pub use bruit_stacks::sharing::{Config, Hop, LongZone, MAX_FORWARDS, MAX_ZONE, Route, Sharer, Shares, Standing, Unowned};
-pub(crate) use part::{Part, Setup};
+pub(crate) use runtime::{RingState, Setup};
 
 use crate::error::{CallError, Stopped};
 use crate::node::Node;
@@ -22,102 +44,106 @@ use tokio::time::{sleep, timeout};
 
 /// How long a command waits for its effect to show in this node's ring.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The number of members asked for their versions per millisecond. A socket's buffer holds 256 replies.
+/// The number of members queried for their versions per millisecond. A socket's buffer holds 256 replies.
 const QUERY_BATCH: usize = 64;
 /// How long to wait for replies after each round of queries, in milliseconds.
 const REPLY_TIMEOUTS: [u64; 4] = [5, 50, 250, 700];
 
-/// A node's access to the ring, from [`Node::ring`](crate::Node::ring).
+/// A handle to the hash ring, returned by [`Node::ring`].
 #[derive(Clone, Copy, Debug)]
-pub struct Sharing<'a> {
+pub struct RingHandle<'a> {
     pub(crate) node: &'a Node,
-    pub(crate) part: Option<&'a Part>,
+    pub(crate) state: Option<&'a RingState>,
 }
 
-impl Sharing<'_> {
-    fn part(&self) -> Result<&Part, CallError> {
-        self.part.ok_or(CallError::NoRing)
+impl RingHandle<'_> {
+    fn state(&self) -> Result<&RingState, CallError> {
+        self.state.ok_or(CallError::NoRing)
     }
 
     /// Waits until the ring satisfies `condition`. A timeout is no error, since a later command may have overridden this one.
     async fn wait_for(&self, condition: impl Fn(&Shares) -> bool) -> Result<(), CallError> {
-        let mut shares = self.part()?.shares.clone();
-        let outcome = timeout(EFFECT_TIMEOUT, shares.wait_for(|shares| condition(shares))).await;
+        let mut snapshot = self.state()?.snapshot.clone();
+        let outcome = timeout(EFFECT_TIMEOUT, snapshot.wait_for(|snapshot| condition(snapshot))).await;
         Ok(outcome.map_or(Ok(()), |seen| seen.map(drop)).map_err(|_| Stopped)?)
     }
 
-    async fn command(&self, standing: Standing, drain: Option<Duration>) -> Result<Standing, CallError> {
-        self.part()?;
-        Ok(self.node.handle().command(move |full, cx| full.command_ring(cx, standing, drain)).await??)
+    async fn command(&self, status: Standing, drain: Option<Duration>) -> Result<Standing, CallError> {
+        self.state()?;
+        Ok(self.node.handle().command(move |full, cx| full.command_ring(cx, status, drain)).await??)
     }
 
-    /// The ring as this node knows it now. It is empty once the node has left the cluster or stopped.
+    /// Returns this node's current snapshot of the ring. It is empty once the node has left the cluster or stopped.
     ///
     /// # Errors
-    /// [`CallError::NoRing`].
-    pub fn shares(&self) -> Result<Arc<Shares>, CallError> {
-        Ok(self.part()?.current())
+    /// Returns [`CallError::NoRing`] if the ring is not enabled.
+    pub fn snapshot(&self) -> Result<Arc<Shares>, CallError> {
+        Ok(self.state()?.current())
     }
 
-    /// The member that should handle a request for `key`, as far as this node knows. This is no lock: for some milliseconds during
-    /// a change, and throughout a partition, two nodes may both route a key to themselves.
+    /// Returns the member that should handle a request for `key`, according to this node's snapshot.
+    ///
+    /// Ownership is not a lock: for some milliseconds during a change, and throughout a partition, two nodes may both route a
+    /// key to themselves.
     ///
     /// # Errors
-    /// [`CallError`] if no member is ready, or if this node is not a member of the ring, has left the cluster or has stopped.
+    /// Returns [`CallError`] if no member is ready, or if this node is not in the ring, has left the cluster or has stopped.
     pub fn route(&self, key: impl AsRef<[u8]>) -> Result<Route, CallError> {
-        if self.part()?.has_departed() {
+        if self.state()?.has_departed() {
             return Err(Stopped.into());
         }
-        Ok(self.shares()?.route(key)?)
+        Ok(self.snapshot()?.route(key)?)
     }
 
-    /// Follows the changes of the ring.
+    /// Watches the ring for changes.
     ///
     /// # Errors
-    /// [`CallError::NoRing`].
+    /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn watch(&self) -> Result<Watch, CallError> {
-        let mut part = self.part()?.clone();
-        part.shares.mark_changed();
-        Ok(Watch(part))
+        let mut state = self.state()?.clone();
+        state.snapshot.mark_changed();
+        Ok(Watch(state))
     }
 
-    /// Sets this node's standing. A node starts as [`Joining`](Standing::Joining), when [`Shares::moves`] lists the slots that it
-    /// will receive, and owns them once it is [`Ready`](Standing::Ready).
+    /// Sets this node's ring status. A node starts as [`Joining`](Standing::Joining), while [`Shares::moves`] lists the slots
+    /// that it will receive. It owns them once it is [`Ready`](Standing::Ready).
     ///
     /// A node that has not reached its seeds stays `Joining`, and becomes ready when it does. This waits five seconds for that;
-    /// [`role`](Sharing::role) shows whether it has happened.
+    /// [`role`](RingHandle::role) shows whether it has happened.
     ///
     /// # Errors
-    /// [`CallError`] if the node is not a member of the ring, or has stopped.
+    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
     ///
-    /// Cancellation: the standing is set, or not.
-    pub async fn stand(&self, standing: Standing) -> Result<(), CallError> {
-        let standing = self.command(standing, None).await?;
+    /// # Cancel safety
+    /// The status may or may not have been set.
+    pub async fn set_status(&self, status: Standing) -> Result<(), CallError> {
+        let status = self.command(status, None).await?;
         let me = self.node.handle().record().id();
-        self.wait_for(|shares| shares.get(me).is_some_and(|me| me.standing == standing && me.is_live())).await
+        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())).await
     }
 
-    /// Makes a member, possibly this node, give up its slots after `within`, and returns its standing. It is
+    /// Makes a member, possibly this node, give up its slots after `within`, and returns its status. It is
     /// [`Leaving`](Standing::Leaving) until then, unless another command follows. Slots that are [held](Sharer::held) for it move
     /// at once.
     ///
     /// # Errors
-    /// [`CallError`] if either node is not a member of the ring, or if the member does not reply.
+    /// Returns [`CallError`] if either node is not a member of the ring, or if the member does not reply.
     ///
-    /// Cancellation: the member is drained, or not.
+    /// # Cancel safety
+    /// The drain may or may not have been started.
     pub async fn drain(&self, member: &str, within: Duration) -> Result<Standing, CallError> {
         let id = PeerId::named(member);
         if id == self.node.handle().record().id() {
             self.command(Standing::Leaving, Some(within)).await?;
-        } else if self.shares()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
+        } else if self.snapshot()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
             self.node.send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
             self.release(id).await?;
         }
-        let standing = |shares: &Shares| shares.get(id).map_or(Standing::Left, |sharer| sharer.standing);
-        let least = if within.is_zero() { Standing::Left } else { Standing::Leaving };
-        self.wait_for(|shares| standing(shares) >= least).await?;
-        Ok(standing(&*self.shares()?))
+        let status = |snapshot: &Shares| snapshot.get(id).map_or(Standing::Left, |member| member.standing);
+        let minimum = if within.is_zero() { Standing::Left } else { Standing::Leaving };
+        self.wait_for(|snapshot| status(snapshot) >= minimum).await?;
+        Ok(status(&*self.snapshot()?))
     }
 
     /// Releases the slots that are held for `member`. This node need not be a member of the ring.
@@ -125,19 +151,20 @@ impl Sharing<'_> {
         Ok(self.node.handle().command(move |full, cx| full.release(cx, member)).await??)
     }
 
-    /// Asks the other live members for the version of their ring, and returns the reports that arrive within a second.
+    /// Queries the other live members for the version of their ring, and returns the reports that arrive within a second.
     ///
     /// # Errors
-    /// [`CallError`] if the node is not a member of the ring, or has stopped.
+    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
     ///
-    /// Cancellation: nothing is changed.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn versions(&self) -> Result<BTreeMap<PeerId, Report>, CallError> {
-        let (handle, shares, begun) = (self.node.handle(), Arc::clone(&self.part()?.shares.borrow()), self.node.now());
+        let (handle, snapshot, begun) = (self.node.handle(), Arc::clone(&self.state()?.snapshot.borrow()), self.node.now());
         let fresh =
             move |full: &Full| full.agreement().iter().flat_map(|all| all.reports()).filter(|x| x.1.at >= begun).collect();
         let mut reports = BTreeMap::new();
         for wait in REPLY_TIMEOUTS {
-            let live = shares.sharers().iter().filter(|sharer| sharer.is_live()).map(|sharer| sharer.record.id());
+            let live = snapshot.sharers().iter().filter(|member| member.is_live()).map(|member| member.record.id());
             let silent: Vec<PeerId> = live.filter(|id| *id != handle.record().id() && !reports.contains_key(id)).collect();
             if silent.is_empty() {
                 break;
@@ -147,55 +174,56 @@ impl Sharing<'_> {
                 sleep(Duration::from_millis(1)).await;
             }
             sleep(Duration::from_millis(wait)).await;
-            reports = handle.look(fresh).await?;
+            reports = handle.inspect(fresh).await?;
         }
         Ok(reports)
     }
 
-    /// The fault that has lasted five seconds or more, as last reported by [`Event::Ring`](crate::Event::Ring).
+    /// Returns the ring's health, as last reported by [`Event::Ring`](crate::Event::Ring). A fault shows after five seconds.
     ///
     /// # Errors
-    /// [`CallError::NoRing`].
+    /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn health(&self) -> Result<Health, CallError> {
         Ok(self.role()?.health)
     }
 
-    /// This node's own role: the standing that it was given, and the one that it has published.
+    /// Returns this node's role, which includes the status that was requested and the one that it has published.
     ///
     /// # Errors
-    /// [`CallError::NoRing`].
+    /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn role(&self) -> Result<Role, CallError> {
-        Ok(self.part()?.role.borrow().clone())
+        Ok(self.state()?.role.borrow().clone())
     }
 
     /// Gives up this node's slots, while it stays a member of the cluster. It owns them until `hand_over` completes, and for
     /// `within` at most; [`Shares::moves`] lists where they go. Returns whether `hand_over` completed in time.
     ///
     /// # Errors
-    /// [`CallError`] if the node is not a member of the ring, or has stopped.
+    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
     ///
-    /// Cancellation: the node gives up its slots five seconds after `within`.
+    /// # Cancel safety
+    /// The node gives up its slots five seconds after `within`.
     pub async fn leave<F: Future<Output = ()>>(
         &self,
         within: Duration,
         hand_over: impl FnOnce(Arc<Shares>) -> F,
     ) -> Result<bool, CallError> {
         // The deadline only matters if this future is dropped, so it lies after the timeouts below.
-        let standing = self.command(Standing::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
+        let status = self.command(Standing::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
         let me = self.node.handle().record().id();
-        self.wait_for(|shares| shares.get(me).is_some_and(|me| me.standing == standing)).await?;
-        let is_in_time = timeout(within, hand_over(self.shares()?)).await.is_ok();
-        self.stand(Standing::Left).await?;
+        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status)).await?;
+        let is_in_time = timeout(within, hand_over(self.snapshot()?)).await.is_ok();
+        self.set_status(Standing::Left).await?;
         Ok(is_in_time)
     }
 }
 
-/// A stream of the ring's changes.
+/// A stream of ring snapshots, returned by [`RingHandle::watch`].
 #[derive(Debug)]
-pub struct Watch(Part);
+pub struct Watch(RingState);
 
 impl Watch {
-    /// The current ring, as [`Sharing::shares`] returns it.
+    /// Returns the current snapshot without waiting. It is empty once the node has left the cluster or stopped.
     pub fn now(&self) -> Arc<Shares> {
         self.0.current()
     }
@@ -203,10 +231,11 @@ impl Watch {
     /// Returns the current ring: at once on the first call, and then after each change. Changes that occur between two calls are
     /// merged. Returns `None` once the node has left the cluster or stopped.
     ///
-    /// Cancellation: nothing is lost.
+    /// # Cancel safety
+    /// This method is cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<Arc<Shares>> {
-        self.0.shares.changed().await.ok()?;
-        let shares = Arc::clone(&self.0.shares.borrow_and_update());
-        (!self.0.has_departed()).then_some(shares)
+        self.0.snapshot.changed().await.ok()?;
+        let snapshot = Arc::clone(&self.0.snapshot.borrow_and_update());
+        (!self.0.has_departed()).then_some(snapshot)
     }
 }

@@ -1,7 +1,7 @@
 //! Resolves seeds and keeps their addresses current.
 
 use crate::event::Event;
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::interfaces::Interfaces;
 use crate::node::Node;
 use crate::sockets;
@@ -21,14 +21,14 @@ use tokio::time::{Instant, sleep, timeout_at};
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// The interval while no name has resolved, since the network may just be coming up.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Two name servers, of which the first is dead, take 20 s when each is asked twice (resolv.conf(5)).
+/// The timeout of a lookup. Two name servers, of which the first is dead, take 20 s with two attempts each (resolv.conf(5)).
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node through which this one tried to join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Contact {
-    /// Its address.
+    /// The contact's address.
     pub address: SocketAddr,
     /// The seed name that resolved to the address, or `None` if the seed was an address.
     pub seed: Option<Arc<str>>,
@@ -45,23 +45,23 @@ impl fmt::Display for Contact {
 
 /// The seed name of each resolved address, for as many addresses as the node keeps contacts.
 #[derive(Debug, Default)]
-pub(crate) struct Names(Mutex<VecDeque<(SocketAddr, Arc<str>)>>);
+pub(crate) struct SeedNames(Mutex<VecDeque<(SocketAddr, Arc<str>)>>);
 
-impl Names {
+impl SeedNames {
     fn all(&self) -> MutexGuard<'_, VecDeque<(SocketAddr, Arc<str>)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the addresses that a seed resolved to.
-    pub(crate) fn led(&self, seed: &str, addresses: &[SocketAddr]) {
+    pub(crate) fn insert(&self, seed: &str, addresses: &[SocketAddr]) {
         let mut all = self.all();
         all.retain(|(address, _)| !addresses.contains(address));
         if seed.parse::<SocketAddr>().is_err() {
             let seed: Arc<str> = seed.into();
             all.extend(addresses.iter().map(|address| (*address, Arc::clone(&seed))));
         }
-        let many = all.len().saturating_sub(MAX_CONTACTS);
-        all.drain(..many);
+        let excess = all.len().saturating_sub(MAX_CONTACTS);
+        all.drain(..excess);
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
@@ -123,7 +123,7 @@ impl Lookup {
         match self.error {
             _ if !self.addresses.is_empty() => Ok(self.addresses),
             Some(error) => Err(error),
-            None => Err(io::Error::new(ErrorKind::NotFound, "no address behind this name")),
+            None => Err(io::Error::new(ErrorKind::NotFound, "the name has no addresses")),
         }
     }
 
@@ -151,13 +151,14 @@ impl From<io::Result<Vec<SocketAddr>>> for Lookup {
     }
 }
 
-/// The addresses behind a seed: `host:port`, or with the feature `srv` a service's name, as `_bruit._udp.example.org`. If only some
+/// Resolves a seed: a `host:port` or, with the feature `srv`, a DNS SRV name such as `_bruit._udp.example.org`. If only some
 /// targets of a service resolve, their addresses are returned.
 ///
 /// # Errors
-/// [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
+/// Returns [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
 ///
-/// Cancellation: nothing happened.
+/// # Cancel safety
+/// This method is cancel safe.
 pub async fn resolve(seed: &str) -> io::Result<Vec<SocketAddr>> {
     lookup(seed.into(), Instant::now() + LOOKUP_TIMEOUT).await.into_result()
 }
@@ -184,10 +185,11 @@ pub(crate) async fn resolve_all(seeds: &[String], deadline: Instant) -> Vec<Look
 }
 
 impl Node {
-    /// Resolves seeds and returns whether they provably lead to no node but this one. A name that does not exist leads to no node;
-    /// a lookup that fails, even in part, proves nothing.
+    /// Resolves seeds and returns whether they provably lead to no node but this one. A name that does not exist leads to no
+    /// node; a lookup that fails, even in part, proves nothing.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn is_only_seed(&self, seeds: &[String]) -> bool {
         let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
         OwnAddresses::of(self).are_all_of(&lookups)
@@ -197,14 +199,14 @@ impl Node {
 /// Joins through the seeds and resolves their names periodically, until the node stops. A name that fails to resolve keeps its
 /// previous addresses.
 pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
-    let (orders, subscribers) = (node.handle().orders().clone(), Arc::clone(node.handle().subscribers()));
+    let (commands, subscribers) = (node.handle().commands().clone(), Arc::clone(node.handle().subscribers()));
     let (names, me) = (Arc::clone(node.names()), node.advertised().to_vec());
     let (mut found, seeds): (Vec<_>, Vec<_>) = seeds.into_iter().partition(|seed| seed.parse::<SocketAddr>().is_ok());
     let addresses: Vec<SocketAddr> = found.drain(..).filter_map(|seed| seed.parse().ok()).collect();
-    let closed = orders.clone();
-    let forever = async move {
-        let mut led = vec![Vec::new(); seeds.len()];
-        if !addresses.is_empty() && set_seeds(&orders, &me, &addresses).await.is_err() {
+    let closed = commands.clone();
+    let refresh_loop = async move {
+        let mut resolved = vec![Vec::new(); seeds.len()];
+        if !addresses.is_empty() && set_seeds(&commands, &me, &addresses).await.is_err() {
             return;
         }
         while !seeds.is_empty() {
@@ -213,21 +215,21 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
                 match found.into_result() {
                     Ok(mut found) => {
                         if !is_complete {
-                            led[i].retain(|address| !found.contains(address));
-                            found.extend(led[i].iter().take(MAX_CONTACTS.saturating_sub(found.len())));
+                            resolved[i].retain(|address| !found.contains(address));
+                            found.extend(resolved[i].iter().take(MAX_CONTACTS.saturating_sub(found.len())));
                         }
-                        names.led(&seeds[i], &found);
-                        led[i] = found;
+                        names.insert(&seeds[i], &found);
+                        resolved[i] = found;
                     }
                     Err(error) => {
                         let (seed, why) = (seeds[i].as_str().into(), error.to_string().into());
-                        subscribers.tell(&Event::SeedUnresolved { seed, why });
+                        subscribers.publish(&Event::SeedUnresolved { seed, why });
                     }
                 }
             }
-            let all: Vec<SocketAddr> = addresses.iter().chain(led.iter().flatten()).copied().collect();
-            let wait = if led.iter().all(Vec::is_empty) { RETRY_INTERVAL } else { REFRESH_INTERVAL };
-            if set_seeds(&orders, &me, &all).await.is_err() {
+            let all: Vec<SocketAddr> = addresses.iter().chain(resolved.iter().flatten()).copied().collect();
+            let wait = if resolved.iter().all(Vec::is_empty) { RETRY_INTERVAL } else { REFRESH_INTERVAL };
+            if set_seeds(&commands, &me, &all).await.is_err() {
                 return;
             }
             sleep(wait).await;
@@ -236,15 +238,15 @@ pub(crate) fn keep_joining(node: &Node, seeds: Vec<String>) -> impl Future<Outpu
     async move {
         tokio::select! {
             () = closed.0.closed() => {}
-            () = forever => {}
+            () = refresh_loop => {}
         }
     }
 }
 
 /// Replaces the node's seed addresses, leaving out its own.
-async fn set_seeds(node: &Orders<Full>, me: &[SocketAddr], addresses: &[SocketAddr]) -> Result<(), crate::Stopped> {
+async fn set_seeds(node: &CommandSender<Full>, me: &[SocketAddr], addresses: &[SocketAddr]) -> Result<(), crate::Stopped> {
     let others: Vec<SocketAddr> = addresses.iter().filter(|at| !me.contains(at)).copied().collect();
-    node.order(move |node, now| {
+    node.call(move |node, now| {
         let contacts: Vec<PeerId> = others.into_iter().map(|at| node.contact(at)).collect();
         node.command(now, |full, cx| full.set_seeds(cx, &contacts));
     })
@@ -252,8 +254,8 @@ async fn set_seeds(node: &Orders<Full>, me: &[SocketAddr], addresses: &[SocketAd
 }
 
 /// Starts a join through these addresses. Returns their contact ids, in order.
-pub(crate) async fn join(node: &Orders<Full>, addresses: Vec<SocketAddr>) -> Result<Vec<PeerId>, crate::Stopped> {
-    node.order(move |node, now| {
+pub(crate) async fn join(node: &CommandSender<Full>, addresses: Vec<SocketAddr>) -> Result<Vec<PeerId>, crate::Stopped> {
+    node.call(move |node, now| {
         let contacts: Vec<PeerId> = addresses.into_iter().map(|at| node.contact(at)).collect();
         node.command(now, |full, cx| full.join(cx, &contacts));
         contacts

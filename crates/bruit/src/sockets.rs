@@ -109,7 +109,7 @@ fn on_link_of(local: SocketAddr, mut to: SocketAddr) -> SocketAddr {
 }
 
 /// Connects from the bound address, so that firewall rules for that address also match streams.
-pub(crate) async fn dial(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
+pub(crate) async fn connect(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStream> {
     let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     let to = on_link_of(local, to);
     let binds = !local.ip().is_unspecified() && local.is_ipv4() == to.is_ipv4();
@@ -121,7 +121,7 @@ pub(crate) async fn dial(mut local: SocketAddr, to: SocketAddr) -> Result<TcpStr
     socket.connect(to).await
 }
 
-/// The addresses behind `host:port`.
+/// Resolves `host:port`.
 pub(crate) async fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
     // The standard library parses only numeric scopes; the system resolver also takes [fe80::1%eth0]:7946.
     let on_link = host.strip_prefix('[').and_then(|host| host.split_once("]:")).filter(|(ip, _)| ip.contains('%'));
@@ -129,7 +129,7 @@ pub(crate) async fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
         Some(at) => tokio::net::lookup_host(at).await.map_err(classify)?.collect(),
         None => tokio::net::lookup_host(host).await.map_err(classify)?.collect(),
     };
-    if found.is_empty() { Err(Error::new(ErrorKind::NotFound, "no address behind this name")) } else { Ok(found) }
+    if found.is_empty() { Err(Error::new(ErrorKind::NotFound, "the name has no addresses")) } else { Ok(found) }
 }
 
 /// Gives the answer that a name does not exist the kind `NotFound`. The standard library keeps only the text of a `getaddrinfo`
@@ -219,7 +219,7 @@ mod tests {
             let at = SocketAddr::from(([127, 0, 0, 1], port));
             listeners.push(TcpListener::bind(at).await.expect("a free port"));
             for _ in 0..5 {
-                streams.push(dial(local, at).await.expect("a port to dial from"));
+                streams.push(connect(local, at).await.expect("a free local port"));
             }
         }
     }

@@ -23,9 +23,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_TARGETS: usize = 256;
 /// Targets that are resolved at the same time. Each takes two sockets.
 const CONCURRENT_TARGETS: usize = 32;
-/// How many addresses of a priority are dialled to find out whether it is reachable, and for how long.
-const MAX_DIALS: usize = 8;
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many addresses of a priority are tried to find out whether it is reachable, and for how long.
+const MAX_CONNECTS: usize = 8;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a seed names a service, such as `_bruit._udp.example.org`. No host name begins with an underscore.
 pub(crate) fn is_service(seed: &str) -> bool {
@@ -111,14 +111,14 @@ fn by_weight(mut group: Vec<SRV>, rng: &mut Rng) -> Vec<SRV> {
 
 /// Whether one of the first addresses accepts a connection. One on this host does not count, since it may be this node.
 async fn is_reachable(addresses: &[SocketAddr], deadline: Instant) -> bool {
-    let (mut dials, deadline) = (JoinSet::new(), deadline.min(Instant::now() + DIAL_TIMEOUT));
-    for address in addresses.iter().copied().take(MAX_DIALS) {
-        dials.spawn(timeout_at(deadline, async move {
+    let (mut attempts, deadline) = (JoinSet::new(), deadline.min(Instant::now() + CONNECT_TIMEOUT));
+    for address in addresses.iter().copied().take(MAX_CONNECTS) {
+        attempts.spawn(timeout_at(deadline, async move {
             Ok::<_, Error>(TcpStream::connect(address).await?.local_addr()?.ip() != address.ip())
         }));
     }
-    while let Some(dial) = dials.join_next().await {
-        if let Ok(Ok(Ok(true))) = dial {
+    while let Some(attempt) = attempts.join_next().await {
+        if let Ok(Ok(Ok(true))) = attempt {
             return true;
         }
     }

@@ -6,10 +6,10 @@ use crate::node::Node;
 use std::pin::Pin;
 use std::{fmt, io};
 
-/// What is built from the data directory.
+/// The state that is loaded from the data directory.
 pub(crate) struct Contents {
     pub(crate) loaded: Loaded,
-    /// Whether no earlier process left anything.
+    /// Whether the data directory held no state from an earlier run.
     pub(crate) is_new: bool,
     #[cfg(feature = "kv")]
     pub(crate) kv: Option<bruit_stacks::kv::Kv>,
@@ -18,8 +18,9 @@ pub(crate) struct Contents {
 type Load = Box<dyn FnOnce() -> io::Result<Contents> + Send>;
 type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Node, StartError> + Send>;
 
-/// A node that has locked its data directory and bound its sockets, and does not run yet. See [`Builder::open`](crate::Builder::open).
-#[must_use = "it starts with `start`"]
+/// A node that has locked its data directory and bound its sockets, but is not running yet. Returned by
+/// [`Builder::open`](crate::Builder::open).
+#[must_use = "the node does not run until `start` is called"]
 pub struct Starting {
     pub(crate) bound: Bound,
     pub(crate) load: Load,
@@ -27,18 +28,18 @@ pub struct Starting {
 }
 
 impl Starting {
-    /// The node's name.
+    /// Returns the node's name.
     pub fn name(&self) -> &str {
         self.bound.record().name()
     }
 
     /// Loads the data directory on this thread, which blocks and needs no runtime.
     ///
-    /// This is optional. Its use is that the database is allocated by the thread that will run the node: some allocators reuse
-    /// freed memory only for the thread that first allocated it.
+    /// Calling this is optional. It lets the thread that will run the node allocate the database, which matters because some
+    /// allocators reuse freed memory only for the thread that first allocated it.
     ///
     /// # Errors
-    /// [`StartError`] if the data directory cannot be read.
+    /// Returns [`StartError`] if the data directory cannot be read.
     pub fn load_blocking(self) -> Result<Starting, StartError> {
         let contents = (self.load)().map_err(|source| self.bound.data_error(source))?;
         Ok(Starting { load: Box::new(|| Ok(contents)), ..self })
@@ -48,12 +49,13 @@ impl Starting {
     /// [`Builder::start`](crate::Builder::start) does.
     ///
     /// # Errors
-    /// [`StartError`]; nothing is left behind.
+    /// Returns a [`StartError`], and leaves no socket or task behind.
     ///
-    /// Cancellation: the node does not start. The data directory stays locked until a load in progress has ended.
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
     ///
     /// # Panics
-    /// Outside a tokio runtime with I/O and time enabled.
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
     pub async fn start(self) -> Result<Node, StartError> {
         self.boxed().await
     }

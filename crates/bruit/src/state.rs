@@ -1,4 +1,27 @@
-//! What each node says of itself, known to all: the library's face of it.
+//! Endpoint state: key-value pairs that each node publishes to all others by gossip. Requires the feature `state`.
+//!
+//! Enable it with [`Builder::state`](crate::Builder::state) and use it through [`Node::state`](crate::Node::state).
+//!
+//! ```
+//! use bruit::{Event, Node, StateConfig};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let one = Node::bind("127.0.0.1:0").name("one").state(StateConfig::default()).start().await?;
+//! let two = Node::bind("127.0.0.1:0").name("two").state(StateConfig::default()).start().await?;
+//! let mut events = two.events();
+//! two.join([one.local_addr().to_string()]).await?;
+//!
+//! one.state().set("load", "0.7").await?;
+//! while let Some(event) = events.next().await {
+//!     if matches!(event, Event::State { key, .. } if &*key.name == "load") {
+//!         break;
+//!     }
+//! }
+//! let load = two.state().get("one", "load").await?.expect("the key has arrived");
+//! assert_eq!(&*load.value, "0.7");
+//! # Ok(()) }
+//! ```
 
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
@@ -8,23 +31,27 @@ use bruit_stacks::Full;
 use bruit_stacks::state::{Disagreement, Doubt, Endpoint, Exchange, Key, Pulse, Schema, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Endpoint state at a node: [`Node::state`](crate::Node::state).
+/// A handle to a node's endpoint state, returned by [`Node::state`](crate::Node::state).
 ///
-/// A node's own keys have one writer, their owner, and are void with its process. Shared keys, in a namespace, may be written
-/// anywhere: the latest value is everywhere, by hybrid logical clock. They live in the [database](crate::Node::kv), where any node
-/// removes them; without one each node keeps those that it wrote, in its [data directory](crate::Builder::data_dir) too, and those of
-/// one that is gone for good others keep. Changes are told as [`Event::State`], and what is removed as
-/// [`Event::StateRemoved`]. A node that was started without
-/// [`Builder::state`](crate::Builder::state) knows nothing, and refuses to say anything.
+/// There are two kinds of keys:
+///
+/// * A node's **own keys** are written only by that node, and are discarded when it restarts.
+/// * **Shared keys** belong to a namespace and can be written by any node. The last write wins, by hybrid logical clock. If the
+///   key-value store is enabled they are stored in it, and any node can remove them. Otherwise each node stores the keys that
+///   it wrote, also in its [data directory](crate::Builder::data_dir), and other nodes retain those of a permanently departed
+///   writer.
+///
+/// Changes are reported as [`Event::State`] and [`Event::StateRemoved`]. On a node without
+/// [`Builder::state`](crate::Builder::state), reads return nothing and writes fail with [`CallError::NoState`].
 #[derive(Clone, Copy, Debug)]
 pub struct State<'a>(pub(crate) &'a Handle<Full, Event>);
 
-/// The latest value of a shared key, and who wrote it.
+/// The latest value of a shared key, and its writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shared {
-    /// Who.
+pub struct SharedValue {
+    /// The node that wrote the value.
     pub writer: PeerId,
-    /// What.
+    /// The value and its version.
     pub value: Value,
 }
 
@@ -33,12 +60,14 @@ fn check_unreserved(full: &Full, key: &Key, value: Option<&str>) -> Result<(), C
 }
 
 impl State<'_> {
-    /// Says something under one of this node's own keys; its version.
+    /// Sets one of this node's own keys, and returns the new version.
     ///
     /// # Errors
-    /// [`CallError`] if key or value are out of bounds, the key is [reserved](CallError::ReservedKey), or the node has no state or has stopped; nothing was changed.
+    /// Returns [`CallError`] if the key or value is invalid, the key is [reserved](CallError::ReservedKey), endpoint state is not
+    /// enabled, or the node has stopped. Nothing is changed.
     ///
-    /// Cancellation: it is said, or not.
+    /// # Cancel safety
+    /// The key may or may not have been set.
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
         let (key, value) = (Key::own(key), value.to_owned());
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -48,12 +77,13 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Writes a shared key; its version at this node. It is on the disk soon after, not yet when this returns.
+    /// Sets a shared key, and returns its version on this node. The write reaches the disk shortly after this returns.
     ///
     /// # Errors
-    /// As [`set`](State::set).
+    /// Fails in the same cases as [`set`](State::set).
     ///
-    /// Cancellation: it is written, or not.
+    /// # Cancel safety
+    /// The key may or may not have been set.
     pub async fn set_in(&self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
         let (key, value) = (Key::shared(namespace, key), value.to_owned());
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -63,13 +93,14 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Says nothing any more under one of this node's own keys. All others see it go, and its room is free at once: a node has
-    /// room for [`Endpoint::MAX_VALUES`].
+    /// Removes one of this node's own keys. The removal is gossiped to all nodes, and the key immediately stops counting towards
+    /// the limit of [`Endpoint::MAX_VALUES`].
     ///
     /// # Errors
-    /// [`CallError`] if nothing is said under it, or the node has no state or has stopped; nothing was changed.
+    /// Returns [`CallError`] if the key is not set, endpoint state is not enabled, or the node has stopped. Nothing is changed.
     ///
-    /// Cancellation: it is removed, or not.
+    /// # Cancel safety
+    /// The key may or may not have been removed.
     pub async fn remove(&self, key: &str) -> Result<(), CallError> {
         let key = Key::own(key);
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -79,14 +110,16 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Removes a shared key. It is on the disk soon after, not yet when this returns. Without a database this takes back what this node
-    /// wrote; if another has written it since, that value stays.
+    /// Removes a shared key. The removal reaches the disk shortly after this returns.
+    ///
+    /// Without the key-value store this withdraws only this node's write, and a later value from another node remains.
     ///
     /// # Errors
-    /// As [`remove`](State::remove); and [`CallError::NotRemoved`] names the node at which to remove it first: one that has no
-    /// database and wrote it, or, where there is none, whoever else wrote it.
+    /// Fails in the same cases as [`remove`](State::remove). In addition, [`CallError::NotRemoved`] names the node on which the
+    /// key must be removed first: a writer without the key-value store or, if there is no store, any other writer.
     ///
-    /// Cancellation: it is removed, or not.
+    /// # Cancel safety
+    /// The key may or may not have been removed.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -96,84 +129,90 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// What the node of this name says under one of its own keys.
+    /// Returns the value of one of the named node's own keys, from the local copy of its state.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn get(&self, node: &str, key: &str) -> Result<Option<Value>, Stopped> {
         let (node, key) = (PeerId::named(node), key.to_owned());
-        self.0.look(move |full| full.state()?.get(node, &key).cloned()).await
+        self.0.inspect(move |full| full.state()?.get(node, &key).cloned()).await
     }
 
-    /// The latest value of a shared key.
+    /// Returns the latest value of a shared key.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<Shared>, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<SharedValue>, Stopped> {
         let (namespace, key) = (namespace.to_owned(), key.to_owned());
         self.0
-            .look(move |full| {
-                let shown = full.state()?.get_in(&namespace, &key)?;
-                Some(Shared { writer: shown.writer, value: shown.value.clone() })
+            .inspect(move |full| {
+                let latest = full.state()?.get_in(&namespace, &key)?;
+                Some(SharedValue { writer: latest.writer, value: latest.value.clone() })
             })
             .await
     }
 
-    /// All that the node of this name says, and in which life; nothing if nobody of this name was heard of.
+    /// Returns the named node's complete endpoint state, including its generation, or `None` if the node is unknown.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn of(&self, node: &str) -> Result<Option<Endpoint>, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn endpoint(&self, node: &str) -> Result<Option<Endpoint>, Stopped> {
         let node = PeerId::named(node);
-        self.0.look(move |full| full.state()?.of(node)).await
+        self.0.inspect(move |full| full.state()?.of(node)).await
     }
 
-    /// All nodes that were heard of, this one included, those silent for three days not.
+    /// Returns the endpoint state of all known nodes, including this one, except those that have been silent for three days.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn nodes(&self) -> Result<BTreeMap<PeerId, Endpoint>, Stopped> {
-        self.0.look(|full| full.state().map(|state| state.all()).unwrap_or_default()).await
+        self.0.inspect(|full| full.state().map(|state| state.all()).unwrap_or_default()).await
     }
 
-    /// All shared keys with their latest values.
+    /// Returns all shared keys with their latest values.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn shared(&self) -> Result<BTreeMap<Key, Shared>, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn shared(&self) -> Result<BTreeMap<Key, SharedValue>, Stopped> {
         self.0
-            .look(|full| {
+            .inspect(|full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
-                let shown = |key: &Key| {
-                    let shown = state.get_in(&key.namespace, &key.name)?;
-                    Some((key.clone(), Shared { writer: shown.writer, value: shown.value.clone() }))
+                let latest = |key: &Key| {
+                    let latest = state.get_in(&key.namespace, &key.name)?;
+                    Some((key.clone(), SharedValue { writer: latest.writer, value: latest.value.clone() }))
                 };
-                state.shared().filter_map(shown).collect()
+                state.shared().filter_map(latest).collect()
             })
             .await
     }
 
-    /// How the heart of each other node that was heard of is heard: phi, and from what it comes; nothing of one whose heart
-    /// never was, so of nobody unless this node has a [detector](crate::StateConfig::detector) with heartbeats.
+    /// Returns the phi accrual statistics of every other known node. An entry is `None` if no heartbeat has been received from
+    /// the node, which is always the case unless the [detector](crate::StateConfig::detector) uses heartbeats.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn phi(&self) -> Result<BTreeMap<PeerId, Option<Pulse>>, Stopped> {
         let (me, now) = (self.0.record().id(), self.0.now());
         self.0
-            .look(move |full| {
+            .inspect(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
                 let present = state.nodes().filter(|(_, endpoint)| endpoint.status != bruit_stacks::state::Status::Removed);
                 let others = present.map(|(node, _)| node).filter(|node| *node != me);
@@ -182,51 +221,56 @@ impl State<'_> {
             .await
     }
 
-    /// What phi said when membership began to suspect the node of this name, the last time; nothing if its heart was not
-    /// heard then.
+    /// Returns the named node's phi at the moment when the membership protocol last began to suspect it, or `None` if there were
+    /// no heartbeats from it at that time.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn phi_when_suspected(&self, node: &str) -> Result<Option<Doubt>, Stopped> {
         let node = PeerId::named(node);
-        self.0.look(move |full| full.state()?.phi_when_suspected(node)).await
+        self.0.inspect(move |full| full.state()?.phi_when_suspected(node)).await
     }
 
-    /// Who is alive, this node included, by the [detector](crate::StateConfig::detector) that decides.
+    /// Returns the nodes that the configured [detector](crate::StateConfig::detector) considers alive, including this one.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn alive(&self) -> Result<BTreeSet<PeerId>, Stopped> {
         let alive = |state: &bruit_stacks::state::State| {
             state.nodes().map(|(node, _)| node).filter(|node| state.is_alive(*node)).collect()
         };
-        self.0.look(move |full| full.state().map(alive).unwrap_or_default()).await
+        self.0.inspect(move |full| full.state().map(alive).unwrap_or_default()).await
     }
 
-    /// Where membership and phi were of two minds, the latest last: 256 of them, with
-    /// [`Detector::Both`](crate::Detector::Both) alone.
+    /// Returns the last 256 cases in which SWIM and the phi accrual detector disagreed, oldest first. They are recorded only with
+    /// [`Detector::Both`](crate::Detector::Both).
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn disagreements(&self) -> Result<Vec<Disagreement>, Stopped> {
-        self.0.look(|full| full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()).await
+        self.0.inspect(|full| full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()).await
     }
 
-    /// Forgets what others wrote in a namespace and takes it back from peers, at a limited rate: what breaks its schema now is
-    /// not taken. What this node itself wrote stays. How many writers there are; [`rebuilding`](State::rebuilding) says how
-    /// many are still to come.
+    /// Discards the values that other nodes wrote in a namespace and fetches them again from peers, at a limited rate. Values
+    /// that violate the current schema are not accepted again. This node's own writes are kept.
+    ///
+    /// Returns the number of writers to fetch. [`rebuilding`](State::rebuilding) reports how many remain.
     ///
     /// # Errors
-    /// [`CallError`] if nobody has written in it, another is being rebuilt, or the node has no state or has stopped; nothing was
-    /// forgotten.
+    /// Returns [`CallError`] if the namespace has no writers, another one is being rebuilt, endpoint state is not enabled, or
+    /// the node has stopped. Nothing is discarded.
     ///
-    /// Cancellation: it is begun, or not.
+    /// # Cancel safety
+    /// The rebuild may or may not have been started.
     pub async fn reset(&self, namespace: &str) -> Result<usize, CallError> {
         let namespace = namespace.to_owned();
         Ok(self
@@ -236,33 +280,36 @@ impl State<'_> {
             .ok_or(CallError::NoState)??)
     }
 
-    /// Of how many writers the namespace that is being rebuilt is still to come.
+    /// Returns the number of writers whose values have yet to be fetched after a [`reset`](State::reset).
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn rebuilding(&self) -> Result<usize, Stopped> {
-        self.0.look(|full| full.state().map_or(0, |state| state.rebuilding())).await
+        self.0.inspect(|full| full.state().map_or(0, |state| state.rebuilding())).await
     }
 
-    /// Other schemas hold from now on, for what is set and for what arrives.
+    /// Replaces the schemas against which local writes and incoming values are validated.
     ///
     /// # Errors
-    /// [`CallError`] if the node has no state or has stopped.
+    /// Returns [`CallError`] if endpoint state is not enabled or the node has stopped.
     ///
-    /// Cancellation: they hold, or not.
+    /// # Cancel safety
+    /// The schemas may or may not have been replaced.
     pub async fn set_schemas(&self, schemas: BTreeMap<Key, Schema>) -> Result<(), CallError> {
         self.0.command(move |full, cx| full.in_also(cx, |state, _| state.set_schemas(schemas))).await?.ok_or(CallError::NoState)
     }
 
-    /// The last exchange that this node began: who sent which digests, wants and news.
+    /// Returns the digests, requests and updates of the last gossip exchange that this node initiated.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn trace(&self) -> Result<Option<Exchange>, Stopped> {
-        self.0.look(|full| full.state()?.trace().cloned()).await
+        self.0.inspect(|full| full.state()?.trace().cloned()).await
     }
 }

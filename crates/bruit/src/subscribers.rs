@@ -1,3 +1,5 @@
+//! Delivers events to subscribers through bounded queues, and reports the events that a slow subscriber loses.
+
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -6,48 +8,49 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc::{Receiver, Sender, channel, error::TrySendError};
 
-/// What waits for one subscriber: 4,096 events of a hundred bytes are 400 kB, and one who is further behind should
-/// look at the members instead.
-pub const EVENTS_KEPT: usize = 4096;
+/// The number of events buffered for each subscriber. 4,096 events of about 100 bytes take 400 kB. A subscriber that falls
+/// further behind receives [`Lagged`] and should read the member list again.
+pub const EVENT_QUEUE_CAPACITY: usize = 4096;
 
-/// This many events were dropped here because they were not taken in time: look at the whole again.
+/// The number of events that were dropped because a subscriber fell behind. The subscriber should read the current state again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lagged(pub u64);
 
-/// What a subscriber to a protocol sees.
+/// An item in a subscription to a protocol's events.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News<E> {
-    /// The protocol said so.
+pub enum Notification<E> {
+    /// An event that the protocol emitted.
     Event(E),
-    /// Events were dropped here.
+    /// This many events were dropped because the subscriber fell behind.
     Lagged(u64),
 }
 
-impl<E> From<Lagged> for News<E> {
+impl<E> From<Lagged> for Notification<E> {
     fn from(Lagged(n): Lagged) -> Self {
-        News::Lagged(n)
+        Notification::Lagged(n)
     }
 }
 
-/// A bounded stream of events, from the moment it was asked for.
+/// A subscription to a node's events, starting from the moment it was created.
 ///
-/// Also a [`Stream`]. It ends when the node has stopped.
+/// It buffers up to [`EVENT_QUEUE_CAPACITY`] events, implements [`Stream`], and ends when the node stops.
 #[derive(Debug)]
-#[must_use = "events come by `next`"]
+#[must_use = "a subscription does nothing unless it is polled"]
 pub struct Events<E> {
     queue: Receiver<E>,
     lost: Arc<AtomicU64>,
 }
 
 impl<E: From<Lagged>> Events<E> {
-    /// The next event, or that some were dropped; `None` when the node has stopped.
+    /// Waits for the next event or report of dropped events. Returns `None` once the node has stopped.
     ///
-    /// Cancellation: nothing is lost.
+    /// # Cancel safety
+    /// This method is cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<E> {
         poll_fn(|cx| self.poll(cx)).await
     }
 
-    /// As [`next`](Events::next), without waiting: `None` when nothing is there.
+    /// Returns the next event without waiting, or `None` if none is queued.
     pub fn try_next(&mut self) -> Option<E> {
         self.queue.try_recv().ok().or_else(|| self.lagged())
     }
@@ -55,7 +58,7 @@ impl<E: From<Lagged>> Events<E> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
         match self.queue.poll_recv(cx) {
             Poll::Ready(Some(event)) => Poll::Ready(Some(event)),
-            // What was lost was said after all that the queue held.
+            // The dropped events are newer than everything that was queued, so the gap is reported last.
             nothing => self.lagged().map_or(nothing, |gap| Poll::Ready(Some(gap))),
         }
     }
@@ -73,7 +76,7 @@ impl<E: From<Lagged>> Stream for Events<E> {
     }
 }
 
-/// Everyone who listens to a node.
+/// The subscribers to a node's events.
 #[derive(Debug)]
 pub(crate) struct Subscribers<E>(Mutex<Listeners<E>>);
 
@@ -94,32 +97,32 @@ impl<E> Default for Subscribers<E> {
 
 impl<E: Clone + From<Lagged>> Subscribers<E> {
     pub(crate) fn add(&self) -> Events<E> {
-        self.add_with(EVENTS_KEPT)
+        self.add_with(EVENT_QUEUE_CAPACITY)
     }
 
-    fn add_with(&self, kept: usize) -> Events<E> {
-        let (queue, taken) = channel(kept);
+    fn add_with(&self, capacity: usize) -> Events<E> {
+        let (queue, receiver) = channel(capacity);
         let lost = Arc::default();
         if let Some(all) = self.all().as_mut() {
             // A quiet node sends no event that would remove dropped subscribers. Doing it before the list grows takes amortised
             // constant time.
             if all.len() == all.capacity() {
-                all.retain(|one| !one.queue.is_closed());
+                all.retain(|subscriber| !subscriber.queue.is_closed());
                 all.reserve(all.len());
             }
             all.push(Subscriber { queue, lost: Arc::clone(&lost) });
         }
-        Events { queue: taken, lost }
+        Events { queue: receiver, lost }
     }
 
-    /// Tells everyone; forgets who is gone.
-    pub(crate) fn tell(&self, event: &E) {
+    /// Sends an event to every subscriber, and removes those that have been dropped.
+    pub(crate) fn publish(&self, event: &E) {
         if let Some(all) = self.all().as_mut() {
-            all.retain(|one| one.tell(event));
+            all.retain(|subscriber| subscriber.publish(event));
         }
     }
 
-    /// Ends every stream, those asked for later too.
+    /// Ends all current and future subscriptions.
     pub(crate) fn close(&self) {
         *self.all() = None;
     }
@@ -130,10 +133,10 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
 }
 
 impl<E: Clone + From<Lagged>> Subscriber<E> {
-    /// Whether it still listens.
-    fn tell(&self, event: &E) -> bool {
+    /// Queues an event. Returns whether the subscriber is still open.
+    fn publish(&self, event: &E) -> bool {
         let lost = self.lost.swap(0, AcqRel);
-        // A gap is told where it is.
+        // Report a gap at its position in the stream, before the next event.
         if lost > 0 && self.queue.try_send(Lagged(lost).into()).is_err() {
             self.lost.fetch_add(lost + 1, AcqRel);
         } else if let Err(TrySendError::Full(_)) = self.queue.try_send(event.clone()) {
@@ -148,42 +151,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_told_where_it_is_and_how_long() {
+    fn gap_is_reported_in_place_with_its_length() {
         let all = Subscribers::default();
         let mut events = all.add_with(3);
-        (1..=5).for_each(|i| all.tell(&News::Event(i)));
-        assert_eq!(events.try_next(), Some(News::Event(1)));
-        assert_eq!(events.try_next(), Some(News::Event(2)));
-        all.tell(&News::Event(6));
+        (1..=5).for_each(|i| all.publish(&Notification::Event(i)));
+        assert_eq!(events.try_next(), Some(Notification::Event(1)));
+        assert_eq!(events.try_next(), Some(Notification::Event(2)));
+        all.publish(&Notification::Event(6));
         let rest: Vec<_> = std::iter::from_fn(|| events.try_next()).collect();
-        assert_eq!(rest, [News::Event(3), News::Lagged(2), News::Event(6)]);
+        assert_eq!(rest, [Notification::Event(3), Notification::Lagged(2), Notification::Event(6)]);
         assert_eq!(events.try_next(), None);
     }
 
     #[test]
-    fn a_gap_at_the_end_is_told_too() {
+    fn gap_at_the_end_is_reported() {
         let all = Subscribers::default();
         let mut events = all.add_with(1);
-        (1..=3).for_each(|i| all.tell(&News::Event(i)));
+        (1..=3).for_each(|i| all.publish(&Notification::Event(i)));
         all.close();
         let rest: Vec<_> = std::iter::from_fn(|| events.try_next()).collect();
-        assert_eq!(rest, [News::Event(1), News::Lagged(2)]);
+        assert_eq!(rest, [Notification::Event(1), Notification::Lagged(2)]);
         let mut late = all.add();
-        assert!(matches!(late.poll(&mut Context::from_waker(std::task::Waker::noop())), Poll::Ready(None)), "it is over");
+        assert!(
+            matches!(late.poll(&mut Context::from_waker(std::task::Waker::noop())), Poll::Ready(None)),
+            "a subscription to a stopped node ends immediately"
+        );
     }
 
     #[test]
     fn dropped_subscribers_do_not_accumulate_without_events() {
-        let all = Subscribers::<News<u8>>::default();
+        let all = Subscribers::<Notification<u8>>::default();
         (0..1000).for_each(|_| drop(all.add()));
         assert!(all.all().as_ref().is_some_and(|all| all.len() <= 8));
     }
 
     #[test]
-    fn who_is_gone_is_forgotten() {
+    fn dropped_subscriber_is_removed() {
         let all = Subscribers::default();
         drop(all.add());
-        all.tell(&News::Event(1));
+        all.publish(&Notification::Event(1));
         assert!(all.all().as_ref().is_some_and(Vec::is_empty));
     }
 }

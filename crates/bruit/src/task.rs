@@ -1,13 +1,13 @@
-//! The tokio driver: sockets and a clock around a [`bruit_node::Node`]. It names no protocol.
+//! The node's task, which connects a sans-IO [`bruit_node::Node`] to sockets, the clock and the disk. It works with any protocol.
 //!
-//! One task per node, and one small task per connection. A turn of the task: wait for the first of packets, orders,
-//! reports of connections, a new connection, the deadline; take what is there, up to a bound; then run the timers
-//! that are due; then do what the node wants done. Nothing wakes it but these.
+//! Each iteration, or turn, waits for a packet, a command, a connection event, a disk outcome, an incoming connection or the
+//! next deadline. It handles a bounded amount of that input, runs the timers that are due, and executes the node's outputs.
+//! Nothing else wakes the task.
 
-use crate::connection::{Connection, ConnectionContext, ConnectionEvent, REPORTS};
+use crate::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
 use crate::disk::{Disk, Outcome};
-use crate::driver::{Misfit, Stack, Tell, Told};
-use crate::faults::{Cut, Direction, InjectedFaults};
+use crate::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
+use crate::faults::{Direction, InjectedFaults, Partition};
 use crate::sockets::Sockets;
 use crate::subscribers::Subscribers;
 use crate::traffic::Meter;
@@ -29,22 +29,22 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tracing::{info, trace};
 
 /// The target of the driver's log lines.
-pub(crate) const LOG: &str = "bruit::driver";
-/// Packets, orders or reports taken in one turn. Then timers run and other tasks get the thread.
-const TURN: usize = 64;
-/// Packets, orders, reports, the disk, the group and connections.
+pub(crate) const LOG_TARGET: &str = "bruit::driver";
+/// The maximum number of packets read from a socket in one turn, after which timers and other tasks can run.
+const MAX_PACKETS_PER_TURN: usize = 64;
+/// The number of input sources: the unicast socket, commands, connection events, the disk, the multicast socket, the listener.
 const SOURCES: u8 = 6;
-/// No UDP payload is longer.
-const LARGEST: usize = 65_536;
-/// After the system would not accept a connection, usually for want of descriptors: none is accepted for this long.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+/// The size of the receive buffer, which holds any UDP payload.
+const RECEIVE_BUFFER_SIZE: usize = 65_536;
+/// The pause after `accept` fails, which usually means that the process is out of file descriptors.
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 thread_local! {
-    /// One per thread, not per node: a process may hold many.
+    /// The receive buffer. It is per thread rather than per node, because a process may run many nodes.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Something to do with a node, in its task.
+/// A closure that runs in the node's task.
 pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 
 /// Informs a protocol that damaged records were dropped from its log and a marker row was added.
@@ -53,25 +53,25 @@ pub(crate) type OnDamage<P> = fn(&mut P, &mut bruit_proto::Context<'_, P>);
 /// Inspects the protocol after each turn, for a notification that its own event type has no variant for.
 pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
 
-/// What a node's task is asked for by its handles.
+/// A request from a handle to the node's task.
 pub(crate) enum ControlMessage<P: Stack> {
     Command(Command<P>),
-    Pause { standing: oneshot::Sender<()>, until: oneshot::Receiver<()> },
-    Cut(Cut),
-    Lose(u32),
+    Pause { paused: oneshot::Sender<()>, until: oneshot::Receiver<()> },
+    Partition(Partition),
+    SetPacketLoss(u32),
 }
 
-/// Where packets come from.
+/// One of the node's UDP sockets.
 #[derive(Clone, Copy)]
-enum Lane {
-    Own,
-    Group,
+enum SocketKind {
+    Unicast,
+    Multicast,
 }
 
-/// Why a turn begins.
+/// The input that starts a turn.
 enum Wake<P: Stack> {
     Packets,
-    Order(Option<ControlMessage<P>>),
+    Control(Option<ControlMessage<P>>),
     Report(Option<(StreamId, ConnectionEvent)>),
     Stored(Outcome),
     Damaged,
@@ -80,52 +80,52 @@ enum Wake<P: Stack> {
     Deadline,
 }
 
-pub(crate) struct Task<P: Stack, E: Told> {
+pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     node: Node<P>,
     sockets: Sockets,
-    line: ConnectionContext,
+    connections: ConnectionContext,
     streams: BTreeMap<StreamId, Connection>,
     reports: mpsc::Receiver<(StreamId, ConnectionEvent)>,
-    orders: mpsc::Receiver<ControlMessage<P>>,
-    tell: Tell<P, E>,
-    misfit: Misfit<E>,
+    commands: mpsc::Receiver<ControlMessage<P>>,
+    map_event: MapEvent<P, E>,
+    map_mismatch: MapMismatch<E>,
     subscribers: Arc<Subscribers<E>>,
     faults: InjectedFaults,
     disk: Disk,
     write_ahead: WriteAhead<E>,
     inspect: Inspect<P, E>,
     on_damage: OnDamage<P>,
-    /// Time zero of this node's own time.
+    /// The origin of the node's monotonic clock.
     pub(crate) epoch: Instant,
-    /// The source that is looked at first.
-    first: u8,
-    alarm: Pin<Box<Sleep>>,
+    /// The index of the input source to poll next.
+    next_source: u8,
+    timer: Pin<Box<Sleep>>,
     armed: Option<Instant>,
     accept_at: Option<Instant>,
 }
 
-impl<P: Stack, E: Told> Task<P, E> {
+impl<P: Stack, E: SubscriberEvent> Task<P, E> {
     pub(crate) fn new(
         sockets: Sockets,
         node: Node<P>,
-        orders: mpsc::Receiver<ControlMessage<P>>,
+        commands: mpsc::Receiver<ControlMessage<P>>,
         (faults, disk, on_damage): (InjectedFaults, Disk, OnDamage<P>),
-        (tell, misfit, subscribers): (Tell<P, E>, Misfit<E>, Arc<Subscribers<E>>),
+        (map_event, map_mismatch, subscribers): (MapEvent<P, E>, MapMismatch<E>, Arc<Subscribers<E>>),
         (write_ahead, inspect): (WriteAhead<E>, Inspect<P, E>),
         meter: Arc<Meter>,
     ) -> Task<P, E> {
-        let (reporting, reports) = mpsc::channel(REPORTS);
-        let line = ConnectionContext { reports: reporting, meter, local: sockets.local() };
+        let (report_sender, reports) = mpsc::channel(EVENT_CAPACITY);
+        let connections = ConnectionContext { reports: report_sender, meter, local: sockets.local() };
         let epoch = Instant::now();
         Task {
             node,
             sockets,
-            line,
+            connections,
             streams: BTreeMap::new(),
             reports,
-            orders,
-            tell,
-            misfit,
+            commands,
+            map_event,
+            map_mismatch,
             subscribers,
             faults,
             disk,
@@ -133,40 +133,40 @@ impl<P: Stack, E: Told> Task<P, E> {
             inspect,
             on_damage,
             epoch,
-            first: 0,
-            alarm: Box::pin(sleep_until(epoch)),
+            next_source: 0,
+            timer: Box::pin(sleep_until(epoch)),
             armed: None,
             accept_at: None,
         }
     }
 
-    /// Until the last handle is gone.
+    /// Runs the node until the last handle is dropped.
     pub(crate) async fn run(mut self) {
-        // Before its first event a socket seems full.
+        // Until tokio has seen its first readiness event, a socket reports `WouldBlock` on send.
         let _ = self.sockets.udp.writable().await;
         let now = self.now();
         self.node.report_failures();
         self.node.start(now);
         let mut more = false;
         loop {
-            self.carry_out();
-            self.tell_misfits();
+            self.execute_outputs();
+            self.publish_mismatches();
             self.log_failures();
             self.arm();
             if more {
                 tokio::task::yield_now().await;
             }
             more = match poll_fn(|cx| self.poll_wake(cx)).await {
-                // What the group said makes mere copies of what it is followed by.
-                Wake::Packets => self.take_packets(Lane::Group) | self.take_packets(Lane::Own),
-                Wake::Order(None) => return,
-                Wake::Order(Some(ControlMessage::Pause { standing, until })) => {
-                    let _ = standing.send(());
+                // Read multicast first, so that gossip copies of the same events are recognised as duplicates.
+                Wake::Packets => self.receive_packets(SocketKind::Multicast) | self.receive_packets(SocketKind::Unicast),
+                Wake::Control(None) => return,
+                Wake::Control(Some(ControlMessage::Pause { paused, until })) => {
+                    let _ = paused.send(());
                     let _ = until.await;
-                    self.take_packets(Lane::Own)
+                    self.receive_packets(SocketKind::Unicast)
                 }
-                Wake::Order(Some(control)) => self.obey(control),
-                Wake::Report(report) => report.is_some_and(|(stream, report)| self.hear(stream, report)),
+                Wake::Control(Some(control)) => self.handle_control(control),
+                Wake::Report(report) => report.is_some_and(|(stream, report)| self.handle_connection_event(stream, report)),
                 Wake::Stored((receipt, outcome)) => {
                     let now = self.now();
                     self.node.stored(now, receipt, outcome);
@@ -187,29 +187,29 @@ impl<P: Stack, E: Told> Task<P, E> {
         }
     }
 
-    /// Sources come before the alarm: what came in time counts, however late we look. And each in its turn, so that no
-    /// flood of one keeps the others waiting.
+    /// Polls the inputs before the timer, so that a reply that arrived in time is handled before its timeout even if the task
+    /// runs late. The inputs are polled round-robin, so that a flood on one cannot starve the others.
     fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
         if self.write_ahead.poll_progress(cx).is_ready() {
             return Poll::Ready(Wake::WrittenAhead);
         }
         for _ in 0..SOURCES {
-            let wake = match self.first {
-                0 => self.poll_packets(cx, Lane::Own),
-                1 => self.orders.poll_recv(cx).map(Wake::Order),
+            let wake = match self.next_source {
+                0 => self.poll_packets(cx, SocketKind::Unicast),
+                1 => self.commands.poll_recv(cx).map(Wake::Control),
                 2 => self.reports.poll_recv(cx).map(Wake::Report),
                 3 if self.disk.poll_marked(cx).is_ready() => Poll::Ready(Wake::Damaged),
                 3 => self.disk.poll_outcome(cx).map(Wake::Stored),
-                4 => self.poll_packets(cx, Lane::Group),
+                4 => self.poll_packets(cx, SocketKind::Multicast),
                 _ => self.poll_accept(cx).map(Wake::Accepted),
             };
-            self.first = (self.first + 1) % SOURCES;
+            self.next_source = (self.next_source + 1) % SOURCES;
             if wake.is_ready() {
                 return wake;
             }
         }
         match self.armed {
-            Some(_) if self.alarm.as_mut().poll(cx).is_ready() => {
+            Some(_) if self.timer.as_mut().poll(cx).is_ready() => {
                 self.armed = None;
                 Poll::Ready(Wake::Deadline)
             }
@@ -217,73 +217,78 @@ impl<P: Stack, E: Told> Task<P, E> {
         }
     }
 
-    fn socket(&self, lane: Lane) -> Option<&UdpSocket> {
-        match lane {
-            Lane::Own => Some(&self.sockets.udp),
-            Lane::Group => self.sockets.group.as_ref(),
+    fn socket(&self, kind: SocketKind) -> Option<&UdpSocket> {
+        match kind {
+            SocketKind::Unicast => Some(&self.sockets.udp),
+            SocketKind::Multicast => self.sockets.group.as_ref(),
         }
     }
 
-    fn poll_packets(&self, cx: &mut Context<'_>, lane: Lane) -> Poll<Wake<P>> {
-        self.socket(lane).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(|_| Wake::Packets))
+    fn poll_packets(&self, cx: &mut Context<'_>, kind: SocketKind) -> Poll<Wake<P>> {
+        self.socket(kind).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(|_| Wake::Packets))
     }
 
     fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
         self.accept_at = self.accept_at.filter(|at| Instant::now() < *at);
-        if self.accept_at.is_none() && self.faults.lets_in() { self.sockets.tcp.poll_accept(cx) } else { Poll::Pending }
+        if self.accept_at.is_none() && self.faults.accepts_connections() {
+            self.sockets.tcp.poll_accept(cx)
+        } else {
+            Poll::Pending
+        }
     }
 
-    /// Whether there may be more.
-    fn take_packets(&mut self, lane: Lane) -> bool {
+    /// Reads a batch of packets. Returns whether more may be waiting.
+    fn receive_packets(&mut self, kind: SocketKind) -> bool {
         let now = self.now();
         BUFFER.with_borrow_mut(|buffer| {
-            buffer.resize(LARGEST, 0);
-            for _ in 0..TURN {
-                let Some(socket) = self.socket(lane) else { return false };
+            buffer.resize(RECEIVE_BUFFER_SIZE, 0);
+            for _ in 0..MAX_PACKETS_PER_TURN {
+                let Some(socket) = self.socket(kind) else { return false };
                 match socket.try_recv_from(buffer) {
-                    Ok((n, from)) => self.take_packet(now, lane, Sockets::inward(from), &buffer[..n]),
+                    Ok((n, from)) => self.receive_packet(now, kind, Sockets::inward(from), &buffer[..n]),
                     Err(e) if e.kind() == ErrorKind::WouldBlock => return false,
-                    // An ICMP answer to something sent earlier; says nothing about this socket.
-                    Err(_) => self.line.meter.receive_errors.add(1),
+                    // An ICMP error for an earlier send. The socket itself still works.
+                    Err(_) => self.connections.meter.receive_errors.add(1),
                 }
             }
             true
         })
     }
 
-    fn take_packet(&mut self, now: Now, lane: Lane, from: SocketAddr, bytes: &[u8]) {
-        if self.faults.loses(from, Direction::In) {
-            return self.line.meter.packets_faulted.add(1);
+    fn receive_packet(&mut self, now: Now, kind: SocketKind, from: SocketAddr, bytes: &[u8]) {
+        if self.faults.drops(from, Direction::In) {
+            return self.connections.meter.packets_faulted.add(1);
         }
-        trace!(target: LOG, %from, bytes = bytes.len(), "packet received");
-        self.line.meter.packets_in.add(1);
-        self.line.meter.packet_bytes_in.add(bytes.len());
-        match lane {
-            Lane::Own => self.node.receive(now, from, bytes),
-            Lane::Group => self.node.receive_group(now, from, bytes),
+        trace!(target: LOG_TARGET, %from, bytes = bytes.len(), "packet received");
+        self.connections.meter.packets_in.add(1);
+        self.connections.meter.packet_bytes_in.add(bytes.len());
+        match kind {
+            SocketKind::Unicast => self.node.receive(now, from, bytes),
+            SocketKind::Multicast => self.node.receive_group(now, from, bytes),
         }
     }
 
-    fn obey(&mut self, control: ControlMessage<P>) -> bool {
+    fn handle_control(&mut self, control: ControlMessage<P>) -> bool {
         match control {
             ControlMessage::Command(f) => {
                 let now = self.now();
                 f(&mut self.node, now);
             }
-            ControlMessage::Lose(ppm) => self.faults.loss_ppm = ppm,
-            ControlMessage::Cut(cut) => {
-                self.faults.cut = cut;
-                self.break_cut();
+            ControlMessage::SetPacketLoss(ppm) => self.faults.loss_ppm = ppm,
+            ControlMessage::Partition(partition) => {
+                self.faults.partition = partition;
+                self.reset_partitioned_streams();
             }
-            ControlMessage::Pause { .. } => unreachable!("the loop stands still for it"),
+            ControlMessage::Pause { .. } => unreachable!("`run` handles a pause itself"),
         }
         false
     }
 
-    /// Ends the connections that cross a cut.
-    fn break_cut(&mut self) {
+    /// Resets the connections that cross the injected partition.
+    fn reset_partitioned_streams(&mut self) {
         let now = self.now();
-        let broken: Vec<StreamId> = self.streams.iter().filter(|x| self.faults.cuts(x.1.peer)).map(|x| *x.0).collect();
+        let broken: Vec<StreamId> =
+            self.streams.iter().filter(|x| self.faults.blocks_connections(x.1.peer)).map(|x| *x.0).collect();
         for stream in broken {
             self.node.stream_failed(now, stream, Why::Reset);
         }
@@ -291,8 +296,8 @@ impl<P: Stack, E: Told> Task<P, E> {
 
     /// Returns whether to yield. During a fast transfer this task and its connection are always runnable, so the runtime would
     /// rarely poll for I/O, and probes would time out while their replies wait unseen in the UDP socket.
-    fn hear(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
-        // A stream that the node dropped may still have something in the queue.
+    fn handle_connection_event(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
+        // Events may still be queued for a stream that the node has dropped.
         if !self.streams.contains_key(&stream) {
             return false;
         }
@@ -313,29 +318,29 @@ impl<P: Stack, E: Told> Task<P, E> {
         match accepted {
             Ok((socket, from)) => match self.node.stream_accepted(now, Sockets::inward(from)) {
                 Some(stream) => {
-                    let connection = self.line.accepted(stream, socket, Sockets::inward(from));
+                    let connection = self.connections.accepted(stream, socket, Sockets::inward(from));
                     self.streams.insert(stream, connection);
                 }
-                None => self.line.meter.streams_refused.add(1),
+                None => self.connections.meter.streams_refused.add(1),
             },
             Err(_) => {
-                self.line.meter.accept_errors.add(1);
-                self.accept_at = Some(Instant::now() + ACCEPT_AGAIN);
+                self.connections.meter.accept_errors.add(1);
+                self.accept_at = Some(Instant::now() + ACCEPT_RETRY_INTERVAL);
             }
         }
         false
     }
 
-    /// Does what the node wants done.
-    fn carry_out(&mut self) {
+    /// Executes the node's pending outputs.
+    fn execute_outputs(&mut self) {
         while let Some(output) = self.node.poll() {
             match output {
                 Output::Packet { to, bytes } => {
-                    trace!(target: LOG, %to, bytes = bytes.len(), "packet sent");
+                    trace!(target: LOG_TARGET, %to, bytes = bytes.len(), "packet sent");
                     self.send(to, &bytes);
                 }
                 Output::Dial { stream, to } => {
-                    let connection = self.line.dial(stream, to, self.faults.cuts(to));
+                    let connection = self.connections.connect(stream, to, self.faults.blocks_connections(to));
                     self.streams.insert(stream, connection);
                 }
                 Output::Write { stream, bytes } => {
@@ -350,14 +355,14 @@ impl<P: Stack, E: Told> Task<P, E> {
                 }
                 Output::Drop { stream } => drop(self.streams.remove(&stream)),
                 Output::Persist { receipt, batch } => {
-                    if let Some(outcome) = self.disk.keep(receipt, batch) {
+                    if let Some(outcome) = self.disk.persist(receipt, batch) {
                         let now = self.now();
                         self.node.stored(now, receipt, outcome);
                     }
                 }
                 Output::WriteAhead(key) => self.write_ahead.write(&key),
                 Output::Event(event) => {
-                    if let Some(event) = (self.tell)(self.node.protocol(), event) {
+                    if let Some(event) = (self.map_event)(self.node.protocol(), event) {
                         self.publish(event);
                     }
                 }
@@ -371,14 +376,14 @@ impl<P: Stack, E: Told> Task<P, E> {
 
     fn publish(&mut self, event: E) {
         if let Some(event) = self.write_ahead.admit(event) {
-            self.subscribers.tell(&event);
+            self.subscribers.publish(&event);
         }
     }
 
     /// Publishes the events whose write-ahead keys have been written.
     fn publish_held(&mut self) {
         while let Some(event) = self.write_ahead.release() {
-            self.subscribers.tell(&event);
+            self.subscribers.publish(&event);
         }
     }
 
@@ -387,23 +392,23 @@ impl<P: Stack, E: Told> Task<P, E> {
             let peer = failure.peer.and_then(|peer| self.node.name(peer));
             let (address, suppressed) =
                 (failure.address.map(tracing::field::display), Some(failure.suppressed).filter(|n| *n > 0));
-            info!(target: LOG, peer, address, reason = failure.reason, suppressed, "{} failed", failure.exchange);
+            info!(target: LOG_TARGET, peer, address, reason = failure.reason, suppressed, "{} failed", failure.exchange);
         }
     }
 
-    /// Tells of those with whom this node cannot talk.
-    fn tell_misfits(&mut self) {
+    /// Publishes the configuration mismatches that the node has detected.
+    fn publish_mismatches(&mut self) {
         while let Some((address, why)) = self.node.next_mismatch() {
-            if let Some(event) = (self.misfit)(address, why) {
-                self.subscribers.tell(&event);
+            if let Some(event) = (self.map_mismatch)(address, why) {
+                self.subscribers.publish(&event);
             }
         }
     }
 
-    /// A datagram that the system does not take is lost, as many are.
+    /// Sends a datagram. If the operating system refuses it, that is counted and treated as packet loss.
     fn send(&mut self, to: SocketAddr, bytes: &[u8]) {
-        let meter = &self.line.meter;
-        if self.faults.loses(to, Direction::Out) {
+        let meter = &self.connections.meter;
+        if self.faults.drops(to, Direction::Out) {
             return meter.packets_faulted.add(1);
         }
         match self.sockets.send(bytes, to) {
@@ -419,14 +424,14 @@ impl<P: Stack, E: Told> Task<P, E> {
         }
     }
 
-    /// Sets the alarm to the node's next deadline, or to the next try to accept.
+    /// Sets the timer to the earliest of the node's deadline, the next `accept` retry and the write-ahead deadline.
     fn arm(&mut self) {
         let due = self.node.deadline().map(|(at, _)| self.epoch + Duration::from_micros(at.0));
         let at = due.into_iter().chain(self.accept_at).chain(self.write_ahead.deadline()).min();
         if let Some(at) = at
             && self.armed != Some(at)
         {
-            self.alarm.as_mut().reset(at);
+            self.timer.as_mut().reset(at);
         }
         self.armed = at;
     }
@@ -438,14 +443,14 @@ impl<P: Stack, E: Told> Task<P, E> {
     }
 }
 
-impl<P: Stack, E: Told> Drop for Task<P, E> {
+impl<P: Stack, E: SubscriberEvent> Drop for Task<P, E> {
     fn drop(&mut self) {
         self.publish_held();
         self.subscribers.close();
     }
 }
 
-/// Which std has no name for.
+/// The error code for an oversized datagram, which has no [`ErrorKind`].
 #[cfg(unix)]
 const EMSGSIZE: i32 = libc::EMSGSIZE;
 #[cfg(not(unix))]

@@ -1,23 +1,23 @@
-//! Your program's cluster in a deterministic world: virtual time, seeded links, faults. Feature `testkit`.
+//! Runs a cluster in a deterministic simulator, with virtual time, seeded links and faults. Requires the feature `testkit`.
 //!
 //! ```
 //! use bruit::testkit::{Cluster, converged};
 //! let mut cluster = Cluster::new(5).seed(7);
-//! cluster.run_until(converged).expect("they find each other");
+//! cluster.run_until(converged).expect("the cluster converges");
 //! cluster.partition(&[0, 1]);
 //! cluster.kill(4);
 //! cluster.run(std::time::Duration::from_secs(60));
 //! cluster.heal();
-//! cluster.run_until(converged).expect("they find each other again");
+//! cluster.run_until(converged).expect("the cluster converges again");
 //! ```
 //!
-//! The nodes are the ones that run on sockets, and an hour passes in about a second. A program that keeps what it
-//! decides apart from its I/O is fed by [`Cluster::events`] here and by [`Node::events`](crate::Node::events) in
-//! production.
+//! [`Cluster::new`] takes the place of the [`Builder`](crate::Builder). The simulated nodes run the same protocol code as real
+//! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
+//! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
 
 use crate::builder::full;
 use crate::driver::{Local, Stack};
-use crate::event::{Event, told};
+use crate::event::{Event, from_stack_event};
 use bruit_node::{Node, Settings};
 use bruit_proto::guest::Guest;
 use bruit_proto::{Context, Nobody, PeerId, Peers, Protocol, Record, Tags, Wire};
@@ -30,15 +30,19 @@ use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+#[allow(deprecated)]
+pub use crate::deprecated::testkit::PATIENCE;
 pub use bruit_sim::{Links, Traffic, World};
 
-/// [`Cluster::run_until`] gives up after so much virtual time.
-pub const PATIENCE: Duration = Duration::from_secs(600);
+/// The virtual time after which [`Cluster::run_until`] gives up.
+pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
 type Make<P> = Box<dyn FnMut(&Local) -> P>;
-type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
+pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
-/// Nodes in a world, each called `node-000` and so on. They start and join the first when it is first run.
+/// A simulated cluster whose nodes are numbered from 0 and named `node-000`, `node-001` and so on.
+///
+/// The nodes start and join node 0 when the cluster is first used.
 #[doc(alias = "simulator")]
 pub struct Cluster<P: Protocol = Full> {
     n: u32,
@@ -47,55 +51,55 @@ pub struct Cluster<P: Protocol = Full> {
     make: Option<Make<P>>,
     join: Join<P>,
     world: Option<World<P>>,
-    told: Vec<Vec<P::Event>>,
-    /// What protocols of the user's own told, with the node's name.
-    own: OwnEvents,
+    protocol_events: Vec<Vec<P::Event>>,
+    /// The events that custom protocols emitted, each with the name of its node.
+    custom_events: CustomEvents,
 }
 
-type OwnEvents = Arc<Mutex<Vec<(String, Box<dyn Any + Send>)>>>;
+type CustomEvents = Arc<Mutex<Vec<(String, Box<dyn Any + Send>)>>>;
 
-fn lock(events: &OwnEvents) -> MutexGuard<'_, Vec<(String, Box<dyn Any + Send>)>> {
+fn lock(events: &CustomEvents) -> MutexGuard<'_, Vec<(String, Box<dyn Any + Send>)>> {
     events.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Cluster<Full> {
-    /// `n` nodes of the default stack.
+    /// Creates a cluster of `n` nodes with the default protocol stack.
     pub fn new(n: u32) -> Cluster<Full> {
         let config = CoreConfig::default();
-        Cluster::of(n, move |local: &Local| full(config.clone(), local), Full::join)
+        Cluster::with_protocol(n, move |local: &Local| full(config.clone(), local), Full::join)
     }
 
-    /// Each with a protocol of yours beside the rest, as [`Builder::beside`](crate::Builder::beside).
+    /// Adds a custom protocol to every node, as [`Builder::custom_protocol`](crate::Builder::custom_protocol) does.
     ///
     /// # Panics
-    /// Once it runs.
+    /// Panics if the cluster is already running.
     #[must_use]
-    pub fn beside<P>(mut self, name: &'static str, mut make: impl FnMut(&Local) -> P + 'static) -> Cluster<Full>
+    pub fn with_custom_protocol<P>(mut self, name: &'static str, mut make: impl FnMut(&Local) -> P + 'static) -> Cluster<Full>
     where
         P: Stack,
     {
-        let mut full = self.make.take().expect("set the protocol before it runs");
-        let told = Arc::clone(&self.own);
+        let mut full = self.make.take().expect("set the protocol before the cluster runs");
+        let events = Arc::clone(&self.custom_events);
         self.make = Some(Box::new(move |local| {
-            let (told, node) = (Arc::clone(&told), local.record.name().to_owned());
-            let tell = move |event: P::Event| lock(&told).push((node.clone(), Box::new(event)));
-            full(local).with_guest(Guest::new(name, make(local), tell))
+            let (events, node) = (Arc::clone(&events), local.record.name().to_owned());
+            let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
+            full(local).with_guest(Guest::new(name, make(local), publish))
         }));
         self
     }
 
     /// Makes each node a member of the ring, as [`Builder::ring`](crate::Builder::ring) and
-    /// [`Builder::ring_standing`](crate::Builder::ring_standing) do. [`Full::command_ring`] changes a node's standing.
+    /// [`Builder::ring_status`](crate::Builder::ring_status) do. [`Full::command_ring`] changes a node's status.
     ///
     /// # Panics
-    /// If the cluster is already running.
+    /// Panics if the cluster is already running.
     #[cfg(feature = "ring")]
     #[must_use]
-    pub fn ring(mut self, config: crate::ring::Config, standing: crate::ring::Standing) -> Cluster<Full> {
+    pub fn ring(mut self, config: crate::ring::Config, status: crate::ring::Standing) -> Cluster<Full> {
         let (mut full, config) = (self.make.take().expect("set the ring before the cluster runs"), Arc::new(config));
         self.make = Some(Box::new(move |local| {
             let full = full(local).with_state(Arc::default(), &local.restored);
-            full.with_ring(Arc::clone(&config), Some(standing), &local.restored, Box::new(|_| {}))
+            full.with_ring(Arc::clone(&config), Some(status), &local.restored, Box::new(|_| {}))
         }));
         self.join = |full, cx, seeds| {
             full.set_ring_awaiting_seeds(true);
@@ -104,33 +108,34 @@ impl Cluster<Full> {
         self
     }
 
-    /// The protocol of yours at node `i`.
+    /// Returns the custom protocol of node `i`.
     ///
     /// # Panics
-    /// If there is none of this type.
-    pub fn own<P: Stack>(&mut self, i: u32) -> &P {
-        self.protocol(i).guest().expect("a cluster with this protocol beside")
+    /// Panics if the node has no custom protocol of type `P`.
+    pub fn custom_protocol<P: Stack>(&mut self, i: u32) -> &P {
+        self.protocol(i).guest().expect("the cluster has a custom protocol of this type")
     }
 
-    /// What the protocol of yours at node `i` told since it was last asked.
-    pub fn own_events<P: Stack>(&mut self, i: u32) -> Vec<P::Event> {
+    /// Returns the events that the custom protocol of node `i` has emitted since the last call.
+    pub fn custom_events<P: Stack>(&mut self, i: u32) -> Vec<P::Event> {
         self.world();
-        let mut told = lock(&self.own);
-        let (mine, others) = std::mem::take(&mut *told).into_iter().partition(|(node, _)| *node == name(i));
-        *told = others;
-        let mine: Vec<(String, Box<dyn Any + Send>)> = mine;
-        mine.into_iter().filter_map(|(_, event)| event.downcast().ok()).map(|event| *event).collect()
+        let mut events = lock(&self.custom_events);
+        let (matching, others) = std::mem::take(&mut *events).into_iter().partition(|(node, _)| *node == name(i));
+        *events = others;
+        let matching: Vec<(String, Box<dyn Any + Send>)> = matching;
+        matching.into_iter().filter_map(|(_, event)| event.downcast().ok()).map(|event| *event).collect()
     }
 
-    /// Everyone that node `i` knows.
+    /// Returns the member list of node `i`.
     pub fn members(&mut self, i: u32) -> Vec<Member> {
         self.protocol(i).swim().members().cloned().collect()
     }
 
-    /// Says something to all, as [`Node::event`](crate::Node::event): as soon as there is room for it, in virtual time.
+    /// Broadcasts an event from node `i`, as [`Node::event`](crate::Node::event) does. If the event rate limit is reached, this
+    /// first advances virtual time until there is capacity.
     ///
     /// # Errors
-    /// [`Refused`] if it is too long; nothing was said.
+    /// Returns [`Refused`] if the event is too large. Nothing is sent.
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
         while let Some(pause) = self.command(i, |full, cx| full.events().pause(cx.now, full.swim().len())) {
             self.run(pause);
@@ -138,134 +143,149 @@ impl Cluster<Full> {
         self.command(i, |full, cx| full.event(cx, name, payload, Filter::all()))
     }
 
-    /// Records what an operator asked of node `i`.
+    /// Appends an entry to the history on node `i`: the action `what`, its subject `node` and its requester `by`.
     ///
     /// # Errors
-    /// [`history::Refused`]; nothing is recorded.
+    /// Returns [`history::Refused`] if the history rejects the entry. Nothing is recorded.
     pub fn append(&mut self, i: u32, what: What, node: &str, by: &str) -> Result<EntryId, history::Refused> {
         self.command(i, |full, cx| full.append(cx, what, node, by))
     }
 
-    /// What operators asked for, as [`Node::history`](crate::Node::history).
+    /// Returns the history of operator actions on node `i`, as [`Node::history`](crate::Node::history) does.
     pub fn history(&mut self, i: u32) -> Vec<Arc<Entry>> {
         self.protocol(i).history().book().iter().cloned().collect()
     }
 
-    /// Node `i` says goodbye.
+    /// Starts a graceful leave of node `i`.
     pub fn leave(&mut self, i: u32) {
         self.command(i, |full, cx| full.leave(cx));
     }
 
-    /// What happened at node `i` since it was last asked, as [`Node::events`](crate::Node::events) tells it.
+    /// Returns the events of node `i` since the last call, in the form that [`Node::events`](crate::Node::events) delivers.
     pub fn events(&mut self, i: u32) -> Vec<Event> {
-        let news = self.told(i);
-        news.into_iter().filter_map(|event| told(self.protocol(i), event)).collect()
+        let events = self.protocol_events(i);
+        events.into_iter().filter_map(|event| from_stack_event(self.protocol(i), event)).collect()
     }
 }
 
 impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
-    /// `n` nodes of any protocol; `join` makes one of them join through others.
-    pub fn of(n: u32, make: impl FnMut(&Local) -> P + 'static, join: Join<P>) -> Cluster<P> {
-        assert!(n > 0, "a cluster has nodes");
-        let told = (0..n).map(|_| Vec::new()).collect();
-        Cluster { n, seed: 1, links: Links::default(), make: Some(Box::new(make)), join, world: None, told, own: Arc::default() }
+    /// Creates a cluster of `n` nodes that run the protocol built by `make`. `join` makes a node join through the given contacts.
+    pub fn with_protocol(n: u32, make: impl FnMut(&Local) -> P + 'static, join: Join<P>) -> Cluster<P> {
+        assert!(n > 0, "a cluster needs at least one node");
+        let protocol_events = (0..n).map(|_| Vec::new()).collect();
+        Cluster {
+            n,
+            seed: 1,
+            links: Links::default(),
+            make: Some(Box::new(make)),
+            join,
+            world: None,
+            protocol_events,
+            custom_events: Arc::default(),
+        }
     }
 
-    /// The seed of everything: the same one gives the same run.
+    /// Sets the random seed. The same seed always produces the same run.
     ///
     /// # Panics
-    /// Once it runs, as [`links`](Cluster::links).
+    /// Panics if the cluster is already running.
     pub fn seed(mut self, seed: u64) -> Cluster<P> {
-        assert!(self.world.is_none(), "set the seed before it runs");
+        assert!(self.world.is_none(), "set the seed before the cluster runs");
         self.seed = seed;
         self
     }
 
-    /// What the links do: latency, loss and the like.
+    /// Sets the properties of the network links, such as latency and loss.
+    ///
+    /// # Panics
+    /// Panics if the cluster is already running.
     pub fn links(mut self, links: Links) -> Cluster<P> {
-        assert!(self.world.is_none(), "set the links before it runs");
+        assert!(self.world.is_none(), "set the links before the cluster runs");
         self.links = links;
         self
     }
 
-    /// Ends node `i` without a word.
+    /// Crashes node `i`. Its peers are not notified.
     pub fn kill(&mut self, i: u32) {
         self.world().kill(i);
     }
 
-    /// Starts node `i` again, with what its disk holds. A write that was under way is torn.
+    /// Crashes node `i` if it is running, and starts it again from its disk. A disk write in progress is torn.
     pub fn restart(&mut self, i: u32) {
         self.world().kill(i);
         self.start(i);
     }
 
-    /// Empties the disk of node `i`, for its next start.
+    /// Erases the disk of node `i`, so that its next start has no state.
     pub fn wipe(&mut self, i: u32) {
         self.world().wipe(i);
     }
 
-    /// Node `i` stands still for a while.
+    /// Pauses node `i` for `span` of virtual time.
     pub fn pause(&mut self, i: u32, span: Duration) {
         self.world().pause(i, span);
     }
 
-    /// Nothing gets across between these nodes and all others.
+    /// Partitions the nodes in `side` from all other nodes.
     pub fn partition(&mut self, side: &[u32]) {
         self.world().partition(side);
     }
 
-    /// Ends all partitions.
+    /// Heals all partitions.
     pub fn heal(&mut self) {
         self.world().heal();
     }
 
-    /// Lets virtual time pass.
+    /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
         self.world().run(span);
     }
 
-    /// Lets virtual time pass until `done` holds; how long it took, or nothing if it did not within [`PATIENCE`].
+    /// Advances virtual time until `done` returns true. Returns the elapsed time, or `None` after [`RUN_TIMEOUT`].
     pub fn run_until(&mut self, mut done: impl FnMut(&World<P>) -> bool) -> Option<Duration> {
-        self.world().run_until(PATIENCE, |world| done(world))
+        self.world().run_until(RUN_TIMEOUT, |world| done(world))
     }
 
-    /// Runs one command at node `i`.
+    /// Runs `f` with mutable access to the protocol of node `i`.
     ///
     /// # Panics
-    /// If it does not run, as [`protocol`](Cluster::protocol).
+    /// Panics if the node is not running.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         self.world().command(i, f)
     }
 
-    /// The protocol of node `i`, to look at.
+    /// Returns the protocol of node `i`.
+    ///
+    /// # Panics
+    /// Panics if the node is not running.
     pub fn protocol(&mut self, i: u32) -> &P {
         self.world().protocol(i)
     }
 
-    /// What the protocol of node `i` told since it was last asked.
-    pub fn told(&mut self, i: u32) -> Vec<P::Event> {
-        for told in self.world().told() {
-            self.told[told.node as usize].push(told.event);
+    /// Returns the events that the protocol of node `i` has emitted since the last call.
+    pub fn protocol_events(&mut self, i: u32) -> Vec<P::Event> {
+        for emitted in self.world().told() {
+            self.protocol_events[emitted.node as usize].push(emitted.event);
         }
-        std::mem::take(&mut self.told[i as usize])
+        std::mem::take(&mut self.protocol_events[i as usize])
     }
 
-    /// The world below, for everything else. The nodes have started and are joining.
+    /// Returns the underlying simulator, for low-level control. The first call starts the nodes and their joins.
     pub fn world(&mut self) -> &mut World<P> {
         if let Some(mut make) = self.make.take() {
-            let born = move |birth: bruit_sim::Birth<'_>| {
+            let make_node = move |birth: bruit_sim::Birth<'_>| {
                 let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), birth.seed);
                 Node::new(settings, make(&Local { record, seed: birth.seed, restored: birth.disk.restored() }), Box::new(Nobody))
             };
-            self.world = Some(World::new(self.n, self.seed, self.links.clone(), born));
+            self.world = Some(World::new(self.n, self.seed, self.links.clone(), make_node));
             (0..self.n).for_each(|i| self.start(i));
         }
-        self.world.as_mut().expect("made above")
+        self.world.as_mut().expect("the world was created above")
     }
 
-    /// Starts node `i`, which joins through the first other one that runs.
+    /// Starts node `i` and joins it through the first other running node.
     fn start(&mut self, i: u32) {
         let (n, join) = (self.n, self.join);
         let world = self.world();
@@ -277,7 +297,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     }
 }
 
-/// Whether every node that runs sees exactly those that run as alive.
+/// Returns whether every running node considers exactly the running nodes alive.
 pub fn converged(world: &World<Full>) -> bool {
     let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
     let mut ids: Vec<PeerId> = up.iter().map(|i| bruit_sim::id(*i)).collect();

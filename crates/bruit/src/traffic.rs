@@ -1,13 +1,15 @@
+//! Socket traffic counters.
+
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// What went over a node's sockets since it started. Bytes are UDP and TCP payload.
+        /// A node's socket traffic since it started. Byte counts are UDP and TCP payload.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct Traffic { $($(#[$doc])* pub $name: u64,)* }
 
-        /// The same, while the driver counts.
+        /// The atomic counters behind [`Traffic`].
         #[derive(Debug, Default)]
         pub(crate) struct Meter { $(pub(crate) $name: Count,)* }
 
@@ -22,17 +24,17 @@ macro_rules! counters {
 counters! {
     /// Datagrams sent.
     packets_out,
-    /// Bytes in them.
+    /// Bytes sent in datagrams.
     packet_bytes_out,
     /// Datagrams received.
     packets_in,
-    /// Bytes in them.
+    /// Bytes received in datagrams.
     packet_bytes_in,
     /// Bytes written to connections.
     stream_bytes_out,
     /// Bytes read from connections.
     stream_bytes_in,
-    /// Datagrams that the system would not take: buffers full (ENOBUFS) or forbidden (EPERM). They count as lost.
+    /// Datagrams that the operating system refused to send, because of full buffers (ENOBUFS) or a firewall (EPERM).
     packets_refused,
     /// Datagrams that were too large for the path (EMSGSIZE).
     packets_too_large,
@@ -40,19 +42,19 @@ counters! {
     packets_faulted,
     /// Connections dropped because there were too many.
     streams_refused,
-    /// Times that the system would not accept a connection.
+    /// Failed attempts to accept a connection.
     accept_errors,
-    /// Errors on reading a datagram; evidence, never a verdict.
+    /// Errors while receiving a datagram. They do not affect failure detection.
     receive_errors,
 }
 
 impl Traffic {
-    /// Payload bytes sent, datagrams and streams.
+    /// Returns the payload bytes sent over UDP and TCP.
     pub fn bytes_out(&self) -> u64 {
         self.packet_bytes_out + self.stream_bytes_out
     }
 
-    /// Payload bytes received, datagrams and streams.
+    /// Returns the payload bytes received over UDP and TCP.
     pub fn bytes_in(&self) -> u64 {
         self.packet_bytes_in + self.stream_bytes_in
     }

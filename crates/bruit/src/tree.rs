@@ -1,4 +1,4 @@
-//! How an event spread: collected from the members, a few at a time.
+//! Reconstructs the path along which an event spread, by querying the members a few at a time.
 
 use crate::error::Stopped;
 use crate::event::Event;
@@ -11,96 +11,100 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Members that are asked at once: 8 datagrams of some 60 bytes under way, each way.
-const AT_ONCE: usize = 8;
-/// A member that has not answered is asked again after this, so often in all: at 20 % loss one in 60 stays silent.
-const AGAIN: Duration = Duration::from_millis(250);
-const TRIES: u32 = 4;
-/// The most members that are asked: 2,000 x 2 datagrams of some 60 bytes are 240 kB. If they answer within 10 ms, that takes
-/// 2,000 / 8 x 10 ms = 2.5 s; if none does, it takes as long as it may.
-const MAX_ASKED: usize = 2_000;
-/// How long it may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The number of members queried concurrently. Requests and responses are datagrams of about 60 bytes.
+const MAX_IN_FLIGHT: usize = 8;
+/// How long to wait for a response before querying a member again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of attempts per member. At 20% packet loss, all of them fail for one member in 60.
+const MAX_ATTEMPTS: u32 = 4;
+/// The maximum number of members queried: 2,000 x 2 datagrams of about 60 bytes are 240 kB. With responses within 10 ms that
+/// takes 2,000 / 8 x 10 ms = 2.5 s. Without responses it takes until the timeout.
+const MAX_QUERIED: usize = 2_000;
+/// The time limit for collecting a tree.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What is recent at one node.
+/// The user events that a node currently retains, returned by [`Node::recent_events`].
 #[derive(Clone, Debug)]
-pub struct Recent {
-    /// The events that it keeps, oldest first.
+pub struct RecentEvents {
+    /// The retained events, oldest first.
     pub events: Vec<Infection>,
-    /// How many more it is known to lack: a peer has said that it holds them, and has not sent them yet.
+    /// The number of further events that a peer has announced but not yet sent.
     pub lacking: usize,
 }
 
-/// How an event came to a member.
+/// The edge of an infection [`Tree`] along which an event reached one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Branch {
-    /// Who.
+    /// The name of the member.
     pub node: Arc<str>,
-    /// Who handed it over; nobody at its origin.
+    /// The member from which it received the event, or `None` at the event's origin.
     pub via: Option<Arc<str>>,
-    /// How often it was handed over.
+    /// The number of hops from the origin.
     pub hop: u8,
-    /// How long ago it came, by that member's clock: durations compare, whatever its clock says.
+    /// The time since the member received the event. As a duration, it is comparable across members despite clock skew.
     pub ago: Duration,
 }
 
-/// The infection tree of an event.
+/// The infection tree of an event, returned by [`Node::event_tree`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tree {
-    /// Which event.
+    /// The id of the event.
     pub id: EventId,
-    /// Who has it, in the order of hops and names.
+    /// The members that have the event, sorted by hop count and name.
     pub branches: Vec<Branch>,
-    /// Members that answered and do not keep it, by name.
+    /// The members that responded but do not have the event, sorted by name.
     pub lacking: Vec<Arc<str>>,
-    /// Members that did not answer, or were not asked for want of time or number.
+    /// The members that did not respond, or were not queried because of the time or member limit.
     pub silent: Vec<Arc<str>>,
 }
 
-/// Who is asked, and what they said.
+/// The progress of collecting a tree. Each queued or in-flight member is paired with its number of attempts.
 struct Survey {
     names: BTreeMap<PeerId, Arc<str>>,
-    waiting: VecDeque<(PeerId, u32)>,
-    asked: Vec<(PeerId, u32, Instant)>,
+    queued: VecDeque<(PeerId, u32)>,
+    in_flight: Vec<(PeerId, u32, Instant)>,
     tree: Tree,
 }
 
 impl Node {
-    /// The events that this node keeps, and how each stands here.
+    /// Returns the user events that this node retains, each with its dissemination state.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
-    pub async fn recent_events(&self) -> Result<Recent, Stopped> {
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn recent_events(&self) -> Result<RecentEvents, Stopped> {
         let now = self.now();
-        let look = move |full: &Full| Recent {
+        let read = move |full: &Full| RecentEvents {
             events: full.events().infections(now, full.swim().len()).collect(),
             lacking: full.events().lacking(),
         };
-        self.handle().look(look).await
+        self.handle().inspect(read).await
     }
 
-    /// Asks the live members, eight at a time and 2,000 at most, how this event came to them; takes twenty seconds at most.
+    /// Queries the live members for how an event reached them. At most 2,000 members are queried, eight at a time, for at most
+    /// twenty seconds.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nobody else is asked.
+    /// # Cancel safety
+    /// No further members are queried.
     pub async fn event_tree(&self, id: EventId) -> Result<Tree, Stopped> {
-        let (mut news, now) = (self.events(), self.now());
-        let end = Instant::now() + PATIENCE;
-        let mut survey = self.handle().look(move |full| Survey::new(full, id, now)).await?;
-        while Instant::now() < end && !survey.is_over() {
+        let (mut events, now) = (self.events(), self.now());
+        let end = Instant::now() + TIMEOUT;
+        let mut survey = self.handle().inspect(move |full| Survey::new(full, id, now)).await?;
+        while Instant::now() < end && !survey.is_done() {
             for peer in survey.next() {
                 self.handle().command(move |full, cx| full.in_events(cx, |events, cx| events.trace(cx, id, peer))).await?;
             }
-            let due = survey.asked.iter().map(|x| x.2 + AGAIN).min().unwrap_or(end);
-            match timeout_at(due.min(end), news.next()).await {
+            let due = survey.in_flight.iter().map(|x| x.2 + RETRY_INTERVAL).min().unwrap_or(end);
+            match timeout_at(due.min(end), events.next()).await {
                 Ok(None) => return Err(Stopped),
-                Ok(Some(Event::Traced { peer, id: of, trace })) if of == id => survey.answered(peer, trace),
+                Ok(Some(Event::Traced { peer, id: traced, trace })) if traced == id => survey.record_response(peer, trace),
                 Ok(Some(_)) => {}
-                Err(_) => survey.late(),
+                Err(_) => survey.handle_timeouts(),
             }
         }
         Ok(survey.end())
@@ -112,36 +116,36 @@ impl Survey {
         let names: BTreeMap<_, Arc<str>> = full.swim().members().map(|m| (m.id(), m.record.name().into())).collect();
         let me = full.swim().me().id();
         let others = full.swim().members().filter(|m| m.is_live() && m.id() != me);
-        let waiting = others.map(|m| (m.id(), 0)).collect();
+        let queued = others.map(|m| (m.id(), 0)).collect();
         let tree = Tree { id, branches: Vec::new(), lacking: Vec::new(), silent: Vec::new() };
-        let mut survey = Survey { names, waiting, asked: vec![(me, 0, Instant::now())], tree };
-        while survey.waiting.len() > MAX_ASKED
-            && let Some((peer, _)) = survey.waiting.pop_back()
+        let mut survey = Survey { names, queued, in_flight: vec![(me, 0, Instant::now())], tree };
+        while survey.queued.len() > MAX_QUERIED
+            && let Some((peer, _)) = survey.queued.pop_back()
         {
             survey.tree.silent.push(survey.name(peer));
         }
-        survey.answered(me, full.events().traced(id, now));
+        survey.record_response(me, full.events().traced(id, now));
         survey
     }
 
-    fn is_over(&self) -> bool {
-        self.waiting.is_empty() && self.asked.is_empty()
+    fn is_done(&self) -> bool {
+        self.queued.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whom to ask now.
+    /// Returns the members to query now, and marks them as in flight.
     fn next(&mut self) -> Vec<PeerId> {
-        let free = AT_ONCE.saturating_sub(self.asked.len()).min(self.waiting.len());
-        let next: Vec<_> = self.waiting.drain(..free).collect();
-        self.asked.extend(next.iter().map(|(peer, tries)| (*peer, tries + 1, Instant::now())));
+        let free = MAX_IN_FLIGHT.saturating_sub(self.in_flight.len()).min(self.queued.len());
+        let next: Vec<_> = self.queued.drain(..free).collect();
+        self.in_flight.extend(next.iter().map(|(peer, attempts)| (*peer, attempts + 1, Instant::now())));
         next.into_iter().map(|x| x.0).collect()
     }
 
-    fn answered(&mut self, peer: PeerId, trace: Option<Trace>) {
-        let before = (self.asked.len(), self.waiting.len());
-        self.asked.retain(|x| x.0 != peer);
-        // It may answer when it is to be asked again.
-        self.waiting.retain(|x| x.0 != peer || x.1 == 0);
-        if before == (self.asked.len(), self.waiting.len()) {
+    fn record_response(&mut self, peer: PeerId, trace: Option<Trace>) {
+        let before = (self.in_flight.len(), self.queued.len());
+        self.in_flight.retain(|x| x.0 != peer);
+        // A late response can arrive while the member is queued for a retry.
+        self.queued.retain(|x| x.0 != peer || x.1 == 0);
+        if before == (self.in_flight.len(), self.queued.len()) {
             return;
         }
         let node = self.name(peer);
@@ -154,11 +158,11 @@ impl Survey {
         }
     }
 
-    fn late(&mut self) {
+    fn handle_timeouts(&mut self) {
         let now = Instant::now();
-        for (peer, tries, _) in self.asked.extract_if(.., |x| x.2 + AGAIN <= now).collect::<Vec<_>>() {
-            if tries < TRIES {
-                self.waiting.push_back((peer, tries));
+        for (peer, attempts, _) in self.in_flight.extract_if(.., |x| x.2 + RETRY_INTERVAL <= now).collect::<Vec<_>>() {
+            if attempts < MAX_ATTEMPTS {
+                self.queued.push_back((peer, attempts));
             } else {
                 self.tree.silent.push(self.name(peer));
             }
@@ -170,7 +174,7 @@ impl Survey {
     }
 
     fn end(mut self) -> Tree {
-        let unanswered: Vec<PeerId> = self.waiting.iter().map(|x| x.0).chain(self.asked.iter().map(|x| x.0)).collect();
+        let unanswered: Vec<PeerId> = self.queued.iter().map(|x| x.0).chain(self.in_flight.iter().map(|x| x.0)).collect();
         let unanswered: Vec<_> = unanswered.into_iter().map(|peer| self.name(peer)).collect();
         let Tree { branches, lacking, silent, .. } = &mut self.tree;
         silent.extend(unanswered);

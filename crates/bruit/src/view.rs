@@ -1,4 +1,4 @@
-//! Neighbours, on a node that does not know everybody.
+//! The active and passive views of a node with partial membership.
 
 use crate::error::Stopped;
 use crate::node::Node;
@@ -6,32 +6,34 @@ use bruit_proto::Record;
 use bruit_stacks::Membership;
 use std::sync::Arc;
 
-/// What a node knows of its cluster by a partial view: see [`Builder::membership`](crate::Builder::membership).
+/// A node's partial view of the cluster, returned by [`Node::view`]. [`Builder::membership`](crate::Builder::membership) enables
+/// partial views.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct View {
-    /// Whether it knows all members as well.
+    /// The node's membership mode. With [`Membership::Both`] it also has the full member list.
     pub membership: Membership,
-    /// Its neighbours, by name: five, unless the cluster is smaller. Records of a view have no tags.
+    /// The active view, sorted by name: five neighbours unless the cluster is smaller. These records have no tags.
     pub neighbours: Vec<Arc<Record>>,
-    /// Others that take the place of neighbours who fail, by name: a hundred at most.
+    /// The passive view, sorted by name: up to 100 nodes that can replace failed neighbours.
     pub reserve: Vec<Arc<Record>>,
-    /// How many nodes the cluster has, this one included: counted up to 16, and else estimated, most often within a third.
+    /// The cluster size, including this node. It is exact up to 16, and otherwise an estimate that is usually within a third.
     pub size: u32,
-    /// Somebody who was asked to let this node in and does not know partial views: all members of its cluster know each other, and a
-    /// node with [`Membership::Both`] could join it.
+    /// The name of a seed that supports only full membership, if this node tried to join one. Joining that cluster requires
+    /// [`Membership::Both`].
     pub full: Option<Arc<str>>,
 }
 
 impl Node {
-    /// Its neighbours, and others that it knows; nothing where all members know each other.
+    /// Returns the node's active and passive views, or `None` under full membership.
     ///
     /// # Errors
-    /// [`Stopped`].
+    /// Returns [`Stopped`] if the node has stopped.
     ///
-    /// Cancellation: nothing happened.
+    /// # Cancel safety
+    /// This method is cancel safe.
     pub async fn view(&self) -> Result<Option<View>, Stopped> {
-        let look = self.handle().look(|full| {
+        let read = self.handle().inspect(|full| {
             let (core, view) = (full.core(), full.core().view()?);
             let by_name = |mut records: Vec<Arc<Record>>| {
                 records.sort_unstable_by(|a, b| a.name().cmp(b.name()));
@@ -39,17 +41,17 @@ impl Node {
             };
             Some(View {
                 membership: core.membership(),
-                neighbours: by_name(view.neighbours().map(|card| card.record()).collect()),
-                reserve: by_name(view.reserve_cards().map(|card| card.record()).collect()),
+                neighbours: by_name(view.neighbours().map(|descriptor| descriptor.record()).collect()),
+                reserve: by_name(view.reserve_cards().map(|descriptor| descriptor.record()).collect()),
                 size: view.size(),
                 full: core.swim().full_member().cloned(),
             })
         });
-        look.await
+        read.await
     }
 
-    /// Whether it knows its neighbours alone.
+    /// Returns whether the node uses partial membership only.
     pub(crate) async fn is_partial(&self) -> Result<bool, Stopped> {
-        self.handle().look(|full| full.swim().is_partial()).await
+        self.handle().inspect(|full| full.swim().is_partial()).await
     }
 }

@@ -1,8 +1,9 @@
-//! [Write-ahead keys](bruit_proto::Context::write_ahead): a notification reaches the subscribers only after the keys that precede it
-//! have been written.
+//! [Write-ahead keys](bruit_proto::Context::write_ahead): a notification reaches the subscribers only after the keys that
+//! precede it have been written.
 //!
 //! The keys go to a ring of fixed-size slots in a file of their own. A dedicated thread writes them and never syncs, so a
-//! notification waits for one `write` to the page cache, never for an fsync of the table, and a stalled disk cannot stall the node.
+//! notification waits for one `write` to the page cache, never for an fsync of the table, and a stalled disk cannot stall the
+//! node.
 //!
 //! ```text
 //! slot   checksum 4 | key length 1 | key, padded with zeros to 27

@@ -1,4 +1,4 @@
-//! A flood of garbage, alone in its process: the memory that is measured is the whole process's.
+//! Floods a node with garbage packets. This is a separate test binary because it measures the memory of the entire process.
 
 #[allow(dead_code, reason = "the driver's tests use the rest")]
 #[path = "bruit/common/mod.rs"]
@@ -16,7 +16,7 @@ fn resident() -> u64 {
 
 #[tokio::test]
 async fn a_flood_of_garbage_changes_nothing() {
-    // One after the other: what is measured is the process's.
+    // The cases run sequentially, because memory is measured per process.
     for keys in [None, Some(KeyRing::generate([7; 32]))] {
         flood(keys).await;
     }
@@ -25,7 +25,9 @@ async fn a_flood_of_garbage_changes_nothing() {
 async fn flood(keys: Option<KeyRing>) {
     let start = async |keys: &Option<KeyRing>| match keys {
         None => probe("127.0.0.1:0").await,
-        Some(keys) => Driver::bind("127.0.0.1:0").keys(keys.clone()).run(|_: &Local| Probe::default()).await.expect("it starts"),
+        Some(keys) => {
+            Driver::bind("127.0.0.1:0").keys(keys.clone()).run(|_: &Local| Probe::default()).await.expect("the node starts")
+        }
     };
     let node = start(&keys).await;
     let flood = UdpSocket::bind("127.0.0.1:0").await.unwrap();

@@ -1,48 +1,50 @@
+//! Creates, locks and validates the data directory.
+
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// What keeps a second process out: locked as long as a [`Directory`] lives, whatever ends the process.
-const LOCK: &str = "lock";
-/// Bytes of a file that say whose it is.
-const BEGINNING: u64 = 64;
+/// The file that excludes a second process. The operating system releases its lock however the process exits.
+const LOCK_FILE: &str = "lock";
+/// The number of leading bytes that identify a file's format.
+const HEADER_SIZE: u64 = 64;
 
-/// A directory on a disk, this process's alone.
+/// A data directory that this process has locked exclusively.
 pub(crate) struct Directory {
     path: PathBuf,
     lock: File,
-    /// Whether there was no lock before.
-    made: bool,
+    /// Whether this process created the lock file.
+    created: bool,
 }
 
 impl Directory {
-    /// Makes the directory if need be, for this user alone, and locks it.
+    /// Locks the directory, first creating it with owner-only permissions if necessary.
     ///
     /// # Errors
-    /// [`ErrorKind::ResourceBusy`] names the process that has it. [`ErrorKind::Unsupported`] with a text: a later version
-    /// wrote there, and nothing was changed.
+    /// [`ErrorKind::ResourceBusy`] names the process that holds the lock. [`ErrorKind::Unsupported`] with a message means that
+    /// a newer version wrote to the directory, which is left unchanged.
     pub(crate) fn lock(path: PathBuf) -> io::Result<Directory> {
         // The process may change its working directory later.
         let path = std::path::absolute(if path.as_os_str().is_empty() { Path::new(".") } else { &path })?;
-        // Before the lock, which leaves a mark.
-        check(&path)?;
-        make(&path)?;
-        let name = path.join(LOCK);
-        let made = !name.try_exists()?;
+        // Check the format first, because locking creates a file.
+        check_format(&path)?;
+        create(&path)?;
+        let name = path.join(LOCK_FILE);
+        let created = !name.try_exists()?;
         let mut lock = File::options().create(true).truncate(false).read(true).write(true).open(name)?;
         match lock.try_lock() {
             Ok(()) => {}
-            Err(TryLockError::Error(why)) => return Err(why),
+            Err(TryLockError::Error(error)) => return Err(error),
             Err(TryLockError::WouldBlock) => {
                 let mut holder = String::new();
                 let _ = lock.read_to_string(&mut holder);
-                return Err(io::Error::new(ErrorKind::ResourceBusy, format!("process {} runs on it", holder.trim())));
+                return Err(io::Error::new(ErrorKind::ResourceBusy, format!("locked by process {}", holder.trim())));
             }
         }
-        // For people: a disk that is full is no reason not to start.
+        // The process id is only informational, so a full disk must not prevent startup.
         let holder = format!("{}\n", std::process::id());
         let _ = lock.write_all(holder.as_bytes()).and_then(|()| lock.set_len(holder.len() as u64));
-        Ok(Directory { path, lock, made })
+        Ok(Directory { path, lock, created })
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -51,14 +53,14 @@ impl Directory {
 
     /// Fails if the path no longer leads to the directory that was locked.
     pub(crate) fn verify(&self) -> io::Result<()> {
-        verify_identity(&self.lock, &self.path.join(LOCK), None)
+        verify_identity(&self.lock, &self.path.join(LOCK_FILE), None)
     }
 
-    /// A later version wrote here after all: the directory is left as it was found. Whoever opens the lock meanwhile leaves
-    /// again as well.
-    pub(crate) fn leave(&self) {
-        if self.made {
-            let _ = fs::remove_file(self.path.join(LOCK));
+    /// Removes the lock file if this process created it, after data from a newer version was found. This leaves the directory
+    /// unchanged. A process that opens the lock file meanwhile finds the same data and also gives up.
+    pub(crate) fn remove_lock_file(&self) {
+        if self.created {
+            let _ = fs::remove_file(self.path.join(LOCK_FILE));
         }
     }
 }
@@ -89,46 +91,46 @@ fn is_same_file(_: &fs::Metadata, _: &fs::Metadata) -> bool {
     true
 }
 
-/// Whether this version may run on the directory: each file there says so by its beginning.
-fn check(dir: &Path) -> io::Result<()> {
+/// Checks the header of each file in the directory for a format that this version does not support.
+fn check_format(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         if !entry.file_type().is_ok_and(|kind| kind.is_file()) {
             continue;
         }
-        let mut beginning = Vec::new();
-        // What cannot be read is not the node's.
-        let _ = File::open(entry.path()).and_then(|file| file.take(BEGINNING).read_to_end(&mut beginning));
-        bruit_store::check(&beginning).map_err(|later| refuse(&name, later))?;
+        let mut header = Vec::new();
+        // An unreadable file is assumed not to belong to the node.
+        let _ = File::open(entry.path()).and_then(|file| file.take(HEADER_SIZE).read_to_end(&mut header));
+        bruit_store::check(&header).map_err(|details| unsupported_version(&name, details))?;
     }
     Ok(())
 }
 
-/// A file of this name is a later version's.
-pub(crate) fn refuse(name: &str, later: impl std::fmt::Display) -> io::Error {
-    io::Error::new(ErrorKind::Unsupported, format!("{name} {later}"))
+/// Returns the error for a file that a newer version wrote.
+pub(crate) fn unsupported_version(name: &str, details: impl std::fmt::Display) -> io::Error {
+    io::Error::new(ErrorKind::Unsupported, format!("{name} {details}"))
 }
 
-/// Makes the directory and what is missing above it.
-fn make(dir: &Path) -> io::Result<()> {
+/// Creates the directory and any missing parents.
+fn create(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> = dir.ancestors().take_while(|dir| dir.try_exists().is_ok_and(|is| !is)).collect();
     let mut builder = DirBuilder::new();
     builder.recursive(true);
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.create(dir)?;
-    missing.iter().filter_map(|made| made.parent()).try_for_each(sync)
+    missing.iter().filter_map(|created| created.parent()).try_for_each(sync)
 }
 
-/// A name in a directory is safe when the directory is.
+/// Syncs a directory, which makes the creation or renaming of its entries durable.
 pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     if !cfg!(unix) {
         return Ok(());
     }
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     match File::open(dir).and_then(|dir| dir.sync_all()) {
-        // fsync(2): a file system need not have this for directories; one that may not be read cannot be asked for it.
-        Err(why) if matches!(why.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied) => {
+        // A file system need not support fsync(2) on directories, and an unreadable directory cannot be opened for it.
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied) => {
             Ok(())
         }
         done => done,

@@ -1,3 +1,5 @@
+//! The [`Medium`] that stores a log in files.
+
 use super::directory::{Directory, sync, verify_identity};
 use super::reserve::Reserve;
 use bruit_store::{Medium, Which};
@@ -9,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Bytes of a replaced log that are freed at once: 4 MiB takes metadata 2 ms. Freeing 1.2 GB in one call blocks the disk for 570 ms.
-const RELEASED: u64 = 4 << 20;
+/// The bytes of a replaced log that are freed per step. 4 MiB takes 2 ms; freeing 1.2 GB in one call blocks the disk for 570 ms.
+const RELEASE_STEP: u64 = 4 << 20;
 /// An operation that keeps failing in the same way is logged once in this interval.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A log in a directory: `NAME`; `NAME.new`, which is being written to take its place; `NAME.damaged`, the last one that had
-/// damaged records; and `NAME.reserve`.
+/// The files of one log: `NAME`; `NAME.new`, its replacement during compaction; `NAME.damaged`, the last log that had damaged
+/// records; and `NAME.reserve`.
 ///
 /// Once the log or its directory has been deleted or replaced, every write fails and the files at these paths are left alone.
 pub(crate) struct Files {
@@ -27,9 +29,9 @@ pub(crate) struct Files {
     current: Option<File>,
     /// The length of the log, unless a failed write has left it unknown.
     length: Option<u64>,
-    /// Open for appending, after the first append.
+    /// The log, opened for appending by the first append.
     appended: Option<File>,
-    /// Open for reading, after the first read.
+    /// The file that was read last, kept open.
     read: Option<(Which, File)>,
     /// The next log, while it is written.
     next: Option<File>,
@@ -39,12 +41,12 @@ pub(crate) struct Files {
     is_rename_pending: bool,
     /// The last logged failure of each operation.
     failures: BTreeMap<&'static str, (ErrorKind, Instant)>,
-    /// Locked as long as its logs are in use.
+    /// Keeps the directory locked while the log is in use.
     dir: Arc<Directory>,
 }
 
 impl Files {
-    /// The log of this name.
+    /// Returns the files of the log called `name`.
     pub(crate) fn new(dir: Arc<Directory>, name: &str) -> Files {
         let path = |end: &str| dir.path().join(format!("{name}{end}"));
         // Opened for writing, because an overlay file system replaces a file when it is first written. Other systems than Unix
@@ -150,7 +152,7 @@ impl Medium for Files {
         self.attempt("write the new log", |files| {
             let next = match files.next.take() {
                 Some(next) => next,
-                None => files.check_identity().and_then(|()| private(&files.new))?,
+                None => files.check_identity().and_then(|()| create_private(&files.new))?,
             };
             files.next.insert(next).write_all(bytes)
         })
@@ -176,10 +178,10 @@ impl Medium for Files {
     }
 
     fn release(&mut self) -> bool {
-        if let Some((old, left)) = self.old.take() {
-            let left = left.saturating_sub(RELEASED);
-            if self.attempt("free the old log", |_| old.set_len(left)).is_ok() && left > 0 {
-                self.old = Some((old, left));
+        if let Some((old, remaining)) = self.old.take() {
+            let remaining = remaining.saturating_sub(RELEASE_STEP);
+            if self.attempt("free the old log", |_| old.set_len(remaining)).is_ok() && remaining > 0 {
+                self.old = Some((old, remaining));
             }
         }
         self.old.is_some()
@@ -280,7 +282,7 @@ fn unlinked(_: File) -> Option<(File, u64)> {
 }
 
 /// Creates an empty file that only this user can read.
-pub(super) fn private(path: &Path) -> io::Result<File> {
+pub(super) fn create_private(path: &Path) -> io::Result<File> {
     let _ = fs::remove_file(path);
     let mut options = File::options();
     options.create_new(true).write(true);

@@ -1,11 +1,11 @@
-use super::files::private;
+use super::files::create_private;
 use bruit_proto::mix;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::PathBuf;
 
-/// Bytes that are written at once.
-const PIECE: usize = 64 << 10;
+/// The number of bytes per write while the file grows.
+const CHUNK_SIZE: usize = 64 << 10;
 
 /// A file that only occupies space, so that the space is available when the disk is full. It is truncated, never removed: its
 /// presence shows that its log has existed.
@@ -20,14 +20,14 @@ impl Reserve {
         Reserve { path, size }
     }
 
-    /// `None` if there is no such file.
+    /// Returns the size in bytes, or `None` if the file does not exist.
     pub(super) fn size(&self) -> Option<usize> {
         self.size
     }
 
     pub(super) fn resize(&mut self, size: usize) -> io::Result<()> {
         let mut file = match File::options().append(true).open(&self.path) {
-            Err(why) if why.kind() == ErrorKind::NotFound => private(&self.path)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => create_private(&self.path)?,
             file => file?,
         };
         let before = usize::try_from(file.metadata()?.len()).unwrap_or(usize::MAX);
@@ -37,11 +37,11 @@ impl Reserve {
             // Some file systems reuse the space only after the truncation is committed.
             let _ = file.sync_all();
         }
-        for at in (before..size).step_by(PIECE) {
+        for at in (before..size).step_by(CHUNK_SIZE) {
             // Zeros would take no space on a file system that compresses.
-            let mut filler = vec![0; PIECE];
+            let mut filler = vec![0; CHUNK_SIZE];
             filler.as_chunks_mut().0.iter_mut().zip(at as u64..).for_each(|(word, n)| *word = mix(n).to_le_bytes());
-            file.write_all(&filler[..PIECE.min(size - at)]).inspect_err(|_| _ = file.set_len(before as u64))?;
+            file.write_all(&filler[..CHUNK_SIZE.min(size - at)]).inspect_err(|_| _ = file.set_len(before as u64))?;
         }
         self.size = Some(size);
         Ok(())

@@ -14,36 +14,36 @@ pub struct Storage {
     /// Batches that could not be written since the node started, plus the times that written data was found damaged. Protocols
     /// write again what still matters.
     pub lost: u64,
-    /// Why nothing can be written now.
+    /// The error that currently prevents writes, if any.
     pub failing: Option<String>,
 }
 
 /// The state that the disk threads share with the node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Work {
+pub(crate) struct DiskState {
     pub(crate) lost: u64,
     /// How often a marker row was added since the start.
     pub(crate) markers: u64,
     /// The latest damage that was found since the start, with the value of `lost` that identifies it.
     pub(crate) damage: Option<(u64, Damage)>,
     /// One for each possible log.
-    pub(crate) logs: [Writing; 2],
+    pub(crate) logs: [LogState; 2],
 }
 
 /// The state of one log's thread.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Writing {
+pub(crate) struct LogState {
     /// Why the log cannot be written.
     pub(crate) failing: Option<String>,
     /// The running operation and its start. Watchers are not woken when it changes, unless it had stalled.
     pub(crate) running: Option<(&'static str, Instant)>,
 }
 
-impl Work {
+impl DiskState {
     pub(super) fn storage(&self, now: Instant) -> Storage {
-        let failure = |log: &Writing| match log.running {
+        let failure = |log: &LogState| match log.running {
             Some((operation, since)) if now >= since + STALL_TIMEOUT => {
-                Some(format!("the disk does not answer: {operation} has been blocked for more than {STALL_TIMEOUT:?}"))
+                Some(format!("the disk is not responding: {operation} has been blocked for more than {STALL_TIMEOUT:?}"))
             }
             _ => log.failing.clone(),
         };
@@ -59,7 +59,7 @@ impl Work {
 
 /// Observes the disk threads.
 #[derive(Clone, Debug)]
-pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<Work>);
+pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<DiskState>);
 
 impl StorageMonitor {
     pub(crate) fn now(&self) -> Storage {
@@ -68,23 +68,23 @@ impl StorageMonitor {
 
     /// Waits until damage is found after this call.
     pub(crate) async fn next_damage(&self) -> Result<Damage, Stopped> {
-        let mut work = self.0.clone();
-        let known = work.borrow().damage.clone();
-        let found = work.wait_for(|work| work.damage != known).await.map_err(|_| Stopped)?;
+        let mut state = self.0.clone();
+        let known = state.borrow().damage.clone();
+        let found = state.wait_for(|state| state.damage != known).await.map_err(|_| Stopped)?;
         found.damage.clone().map(|(_, damage)| damage).ok_or(Stopped)
     }
 
-    pub(crate) async fn turns(&self, failing: bool) -> Result<Storage, Stopped> {
-        let mut work = self.0.clone();
+    pub(crate) async fn wait_for_failing(&self, failing: bool) -> Result<Storage, Stopped> {
+        let mut state = self.0.clone();
         loop {
             let (storage, next_stall) = {
-                let (work, now) = (work.borrow_and_update(), Instant::now());
-                (work.storage(now), work.next_stall(now))
+                let (state, now) = (state.borrow_and_update(), Instant::now());
+                (state.storage(now), state.next_stall(now))
             };
             if storage.failing.is_some() == failing {
                 return Ok(storage);
             }
-            timeout_at(next_stall, work.changed()).await.unwrap_or(Ok(())).map_err(|_| Stopped)?;
+            timeout_at(next_stall, state.changed()).await.unwrap_or(Ok(())).map_err(|_| Stopped)?;
         }
     }
 }

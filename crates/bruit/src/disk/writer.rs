@@ -1,5 +1,5 @@
 use super::storage::STALL_TIMEOUT;
-use super::{Outcome, Queued, WAITING, Work};
+use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
 use bruit_proto::{Batch, Lost};
 use bruit_store::{Medium, Table};
 use std::io::{self, ErrorKind};
@@ -19,7 +19,7 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long compaction runs before queued batches are written: about as long as a small batch takes. Under constant load,
 /// compaction thus gets half of the time.
-const SLICE: Duration = Duration::from_millis(2);
+const COMPACTION_SLICE: Duration = Duration::from_millis(2);
 
 /// After an attempt to reclaim space fails, the next one waits this many times as long as that attempt took.
 const RECLAIM_BACKOFF: u32 = 9;
@@ -27,11 +27,11 @@ const RECLAIM_BACKOFF: u32 = 9;
 /// The thread of one log.
 pub(super) struct Writer<M> {
     pub(super) table: Table<M>,
-    pub(super) waiting: mpsc::Receiver<Queued>,
+    pub(super) queue: mpsc::Receiver<Queued>,
     pub(super) done: mpsc::Sender<Outcome>,
-    pub(super) work: Arc<watch::Sender<Work>>,
-    /// Which of [`Work::logs`] is this one.
-    pub(super) which: usize,
+    pub(super) state: Arc<watch::Sender<DiskState>>,
+    /// The index of this log in [`DiskState::logs`].
+    pub(super) index: usize,
     /// Wakes the node when this log's marker row was added.
     pub(super) marked: mpsc::Sender<()>,
     /// No space is reclaimed before this time.
@@ -44,28 +44,28 @@ impl<M: Medium> Writer<M> {
         let mut taken = Vec::new();
         while self.take(&mut taken) {
             let receipts: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
-            let kept = self.watched("a write", |writer| writer.write(std::mem::take(&mut taken)));
-            self.work.send_if_modified(|work| {
-                for why in kept.iter().filter_map(|kept| kept.as_ref().err()) {
-                    work.lost += 1;
-                    work.logs[self.which].failing = Some(why.to_string());
+            let outcome = self.watched("a write", |writer| writer.write(std::mem::take(&mut taken)));
+            self.state.send_if_modified(|state| {
+                for error in outcome.iter().filter_map(|outcome| outcome.as_ref().err()) {
+                    state.lost += 1;
+                    state.logs[self.index].failing = Some(error.to_string());
                 }
-                kept.iter().any(Result::is_err)
+                outcome.iter().any(Result::is_err)
             });
-            for (receipt, kept) in receipts.into_iter().zip(kept) {
-                // A node that is gone needs no receipt.
-                let _ = self.done.blocking_send((receipt, kept.map_err(|_| Lost)));
+            for (receipt, outcome) in receipts.into_iter().zip(outcome) {
+                // The send fails only if the node has stopped.
+                let _ = self.done.blocking_send((receipt, outcome.map_err(|_| Lost)));
             }
         }
     }
 
-    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit on a full disk, so it counts as
-    /// working again only when there is space for a large one.
+    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit on a full disk, so it counts
+    /// as working again only when there is space for a large one.
     fn take(&mut self, taken: &mut Vec<Queued>) -> bool {
         loop {
             // This comes first, or a log under constant load would never be compacted.
             let is_compacting = self.watched("compaction", Writer::step);
-            let failing = self.work.borrow().logs[self.which].failing.is_some();
+            let failing = self.state.borrow().logs[self.index].failing.is_some();
             if !is_compacting && !failing {
                 if let Some(count) = self.receive(taken, VERIFY_INTERVAL) {
                     return count > 0;
@@ -74,10 +74,10 @@ impl<M: Medium> Writer<M> {
                 self.report(verified);
                 continue;
             }
-            match self.waiting.try_recv() {
+            match self.queue.try_recv() {
                 Ok(first) => {
                     taken.push(first);
-                    taken.extend(std::iter::from_fn(|| self.waiting.try_recv().ok()).take(WAITING - 1));
+                    taken.extend(std::iter::from_fn(|| self.queue.try_recv().ok()).take(QUEUE_CAPACITY - 1));
                     return true;
                 }
                 Err(TryRecvError::Disconnected) => return false,
@@ -95,7 +95,7 @@ impl<M: Medium> Writer<M> {
     fn receive(&mut self, taken: &mut Vec<Queued>, timeout: Duration) -> Option<usize> {
         let (waker, deadline) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now() + timeout);
         loop {
-            if let Poll::Ready(count) = self.waiting.poll_recv_many(&mut Context::from_waker(&waker), taken, WAITING) {
+            if let Poll::Ready(count) = self.queue.poll_recv_many(&mut Context::from_waker(&waker), taken, QUEUE_CAPACITY) {
                 return Some(count);
             }
             thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
@@ -111,22 +111,22 @@ impl<M: Medium> Writer<M> {
 
     /// Compacts for one slice. Returns whether there is more to do.
     fn step(&mut self) -> bool {
-        let begun = Instant::now();
-        let mut goes_on = self.table.step();
-        while goes_on && begun.elapsed() < SLICE {
-            goes_on = self.table.step();
+        let started = Instant::now();
+        let mut has_more = self.table.step();
+        while has_more && started.elapsed() < COMPACTION_SLICE {
+            has_more = self.table.step();
         }
         self.report_damage();
-        goes_on
+        has_more
     }
 
     fn report_damage(&mut self) {
         let Some(damage) = self.table.damage() else { return };
         let has_marker = self.table.options().damage_marker.is_some();
-        self.work.send_modify(|work| {
-            work.lost += 1;
-            work.markers += u64::from(has_marker);
-            work.damage = Some((work.lost, damage));
+        self.state.send_modify(|state| {
+            state.lost += 1;
+            state.markers += u64::from(has_marker);
+            state.damage = Some((state.lost, damage));
         });
         if has_marker {
             // If the channel is full, the node will wake anyway.
@@ -153,8 +153,8 @@ impl<M: Medium> Writer<M> {
             queued.batch = batch;
             self.protect_marker(std::slice::from_mut(&mut queued));
             let batch = [queued.batch];
-            let kept = self.table.keep(&batch);
-            if began >= allowed_after && is_full(&kept) && self.table.reclaim(&batch) { Ok(()) } else { kept }
+            let outcome = self.table.keep(&batch);
+            if began >= allowed_after && is_full(&outcome) && self.table.reclaim(&batch) { Ok(()) } else { outcome }
         };
         let outcomes = queued.into_iter().zip(batches).map(write_one).collect();
         if began >= allowed_after {
@@ -167,7 +167,7 @@ impl<M: Medium> Writer<M> {
     fn protect_marker(&mut self, queued: &mut [Queued]) {
         self.report_damage();
         let Some(marker) = &self.table.options().damage_marker else { return };
-        let markers = self.work.borrow().markers;
+        let markers = self.state.borrow().markers;
         for stale in queued.iter_mut().filter(|queued| queued.markers_seen < markers) {
             stale.batch.retain(|(key, value)| key != marker || value.is_some());
         }
@@ -189,13 +189,13 @@ impl<M: Medium> Writer<M> {
     /// Runs an operation on the disk so that watchers notice if it stalls.
     fn watched<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Self) -> T) -> T {
         let since = Instant::now();
-        self.work.send_if_modified(|work| {
-            work.logs[self.which].running = Some((operation, since));
+        self.state.send_if_modified(|state| {
+            state.logs[self.index].running = Some((operation, since));
             false
         });
         let outcome = run(self);
-        self.work.send_if_modified(|work| {
-            work.logs[self.which].running = None;
+        self.state.send_if_modified(|state| {
+            state.logs[self.index].running = None;
             since.elapsed() >= STALL_TIMEOUT
         });
         outcome
@@ -204,7 +204,7 @@ impl<M: Medium> Writer<M> {
     /// Publishes the outcome of a check.
     fn report(&self, outcome: io::Result<()>) {
         let failing = outcome.err().map(|error| error.to_string());
-        self.work.send_if_modified(|work| std::mem::replace(&mut work.logs[self.which].failing, failing.clone()) != failing);
+        self.state.send_if_modified(|state| std::mem::replace(&mut state.logs[self.index].failing, failing.clone()) != failing);
     }
 }
 
@@ -217,5 +217,5 @@ impl Wake for Unpark {
 }
 
 fn is_full(outcome: &io::Result<()>) -> bool {
-    outcome.as_ref().is_err_and(|why| matches!(why.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+    outcome.as_ref().is_err_and(|error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The keys that [`Database::delete_prefix`] deletes, and what it waits for. A `&str` converts into one.
 #[derive(Clone, Debug)]
-#[must_use = "it is executed by `Database::delete_prefix`"]
+#[must_use = "nothing is deleted until this is passed to `Database::delete_prefix`"]
 pub struct DeletePrefix {
     /// `None` selects every key.
     prefix: Option<String>,
@@ -28,12 +28,11 @@ impl DeletePrefix {
     }
 
     /// Waits up to `within` for each batch until `nodes` nodes, including this one, have stored it.
-    #[doc(alias = "ack")]
-    pub fn at(self, nodes: u32, within: Duration) -> DeletePrefix {
+    pub fn wait_for_acks(self, nodes: u32, within: Duration) -> DeletePrefix {
         DeletePrefix { ack: Some(Ack { nodes, within }), ..self }
     }
 
-    /// Stops after `keys` keys, at least one. [`Deleted::next`] then tells where to continue.
+    /// Stops after `keys` keys, at least one. [`Deleted::next`] then holds the key after which to continue.
     pub fn limit(self, keys: usize) -> DeletePrefix {
         DeletePrefix { limit: keys.max(1), ..self }
     }
@@ -67,13 +66,13 @@ pub struct Deleted {
 pub struct DeleteError {
     /// The number of keys deleted, including a last batch that failed with [`CallError::NotSafe`].
     pub deleted: usize,
-    /// Why it stopped.
+    /// The error that stopped the deletion.
     pub source: CallError,
 }
 
 impl Database<'_> {
-    /// Deletes the keys under a prefix, in key order and in batches of up to [`MAX_CHANGES`]. Each batch is atomic on this node; the
-    /// entire operation is not. A key that is written meanwhile, or that this node has not received yet, may remain.
+    /// Deletes the keys under a prefix, in key order and in batches of up to [`MAX_CHANGES`]. Each batch is atomic on this
+    /// node; the entire operation is not. A key that is written meanwhile, or that this node has not received yet, may remain.
     /// The keys that the ring reserves are skipped.
     ///
     /// ```no_run
@@ -86,7 +85,8 @@ impl Database<'_> {
     /// # Errors
     /// Stops at the first batch that fails as described at [`write`](Database::write). No matching key is not an error.
     ///
-    /// Cancellation: some batches may have been deleted.
+    /// # Cancel safety
+    /// Some batches may have been deleted.
     pub async fn delete_prefix(&self, which: impl Into<DeletePrefix>) -> Result<Deleted, DeleteError> {
         let mut deleted = 0;
         match self.delete_batches(which.into(), &mut deleted).await {
@@ -110,12 +110,12 @@ impl Database<'_> {
                 let keys: Vec<String> = rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
                 Ok::<_, Refused>((keys, rows.next().is_some()))
             };
-            let (keys, more) = self.look(scan).await??;
+            let (keys, more) = self.inspect(scan).await??;
             let Some(last) = keys.last().cloned() else { return Ok(None) };
             let count = keys.len();
             let mut write = keys.into_iter().fold(Write::new(), Write::delete_if_exists);
             if let Some(Ack { nodes, within }) = ack {
-                write = write.at(nodes, within);
+                write = write.wait_for_acks(nodes, within);
             }
             let outcome = self.write(write).await;
             if matches!(outcome, Ok(_) | Err(CallError::NotSafe { .. })) {

@@ -1,8 +1,8 @@
-//! Tells a new replica whether all of its seeds have been reached. One that has not may hold the cluster's data.
+//! Determines whether a new replica has reached all of its seeds. A seed that it has not reached may hold the cluster's data.
 
 use crate::error::Stopped;
 use crate::event::Event;
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::node::Node;
 use crate::seeds::{OwnAddresses, join, resolve_all};
 use crate::subscribers::Events;
@@ -20,7 +20,7 @@ const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct SeedCheck {
-    orders: Orders<Full>,
+    commands: CommandSender<Full>,
     events: Events<Event>,
     own: OwnAddresses,
     seeds: Vec<String>,
@@ -30,8 +30,8 @@ struct SeedCheck {
 
 /// Runs until the replica is synced or the node stops.
 pub(crate) fn run(node: &Node, seeds: Vec<String>) -> impl Future<Output = ()> + Send + 'static {
-    let (orders, own) = (node.handle().orders().clone(), OwnAddresses::of(node));
-    let mut check = SeedCheck { orders, events: node.events(), own, seeds, joined: BTreeSet::new() };
+    let (commands, own) = (node.handle().commands().clone(), OwnAddresses::of(node));
+    let mut check = SeedCheck { commands, events: node.events(), own, seeds, joined: BTreeSet::new() };
     async move { while check.round().await == Ok(true) {} }
 }
 
@@ -42,7 +42,7 @@ impl SeedCheck {
         self.own.refresh();
         let is_unresolved = lookups.iter().any(|lookup| !lookup.is_complete());
         let seeds: Vec<Vec<SocketAddr>> = lookups.into_iter().map(|lookup| lookup.addresses).collect();
-        let (end, mut has_asked) = (Instant::now() + LOOKUP_INTERVAL, false);
+        let (end, mut has_tried_join) = (Instant::now() + LOOKUP_INTERVAL, false);
         while Instant::now() < end {
             let members = self.member_addresses().await?;
             let is_reached = |address| members.contains(&address) || self.joined.contains(&address) || self.own.contains(address);
@@ -51,20 +51,20 @@ impl SeedCheck {
             if state == Some(SyncState::Synced) {
                 return Ok(false);
             }
-            // A seed may be a member that advertises another address. Only a join through it can tell.
-            if state == Some(SyncState::Discovering) && !members.is_empty() && !std::mem::replace(&mut has_asked, true) {
+            // A seed may be a member that advertises another address. Only a join through it reveals that.
+            if state == Some(SyncState::Discovering) && !members.is_empty() && !std::mem::replace(&mut has_tried_join, true) {
                 for address in unreached {
-                    join(&self.orders, vec![address]).await?;
+                    join(&self.commands, vec![address]).await?;
                 }
             }
-            self.note_joins(Instant::now() + CHECK_INTERVAL).await?;
+            self.collect_joins(Instant::now() + CHECK_INTERVAL).await?;
         }
         Ok(true)
     }
 
     async fn member_addresses(&self) -> Result<BTreeSet<SocketAddr>, Stopped> {
-        self.orders
-            .order(|node, _| {
+        self.commands
+            .call(|node, _| {
                 let others = node.protocol().swim().members().skip(1).filter(|member| member.is_live());
                 others.flat_map(|member| member.record.addresses()).copied().collect()
             })
@@ -72,8 +72,8 @@ impl SeedCheck {
     }
 
     async fn report(&self, is_awaiting: bool) -> Result<Option<SyncState>, Stopped> {
-        self.orders
-            .order(move |node, now| {
+        self.commands
+            .call(move |node, now| {
                 node.command(now, |full, cx| {
                     let is_awaiting = is_awaiting && !full.has_partial_neighbours();
                     full.in_kv(cx, |kv, cx| {
@@ -86,10 +86,10 @@ impl SeedCheck {
             .await
     }
 
-    async fn note_joins(&mut self, until: Instant) -> Result<(), Stopped> {
+    async fn collect_joins(&mut self, until: Instant) -> Result<(), Stopped> {
         while let Ok(event) = timeout_at(until, self.events.next()).await {
             if let Event::Joined { contact } = event.ok_or(Stopped)? {
-                self.joined.extend(self.orders.order(move |node, _| node.address(contact)).await?);
+                self.joined.extend(self.commands.call(move |node, _| node.address(contact)).await?);
             }
         }
         Ok(())

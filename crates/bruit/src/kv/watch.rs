@@ -1,7 +1,7 @@
 //! Watching a key prefix for changes.
 
 use super::{Entry, PAGE, PAGE_BYTES, Place, Stamp, Waiters, page};
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::request::Request;
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Change, Kv};
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// An event of a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Seen {
+pub enum WatchEvent {
     /// A key has a new value.
     Put(Entry),
     /// A key was deleted or has expired.
@@ -22,8 +22,8 @@ pub enum Seen {
         /// The version of the delete, or of the value if it expired.
         version: Stamp,
     },
-    /// A snapshot begins, because the changes since the cursor are no longer known. Every key follows as a [`Seen::Put`]; a key that
-    /// does not is gone. Another `Gap` before [`Seen::Caught`] restarts the snapshot.
+    /// A snapshot begins, because the changes since the cursor are no longer known. Every key follows as a [`WatchEvent::Put`];
+    /// a key that does not is gone. Another `Gap` before [`WatchEvent::Caught`] restarts the snapshot.
     Gap,
     /// The snapshot is complete, and changes follow.
     Caught,
@@ -32,16 +32,17 @@ pub enum Seen {
 /// A stream of the changes under a key prefix, including deletes and expiries. If a key changes faster than the events are read,
 /// intermediate values may be skipped.
 ///
-/// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes that it missed or a new snapshot.
-#[must_use = "changes come by `next`"]
+/// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes that it missed or a new
+/// snapshot.
+#[must_use = "a watch does nothing unless it is polled"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
-    orders: Orders<Full>,
+    commands: CommandSender<Full>,
     waiters: Arc<Waiters>,
     changed: watch::Receiver<()>,
     prefix: Arc<str>,
     /// Events that were read but not yet delivered, each with the cursor that is valid once it is.
-    events: VecDeque<(Seen, Place)>,
+    events: VecDeque<(WatchEvent, Place)>,
     /// The cursor after the last delivered event.
     delivered: Place,
     /// Where the next read begins.
@@ -72,7 +73,7 @@ struct Snapshot {
 
 /// The result of one read.
 struct Page {
-    events: VecDeque<(Seen, Place)>,
+    events: VecDeque<(WatchEvent, Place)>,
     next: Position,
     /// Whether another read would return more right away.
     more: bool,
@@ -85,9 +86,9 @@ impl std::fmt::Debug for Watch {
 }
 
 impl Watch {
-    pub(super) fn new(orders: Orders<Full>, waiters: Arc<Waiters>, prefix: &str, from: Place) -> Watch {
+    pub(super) fn new(commands: CommandSender<Full>, waiters: Arc<Waiters>, prefix: &str, from: Place) -> Watch {
         Watch {
-            orders,
+            commands,
             changed: waiters.changed.subscribe(),
             waiters,
             prefix: prefix.into(),
@@ -99,22 +100,23 @@ impl Watch {
         }
     }
 
-    /// The cursor after the last event that [`next`](Watch::next) returned. A watch that is opened there with
+    /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is opened there with
     /// [`Database::watch`](super::Database::watch) misses nothing.
     ///
     /// During a snapshot this is `Place::default()`, which starts a new snapshot.
-    pub fn place(&self) -> Place {
+    pub fn cursor(&self) -> Place {
         self.delivered
     }
 
-    /// The next event, or `None` once the node has stopped.
+    /// Waits for the next event. Returns `None` once the node has stopped.
     ///
-    /// Cancellation: no event is lost, and the watch makes progress however often this is cancelled.
-    pub async fn next(&mut self) -> Option<Seen> {
+    /// # Cancel safety
+    /// No event is lost, and the watch makes progress however often this is cancelled.
+    pub async fn next(&mut self) -> Option<WatchEvent> {
         loop {
-            if let Some((seen, cursor)) = self.events.pop_front() {
+            if let Some((event, cursor)) = self.events.pop_front() {
                 self.delivered = cursor;
-                return Some(seen);
+                return Some(event);
             }
             if let Position::Journal(cursor) = self.position {
                 // Skips the changes of other prefixes.
@@ -128,9 +130,9 @@ impl Watch {
                 self.changed.mark_unchanged();
                 let (position, prefix, waiters) = (self.position.clone(), Arc::clone(&self.prefix), Arc::clone(&self.waiters));
                 let read = move |full: &Full| position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed));
-                self.request.send(&self.orders, read).await;
+                self.request.send(&self.commands, read).await;
             }
-            match self.request.response(&self.orders).await.ok()? {
+            match self.request.response(&self.commands).await.ok()? {
                 Some(Page { events, next, more }) => (self.events, self.position, self.idle) = (events, next, !more),
                 None => self.idle = true,
             }
@@ -162,14 +164,14 @@ fn read_journal(kv: &Kv, prefix: &str, mut cursor: Place) -> Option<Page> {
         }
         (cursor, more) = (found.next, found.more);
         for change in found.changes {
-            let seen = match change {
+            let event = match change {
                 Change::Put(row) => {
                     bytes += row.value().len();
-                    Seen::Put(Entry::new(kv, &row))
+                    WatchEvent::Put(Entry::new(kv, &row))
                 }
-                Change::Gone(key, version) => Seen::Gone { key: key.into(), version },
+                Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
             };
-            events.push_back((seen, cursor));
+            events.push_back((event, cursor));
         }
     }
     Some(Page { events, next: Position::Journal(cursor), more })
@@ -178,15 +180,15 @@ fn read_journal(kv: &Kv, prefix: &str, mut cursor: Place) -> Option<Page> {
 impl Snapshot {
     fn begin(kv: &Kv, syncs: u64) -> Page {
         let next = Position::Snapshot(Snapshot { began: kv.base().place(), syncs, after: None });
-        Page { events: [(Seen::Gap, Place::default())].into(), next, more: true }
+        Page { events: [(WatchEvent::Gap, Place::default())].into(), next, more: true }
     }
 
     fn read(self, kv: &Kv, prefix: &str) -> Page {
         let entries: Vec<Entry> = page(kv.base().scan(prefix, self.after.as_deref())).map(|row| Entry::new(kv, row)).collect();
         let Some(last) = entries.last() else {
-            return Page { events: [(Seen::Caught, self.began)].into(), next: Position::Journal(self.began), more: true };
+            return Page { events: [(WatchEvent::Caught, self.began)].into(), next: Position::Journal(self.began), more: true };
         };
         let next = Position::Snapshot(Snapshot { after: Some(last.key.clone()), ..self });
-        Page { events: entries.into_iter().map(|entry| (Seen::Put(entry), Place::default())).collect(), next, more: true }
+        Page { events: entries.into_iter().map(|entry| (WatchEvent::Put(entry), Place::default())).collect(), next, more: true }
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 /// A batch of changes that this node applies atomically. Other nodes receive the keys one by one.
 ///
-/// An option such as [`for_only`](Write::for_only) or [`only_if`](Write::only_if) applies to the change before it. In a write
+/// An option such as [`ttl`](Write::ttl) or [`only_if`](Write::only_if) applies to the change before it. In a write
 /// with a single change it may also come first. An option that cannot be applied fails the write with an [`InvalidWrite`].
 ///
 /// ```
@@ -21,11 +21,11 @@ use tokio::sync::oneshot;
 /// use std::time::Duration;
 ///
 /// let write = Write::new()
-///     .put("leases/a", "n1").only_if(Expected::Nothing).for_only(Duration::from_secs(30))
+///     .put("leases/a", "n1").only_if(Expected::Nothing).ttl(Duration::from_secs(30))
 ///     .delete("queue/a");
 /// ```
 #[derive(Clone, Debug, Default)]
-#[must_use = "it is written by `Database::write`"]
+#[must_use = "a write does nothing until it is passed to `Database::write`"]
 pub struct Write {
     changes: Vec<Change>,
     /// Options that were given before the first change.
@@ -44,7 +44,7 @@ pub enum Versions {
 }
 
 impl Versions {
-    /// Whether `version` is one of them.
+    /// Returns whether `version` is one of these versions.
     pub fn contains(&self, version: Stamp) -> bool {
         match self {
             Versions::Any => true,
@@ -61,7 +61,7 @@ pub enum InvalidWrite {
     #[error("`{0}` precedes the first of several changes, so its key is ambiguous: call it after each change that it applies to")]
     AmbiguousOption(&'static str),
     /// The delete of this key has a TTL.
-    #[error("the delete of {0:?} has a TTL, which applies only to a value: call `for_only` directly after a `put`")]
+    #[error("the delete of {0:?} has a TTL, which applies only to a value: call `ttl` directly after a `put`")]
     TtlOnDelete(String),
     /// The change of this key has two different `only_if` conditions.
     #[error("{0:?} has two different `only_if` conditions, which cannot both hold: use `if_match` to accept several versions")]
@@ -92,7 +92,7 @@ enum Modifier {
 impl Modifier {
     fn method(&self) -> &'static str {
         match self {
-            Modifier::Ttl(_) => "for_only",
+            Modifier::Ttl(_) => "ttl",
             Modifier::OnlyIf(_) => "only_if",
             Modifier::IfMatch(_) => "if_match",
             Modifier::IfNoneMatch(_) => "if_none_match",
@@ -112,7 +112,7 @@ impl Modifier {
 }
 
 impl Write {
-    /// An empty write.
+    /// Creates an empty write.
     pub fn new() -> Write {
         Write::default()
     }
@@ -144,13 +144,13 @@ impl Write {
     }
 
     /// Makes the value expire after `ttl`. A second call for the same value replaces the first.
-    #[doc(alias = "ttl")]
-    pub fn for_only(self, ttl: Duration) -> Write {
+    #[doc(alias = "expire")]
+    pub fn ttl(self, ttl: Duration) -> Write {
         self.modify(Modifier::Ttl(ttl))
     }
 
-    /// Requires that the key has the expected version, or no value; otherwise the write fails with [`Refused::Changed`]. Conditions
-    /// are checked on this node only: another node may write the key concurrently.
+    /// Requires that the key has the expected version, or no value; otherwise the write fails with [`Refused::Changed`].
+    /// Conditions are checked on this node only: another node may write the key concurrently.
     #[doc(alias = "compare_and_swap")]
     pub fn only_if(self, expected: Expected) -> Write {
         self.modify(Modifier::OnlyIf(expected))
@@ -167,13 +167,13 @@ impl Write {
     }
 
     /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
-    #[doc(alias = "ack")]
-    pub fn at(mut self, nodes: u32, within: Duration) -> Write {
+    #[doc(alias = "quorum")]
+    pub fn wait_for_acks(mut self, nodes: u32, within: Duration) -> Write {
         self.ack = Some(Ack { nodes, within });
         self
     }
 
-    /// The changes, each with all options that apply to it.
+    /// Validates the options, and returns the changes with their options attached.
     fn validate(mut self) -> Result<Vec<Change>, InvalidWrite> {
         match (&mut self.changes[..], self.leading.first()) {
             ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
@@ -204,8 +204,8 @@ impl Change {
             .filter_map(|modifier| if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None })
     }
 
-    /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal to
-    /// the replica keeps its order of errors, and covers a value that expires in the same turn.
+    /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal
+    /// to the replica keeps its order of errors, and covers a value that expires in the same turn.
     fn condition(&self, current: Option<Stamp>) -> Option<Expected> {
         if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
             let current = current.unwrap_or_default();
@@ -233,7 +233,7 @@ fn apply(
     if let Some(repeated) = changes.iter().find(|change| !keys.insert(&change.key)) {
         return Err(Refused::Twice(repeated.key.clone()).into());
     }
-    let (mut orders, mut optional) = (Vec::new(), Vec::new());
+    let (mut mutations, mut optional) = (Vec::new(), Vec::new());
     for change in changes {
         let current = kv.base().row(&change.key).map(Row::stamp);
         let (ttl, only_if) = (change.ttl(), change.condition(current));
@@ -241,17 +241,17 @@ fn apply(
             continue;
         }
         optional.push(change.optional);
-        orders.push(Order { key: change.key, value: change.value, ttl, only_if });
+        mutations.push(Order { key: change.key, value: change.value, ttl, only_if });
     }
-    while !orders.is_empty() {
-        let refused = match full.write(cx, &orders, ack).ok_or(CallError::NoKv)? {
+    while !mutations.is_empty() {
+        let refused = match full.write(cx, &mutations, ack).ok_or(CallError::NoKv)? {
             Ok(accepted) => return Ok(Some(accepted)),
             Err(refused) => refused,
         };
         // The replica expires values before it writes, so a key that was found above may be gone.
-        let expired = orders.iter().position(|order| matches!(&refused, Refused::Unknown(key) if *key == order.key));
+        let expired = mutations.iter().position(|mutation| matches!(&refused, Refused::Unknown(key) if *key == mutation.key));
         let index = expired.filter(|index| optional[*index]).ok_or(refused)?;
-        orders.remove(index);
+        mutations.remove(index);
         optional.remove(index);
     }
     Ok(None)
@@ -259,27 +259,28 @@ fn apply(
 
 impl Database<'_> {
     /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
-    /// directory) and on as many other nodes as [`Write::at`] requires.
+    /// directory) and on as many other nodes as [`Write::wait_for_acks`] requires.
     ///
     /// # Errors
     /// - [`CallError::Kv`] or [`CallError::InvalidWrite`]: nothing was written.
     /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes confirmed it in time.
-    /// - The node has no database, or has stopped.
+    /// - [`CallError::NoKv`] or [`CallError::Stopped`]: the store is not enabled, or the node has stopped.
     ///
-    /// Cancellation: the write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
+    /// # Cancel safety
+    /// The write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
     pub async fn write(&self, write: Write) -> Result<Written, CallError> {
-        let waiters = Arc::clone(self.waiting.ok_or(CallError::NoKv)?);
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         let ack = write.ack;
         let changes = write.validate()?;
         let (report, outcome) = oneshot::channel();
-        let orders = self.handle.orders().clone();
+        let commands = self.handle.commands().clone();
         let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
             let Some(accepted) = apply(full, cx, changes, ack)? else { return Ok(None) };
             // The outcome is reported in a later turn.
             let id = accepted.id;
             waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(id, report);
             let slot =
-                ack.map(|_| ReleaseOnDrop::new(orders, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))));
+                ack.map(|_| ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))));
             Ok::<_, CallError>(Some((accepted, slot)))
         };
         let Some((accepted, slot)) = self.handle.command(submit).await?? else {

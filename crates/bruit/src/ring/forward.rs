@@ -7,7 +7,7 @@
 //! let config = Config { serves: Some(listener.local_addr()?), ..Config::default() };
 //! let node = bruit::Node::bind("127.0.0.1:7946").ring(config).start().await?;
 //! let app = axum::Router::new().fallback(async || "one of my keys").layer(Forward::new(&node)?);
-//! node.ring().stand(Standing::Ready).await?;
+//! node.ring().set_status(Standing::Ready).await?;
 //! axum::serve(listener, app).await?;
 //! # Ok(()) }
 //! ```
@@ -26,7 +26,7 @@ mod upload;
 pub use error::ForwardError;
 pub use layer::Forwarding;
 
-use super::{Hop, MAX_FORWARDS, Part, Route, Sharer};
+use super::{Hop, MAX_FORWARDS, RingState, Route, Sharer};
 use crate::{CallError, Node};
 use axum_core::body::Body;
 use bruit_proto::PeerId;
@@ -44,7 +44,7 @@ use upload::Upload;
 
 /// The default header that names a request's key.
 pub const KEY_HEADER: HeaderName = HeaderName::from_static("ring-key");
-/// For this long after the start, a request waits for the node to find an owner.
+/// The period after startup during which a request waits for the node to find an owner.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// Longer timeouts are shortened to this, ten years, so that clocks do not overflow.
 const MAX_TIMEOUT: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -68,7 +68,7 @@ struct Shared {
     /// The hash of the cluster's label.
     cluster: PeerId,
     addresses: Vec<IpAddr>,
-    part: Part,
+    ring: RingState,
     started: Instant,
     counts: [AtomicU64; 4],
 }
@@ -87,7 +87,7 @@ impl Shared {
     }
 }
 
-/// What became of a request, in the order of [`Forward::counts`].
+/// The outcome of a request, in the order of [`Forward::counts`].
 #[derive(Clone, Copy)]
 enum Outcome {
     Served,
@@ -107,13 +107,13 @@ impl Forward {
     /// Creates a forwarder that routes by this node's ring. It does not keep the node running.
     ///
     /// # Errors
-    /// [`CallError::NoRing`].
+    /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn new(node: &Node) -> Result<Forward, CallError> {
         let shared = Shared {
             name: node.name().into(),
             cluster: PeerId::named(node.handle().cluster_label()),
             addresses: node.advertised().iter().map(|at| at.ip()).collect(),
-            part: node.ring().watch()?.0,
+            ring: node.ring().watch()?.0,
             started: Instant::now(),
             counts: Default::default(),
         };
@@ -153,14 +153,14 @@ impl Forward {
         Forward { upstream_keepalive: keepalive.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
     }
 
-    /// For a server that shuts down together with its node. Once the node has left, requests go to other owners; with this, a
-    /// former owner still serves those that no other member accepts.
+    /// Keeps serving this node's former keys after it has left, if no other member accepts the request. This is meant for a
+    /// server that shuts down together with its node.
     #[must_use]
     pub fn serve_while_draining(self) -> Forward {
         Forward { serves_while_draining: true, ..self }
     }
 
-    /// How many requests were `served` here, `forwarded` to another member, or have `failed`; and how often an owner was `skipped`.
+    /// Returns how many requests were `served` here, `forwarded` or `failed`, and how often an owner was `skipped`.
     pub fn counts(&self) -> [(&'static str, u64); 4] {
         let names = ["served", "forwarded", "skipped", "failed"];
         std::array::from_fn(|i| (names[i], self.shared.counts[i].load(Relaxed)))
@@ -169,9 +169,10 @@ impl Forward {
     /// Forwards a request to its owner. Those for this node's keys go to the program at `upstream`, given as `host:port`.
     ///
     /// # Errors
-    /// [`ForwardError`].
+    /// Returns a [`ForwardError`] if the request is invalid or no owner responds.
     ///
-    /// Cancellation: the connection is closed, and the owner may have received the request.
+    /// # Cancel safety
+    /// The connection is closed, and the owner may have received the request.
     pub async fn proxy(&self, upstream: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
         let here = |request: Parts, upload: Upload| async move {
             let to = Destination { name: &self.shared.name, address: upstream, member: None, forwards: None };
@@ -183,9 +184,10 @@ impl Forward {
     /// Sends a request to `host:port` regardless of its key, for example to a further owner that keeps a copy.
     ///
     /// # Errors
-    /// [`ForwardError`].
+    /// Returns a [`ForwardError`] if the request is invalid or the server does not respond.
     ///
-    /// Cancellation: the connection is closed, and the server may have received the request.
+    /// # Cancel safety
+    /// The connection is closed, and the server may have received the request.
     pub async fn send(&self, to: &str, request: Request<Body>) -> Result<Response<Body>, ForwardError> {
         let (request, body) = request.into_parts();
         let to = Destination { name: "the server", address: to, member: None, forwards: Some(MAX_FORWARDS) };
@@ -215,7 +217,7 @@ impl Forward {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
-            // The sending member goes on with the next owner, unless this node has tried the others itself.
+            // The sending member continues with the next owner, unless this node has tried the others itself.
             match error {
                 ForwardError::Unreachable(reasons) if target.is_some() && forwards >= MAX_FORWARDS => {
                     (StatusCode::BAD_GATEWAY, reasons.join("; "))
@@ -283,18 +285,18 @@ impl Forward {
 
     /// The owners to try, in order. A node that has just started waits until it knows one.
     async fn hops(&self, key: &[u8], forwards: u16) -> Result<Vec<Hop>, ForwardError> {
-        let (part, mut shares) = (&self.shared.part, self.shared.part.shares.clone());
+        let (ring, mut snapshot) = (&self.shared.ring, self.shared.ring.snapshot.clone());
         loop {
-            let hops = shares.borrow_and_update().hops(key, forwards);
-            if part.has_departed() {
+            let hops = snapshot.borrow_and_update().hops(key, forwards);
+            if ring.has_departed() {
                 // The ring of another owner may still name this node, so that owner must not forward the request again.
                 let others = hops.into_iter().flatten().map(|hop| hop.route).filter(|route| *route != Route::Here);
-                let here = (self.serves_while_draining && part.role.borrow().published.owns()).then_some(Route::Here);
+                let here = (self.serves_while_draining && ring.role.borrow().published.owns()).then_some(Route::Here);
                 let hops: Vec<Hop> = others.chain(here).map(|route| Hop { route, forwards: MAX_FORWARDS }).collect();
                 return if hops.is_empty() { Err(ForwardError::Stopped) } else { Ok(hops) };
             }
             let is_found = hops.as_ref().is_ok_and(|hops| !hops.is_empty());
-            if is_found || !matches!(timeout_at(self.shared.started + STARTUP_GRACE, shares.changed()).await, Ok(Ok(()))) {
+            if is_found || !matches!(timeout_at(self.shared.started + STARTUP_GRACE, snapshot.changed()).await, Ok(Ok(()))) {
                 return Ok(hops?);
             }
         }

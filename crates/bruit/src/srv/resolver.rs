@@ -1,8 +1,8 @@
 //! A stub resolver that is configured by resolv.conf(5).
 //!
-//! `hickory-resolver` speaks the protocol. The order of servers and of search domains is decided here, as in the C library, because
-//! its own can turn a failure into "no such name": it reports only the last search domain's error, and it lets any of several
-//! servers answer first.
+//! `hickory-resolver` implements the protocol. The order of servers and of search domains is decided here, as in the C library,
+//! because its own can turn a failure into "no such name": it reports only the last search domain's error, and it lets any of
+//! several servers answer first.
 
 use crate::interfaces::Interfaces;
 use hickory_resolver::TokioResolver;
@@ -71,7 +71,7 @@ pub(super) struct Resolver {
     config: Config,
     /// A client for each of the configured servers.
     clients: Vec<TokioResolver>,
-    /// The server that answered last. It is asked first, so a dead server delays only one query.
+    /// The server that answered last. It is queried first, so a dead server delays only one query.
     preferred: AtomicUsize,
 }
 
@@ -127,7 +127,7 @@ impl Resolver {
         Ok(records.filter_map(|record| record.ip_addr()).collect())
     }
 
-    /// Asks the servers in turn until one answers.
+    /// Queries the servers in turn until one answers.
     async fn query(&self, name: &Name, kind: RecordType) -> Result<Vec<RData>> {
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.clients.len());
         let mut failure = Error::other(format!("{RESOLV_CONF} names no server"));

@@ -8,10 +8,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
 const SERVICE: &str = "_x._udp.corp.";
-/// Long enough for any machine.
+/// A timeout that only turns a hang into a failure.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What the test server has for a name.
+/// The test server's response for a name.
 #[derive(Clone)]
 enum Entry {
     Record(RData),

@@ -1,4 +1,4 @@
-//! Numbers of nodes on real sockets, added up.
+//! Aggregate queries on real sockets.
 #![cfg(feature = "aggregate")]
 
 use crate::wait::{TIMEOUT, until};
@@ -18,7 +18,7 @@ async fn start(name: &str, load: Option<f64>) -> Node {
     node
 }
 
-/// `a1`, `a2`, `b3`.. with loads 1, 2, 3.. that all know each other.
+/// Starts a converged cluster of the named nodes, whose gauge `load` is 1, 2, 3 and so on.
 async fn cluster(names: &[&str]) -> Vec<Node> {
     let mut nodes = Vec::new();
     for (name, load) in names.iter().zip(1..) {
@@ -28,13 +28,13 @@ async fn cluster(names: &[&str]) -> Vec<Node> {
         node.join([nodes[0].local_addr().to_string()]).await.unwrap();
     }
     for node in &nodes {
-        let answered = async || node.aggregate().ask(load(), Duration::from_secs(2)).await.unwrap().answered;
+        let answered = async || node.aggregate().query(load(), Duration::from_secs(2)).await.unwrap().answered;
         until(async || answered().await as usize == names.len()).await;
     }
     nodes
 }
 
-async fn all_know(nodes: &[Node], n: usize) {
+async fn wait_for_members(nodes: &[Node], n: usize) {
     for node in nodes {
         until(async || node.members().await.unwrap().iter().filter(|m| m.is_live()).count() >= n).await;
     }
@@ -45,56 +45,57 @@ fn load() -> Question {
 }
 
 #[tokio::test]
-async fn one_asks_and_all_answer() {
+async fn query_aggregates_over_all_members() {
     let nodes = cluster(&["a1", "a2", "b3", "b4", "b5"]).await;
-    let all = nodes[3].aggregate().ask(load().with_quantiles().with_top(2).unwrap(), TIMEOUT).await.unwrap();
-    assert_eq!((all.count, all.sum, all.average, all.answered, all.of()), (5, 15.0, Some(3.0), 5, 5));
-    let who = |owned: Option<bruit::Owned>| owned.map(|held| (held.value, held.node.to_string()));
-    assert_eq!((who(all.min), who(all.max)), (Some((1.0, "a1".into())), Some((5.0, "b5".into()))));
-    assert_eq!(all.top.iter().map(|held| &*held.node).collect::<Vec<_>>(), ["b5", "b4"]);
+    let all = nodes[3].aggregate().query(load().with_quantiles().with_top(2).unwrap(), TIMEOUT).await.unwrap();
+    assert_eq!((all.count, all.sum, all.average, all.answered, all.expected()), (5, 15.0, Some(3.0), 5, 5));
+    let pair = |owned: Option<bruit::NodeValue>| owned.map(|value| (value.value, value.node.to_string()));
+    assert_eq!((pair(all.min), pair(all.max)), (Some((1.0, "a1".into())), Some((5.0, "b5".into()))));
+    assert_eq!(all.top.iter().map(|value| &*value.node).collect::<Vec<_>>(), ["b5", "b4"]);
     assert!((all.sketch.quantile(0.5).unwrap() - 3.0).abs() < 0.031);
     let zone = load().within(Filter::parse(["zone=b"]).unwrap());
-    let some = nodes[0].aggregate().ask(zone, TIMEOUT).await.unwrap();
-    assert_eq!((some.sum, some.of()), (12.0, 3));
-    let unknown = nodes[0].aggregate().ask(Question::of("lod").unwrap(), TIMEOUT).await;
-    assert_eq!(unknown.unwrap_err().to_string(), "nobody has a number \"lod\"; there are: load");
+    let some = nodes[0].aggregate().query(zone, TIMEOUT).await.unwrap();
+    assert_eq!((some.sum, some.expected()), (12.0, 3));
+    let unknown = nodes[0].aggregate().query(Question::of("lod").unwrap(), TIMEOUT).await;
+    assert_eq!(unknown.unwrap_err().to_string(), "no member has a gauge named \"lod\"; existing gauges: load");
 }
 
 #[tokio::test]
-async fn who_is_silent_or_has_no_such_part_is_missing() {
+async fn unresponsive_members_and_those_without_the_feature_are_missing() {
     let mut nodes = cluster(&["a1", "a2", "b3"]).await;
     let without = start("c4", None).await;
     without.join([nodes[0].local_addr().to_string()]).await.unwrap();
-    all_know(&nodes, 4).await;
+    wait_for_members(&nodes, 4).await;
     assert!(matches!(without.aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
     nodes.pop().unwrap().stop().await;
-    let mut all = timeout(TIMEOUT, nodes[0].aggregate().ask(load(), Duration::from_secs(4))).await.unwrap().unwrap();
+    let mut all = timeout(TIMEOUT, nodes[0].aggregate().query(load(), Duration::from_secs(4))).await.unwrap().unwrap();
     all.missing.sort();
     assert_eq!((all.sum, all.answered, &all.missing[..]), (3.0, 2, &["b3".into(), "c4".into()][..]));
 }
 
 #[tokio::test]
-async fn what_is_watched_is_known_to_all() {
+async fn standing_query_results_reach_all_members() {
     let nodes = cluster(&["a1", "a2", "b3"]).await;
     let mut watch = nodes[2].aggregate().watch(load()).await.unwrap();
     let first = timeout(TIMEOUT, watch.next()).await.unwrap().unwrap();
-    assert_eq!((first.sum, first.of()), (6.0, 3));
+    assert_eq!((first.sum, first.expected()), (6.0, 3));
     nodes[0].aggregate().set("load", 10.0).await.unwrap();
     let changed = async { while watch.next().await.unwrap().sum != 15.0 {} };
     timeout(TIMEOUT, changed).await.unwrap();
-    let is_fresh = async || matches!(&nodes[1].aggregate().kept().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
+    let is_fresh =
+        async || matches!(&nodes[1].aggregate().standing_results().await.unwrap()[..], [one] if one.age < Duration::from_secs(5));
     until(is_fresh).await;
     drop(watch);
-    // Ten seconds later nobody asks any more.
+    // The standing query ends ten seconds after its last watch is dropped.
     let over = async {
         let mut last = Duration::MAX;
         loop {
-            let known = nodes[1].aggregate().kept().await.unwrap();
-            let Some(known) = known.first() else { return };
-            if known.age > Duration::from_secs(3) && known.age > last {
+            let results = nodes[1].aggregate().standing_results().await.unwrap();
+            let Some(results) = results.first() else { return };
+            if results.age > Duration::from_secs(3) && results.age > last {
                 return;
             }
-            last = known.age;
+            last = results.age;
             sleep(Duration::from_millis(200)).await;
         }
     };

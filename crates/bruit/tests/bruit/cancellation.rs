@@ -1,4 +1,4 @@
-//! Every `next` that asks the node's task makes progress when each call is cancelled after a single poll, as in a busy `select!`.
+//! Every `next` that queries the node's task makes progress when each call is cancelled after one poll, as in a busy `select!`.
 
 use bruit::{Filter, Node};
 use std::pin::pin;
@@ -22,7 +22,7 @@ async fn retry<T>(mut poll: impl FnMut() -> Poll<T>) -> T {
             }
         }
     };
-    timeout(DEADLINE, ready).await.expect("it starves")
+    timeout(DEADLINE, ready).await.expect("the call makes no progress")
 }
 
 fn assert_thread_safe(_: &(impl Send + Sync + Unpin)) {}
@@ -30,7 +30,7 @@ fn assert_thread_safe(_: &(impl Send + Sync + Unpin)) {}
 #[tokio::test]
 async fn live_members() {
     let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
-    let mut live = node.live(Filter::parse(["role=web"]).unwrap());
+    let mut live = node.watch_members(Filter::parse(["role=web"]).unwrap());
     assert_thread_safe(&live);
     assert_eq!(retry(|| poll_once(live.next())).await.unwrap().len(), 0);
     let web = Node::bind("127.0.0.1:0").name("b").tag("role", "web").start().await.unwrap();
@@ -42,7 +42,7 @@ async fn live_members() {
 #[tokio::test]
 async fn abandoned_requests_do_not_block_the_node() {
     let node = Node::bind("127.0.0.1:0").name("a").start().await.unwrap();
-    let mut streams: Vec<_> = (0..500).map(|_| node.live(Filter::parse(["role=web"]).unwrap())).collect();
+    let mut streams: Vec<_> = (0..500).map(|_| node.watch_members(Filter::parse(["role=web"]).unwrap())).collect();
     assert!(streams.iter_mut().all(|live| poll_once(live.next()).is_pending()));
     timeout(DEADLINE, node.members()).await.unwrap().unwrap();
     for live in &mut streams {
@@ -53,18 +53,18 @@ async fn abandoned_requests_do_not_block_the_node() {
 #[cfg(feature = "kv")]
 #[tokio::test]
 async fn database_watch() {
-    use bruit::kv::{Config, Place, Seen};
+    use bruit::kv::{Config, Place, WatchEvent};
 
     let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
     assert!(node.kv().ready(DEADLINE).await.unwrap());
     let mut watch = node.kv().watch("", Some(Place::default())).await.unwrap();
     assert_thread_safe(&watch);
-    assert_eq!(retry(|| poll_once(watch.next())).await, Some(Seen::Gap));
-    assert_eq!(retry(|| poll_once(watch.next())).await, Some(Seen::Caught));
+    assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Gap));
+    assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Caught));
     for key in ["a", "b", "c"] {
         assert!(poll_once(watch.next()).is_pending());
         node.kv().put(key, "").await.unwrap();
-        assert!(matches!(retry(|| poll_once(watch.next())).await, Some(Seen::Put(entry)) if entry.key == key));
+        assert!(matches!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Put(entry)) if entry.key == key));
     }
 }
 

@@ -1,41 +1,41 @@
-//! The default stack on real sockets: what a user of the library relies on.
+//! Membership and events of the default stack, on real sockets.
 
 use crate::wait::TIMEOUT;
-use bruit::{CallError, Event, Events, Filter, JoinError, Member, Node, Share, StartError, Status};
+use bruit::{CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status};
 use std::time::Duration;
 use tokio::time::timeout;
 
 async fn start(name: &str) -> Node {
-    Node::bind("127.0.0.1:0").name(name).start().await.expect("it starts")
+    Node::bind("127.0.0.1:0").name(name).start().await.expect("the node starts")
 }
 
-async fn join(node: &Node, through: &Node) {
-    node.join([through.local_addr().to_string()]).await.expect("it joins");
+async fn join(node: &Node, seed: &Node) {
+    node.join([seed.local_addr().to_string()]).await.expect("the join succeeds");
 }
 
-/// Waits for the first event that `is` says something about.
-async fn wait<R>(events: &mut Events<Event>, mut is: impl FnMut(&Event) -> Option<R>) -> R {
+/// Waits for the first event for which `select` returns a value.
+async fn wait<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
     let found = async {
         loop {
             let event = events.next().await.expect("the node runs");
-            if let Some(found) = is(&event) {
+            if let Some(found) = select(&event) {
                 return found;
             }
         }
     };
-    timeout(TIMEOUT, found).await.expect("in time")
+    timeout(TIMEOUT, found).await.expect("timed out")
 }
 
-fn is(name: &str, member: &Member) -> Option<Member> {
+fn if_named(name: &str, member: &Member) -> Option<Member> {
     (member.record.name() == name).then(|| member.clone())
 }
 
 async fn up(events: &mut Events<Event>, name: &str) -> Member {
-    wait(events, |e| if let Event::Up(m) = e { is(name, m) } else { None }).await
+    wait(events, |e| if let Event::Up(m) = e { if_named(name, m) } else { None }).await
 }
 
 async fn down(events: &mut Events<Event>, name: &str) -> Member {
-    wait(events, |e| if let Event::Down(m) = e { is(name, m) } else { None }).await
+    wait(events, |e| if let Event::Down(m) = e { if_named(name, m) } else { None }).await
 }
 
 async fn delivered(events: &mut Events<Event>) -> (String, Vec<u8>) {
@@ -43,7 +43,7 @@ async fn delivered(events: &mut Events<Event>) -> (String, Vec<u8>) {
 }
 
 #[tokio::test]
-async fn nodes_find_each_other_and_hear_events() {
+async fn nodes_join_and_deliver_events() {
     let (a, b) = (start("a").await, start("b").await);
     let (mut at_a, mut at_b) = (a.events(), b.events());
     join(&b, &a).await;
@@ -56,7 +56,7 @@ async fn nodes_find_each_other_and_hear_events() {
 }
 
 #[tokio::test]
-async fn seeds_are_joined_in_the_background_and_may_name_oneself() {
+async fn seeds_are_joined_in_the_background_and_may_include_the_node_itself() {
     let a = start("a").await;
     let mut events = a.events();
     let at = a.local_addr().to_string();
@@ -65,37 +65,37 @@ async fn seeds_are_joined_in_the_background_and_may_name_oneself() {
     a.stop().await;
     let a = Node::bind(&at).name("a").seeds([at.clone(), b.local_addr().to_string()]).start().await.unwrap();
     let mut events = b.events();
-    wait(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { is("a", m) } else { None }).await;
+    wait(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }).await;
     assert!(a.is_running());
 }
 
-/// The answer is about the addresses that are named, whoever else is known: each is asked, and each that failed is named.
+/// A join tries every given address and names each one that failed, even if the node already has peers.
 #[tokio::test]
-async fn a_join_answers_for_the_addresses_that_are_named() {
+async fn join_result_covers_exactly_the_given_seeds() {
     let (a, b) = (start("a").await, start("b").await);
     join(&b, &a).await;
-    let nobody: Vec<String> = (0..8).map(|_| free_port()).collect();
+    let unreachable: Vec<String> = (0..8).map(|_| free_port()).collect();
     for _ in 0..4 {
-        let failed = timeout(TIMEOUT, b.join(&nobody)).await.expect("it ends").expect_err("nobody is there");
-        assert!(nobody.iter().all(|at| failed.to_string().contains(&format!("{at} (refused)"))), "{failed}");
-        timeout(TIMEOUT, join(&b, &a)).await.expect("it ends");
+        let failed = timeout(TIMEOUT, b.join(&unreachable)).await.expect("timed out").expect_err("no seed is listening");
+        assert!(unreachable.iter().all(|at| failed.to_string().contains(&format!("{at} (refused)"))), "{failed}");
+        timeout(TIMEOUT, join(&b, &a)).await.expect("timed out");
     }
-    let mixed = [nobody[0].clone(), "no.such.host.invalid:1".into(), a.local_addr().to_string()];
-    b.join(&mixed).await.expect("one of them is there");
-    let failed = b.join(&mixed[..2]).await.expect_err("none of them is there").to_string();
+    let mixed = [unreachable[0].clone(), "no.such.host.invalid:1".into(), a.local_addr().to_string()];
+    b.join(&mixed).await.expect("one seed is reachable");
+    let failed = b.join(&mixed[..2]).await.expect_err("no seed is reachable").to_string();
     assert!(mixed[..2].iter().all(|seed| failed.contains(seed)), "{failed}");
 }
 
 #[tokio::test]
-async fn a_join_of_one_that_leaves_ends() {
+async fn join_fails_on_a_leaving_node() {
     let (a, b) = (start("a").await, start("b").await);
     join(&b, &a).await;
     b.handle().command(|full, cx| full.leave(cx)).await.unwrap();
-    assert!(timeout(TIMEOUT, b.join([a.local_addr().to_string()])).await.expect("it ends").is_err());
+    assert!(timeout(TIMEOUT, b.join([a.local_addr().to_string()])).await.expect("timed out").is_err());
 }
 
 #[tokio::test]
-async fn seeds_that_lead_nowhere_are_told_with_name_and_address() {
+async fn failed_seeds_are_reported_with_name_and_address() {
     let at = free_port();
     let port = at.rsplit(':').next().unwrap();
     let (seed, lost) = (format!("localhost:{port}"), format!("no.such.host.invalid:{port}"));
@@ -104,7 +104,7 @@ async fn seeds_that_lead_nowhere_are_told_with_name_and_address() {
     let mut contact = None;
     let mut unresolved = false;
     while contact.is_none() || !unresolved {
-        match timeout(TIMEOUT, events.next()).await.expect("in time").expect("it runs") {
+        match timeout(TIMEOUT, events.next()).await.expect("timed out").expect("the node is running") {
             Event::JoinFailed { contact: of, .. } => contact = Some(of),
             Event::SeedUnresolved { seed, why } => unresolved = *seed == *lost && !why.is_empty(),
             _ => {}
@@ -114,13 +114,13 @@ async fn seeds_that_lead_nowhere_are_told_with_name_and_address() {
     assert_eq!((contact.address.port().to_string().as_str(), contact.seed.as_deref()), (port, Some(&*seed)));
 }
 
-/// An address at which nobody listens.
+/// Returns an address with no listener.
 fn free_port() -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().to_string()
 }
 
-/// Pings are the user's own: they come back, and the silent are silent.
+/// A ping returns the round-trip time of a live member, and `None` for a stopped one.
 #[tokio::test]
 async fn a_member_can_be_pinged() {
     let (a, b) = (start("a").await, start("b").await);
@@ -130,26 +130,26 @@ async fn a_member_can_be_pinged() {
     assert!(a.ping("b").await.unwrap().is_some_and(|rtt| rtt < TIMEOUT));
     b.stop().await;
     assert_eq!(a.ping("b").await.unwrap(), None);
-    assert!(a.ping("a").await.is_err() && a.ping("nobody").await.is_err());
+    assert!(a.ping("a").await.is_err() && a.ping("unknown").await.is_err());
 }
 
 #[tokio::test]
-async fn a_group_hears_what_is_for_it() {
+async fn filtered_event_reaches_only_matching_members() {
     let (a, b, c) = (start("a").await, start("b").await, start("c").await);
     join(&b, &a).await;
     join(&c, &a).await;
     let (mut at_a, mut at_c) = (a.events(), c.events());
     c.set_tags([("role", "web")]).await.unwrap();
-    wait(&mut at_a, |e| if let Event::Changed(m) = e { is("c", m) } else { None }).await;
+    wait(&mut at_a, |e| if let Event::Changed(m) = e { if_named("c", m) } else { None }).await;
     assert_eq!(a.member("c").await.unwrap().unwrap().record.tags().get("role"), Some("web"));
     a.event_to(Filter::parse(["role=w*"]).unwrap(), "reload", b"").await.unwrap();
     a.event("all", b"").await.unwrap();
     assert_eq!(delivered(&mut at_c).await.0, "reload");
-    assert_eq!(delivered(&mut at_a).await.0, "all", "it is not in the group");
+    assert_eq!(delivered(&mut at_a).await.0, "all", "the sender does not match the filter");
 }
 
 #[tokio::test]
-async fn a_crash_is_noticed_and_a_restart_as_well() {
+async fn crash_and_restart_are_detected() {
     let (a, b) = (start("a").await, start("b").await);
     let mut events = a.events();
     join(&b, &a).await;
@@ -177,14 +177,14 @@ async fn dropping_the_last_handle_stops_the_node() {
 }
 
 #[tokio::test]
-async fn a_leave_is_seen_as_one() {
+async fn graceful_leave_is_reported_as_left() {
     let (a, b) = (start("a").await, start("b").await);
     let mut events = a.events();
     join(&b, &a).await;
     b.leave().await.unwrap();
     assert!(!b.is_running());
     let left = wait(&mut events, |e| match e {
-        Event::Left(m) => is("b", m),
+        Event::Left(m) => if_named("b", m),
         Event::Down(m) => panic!("{} is down", m.record.name()),
         _ => None,
     });
@@ -193,7 +193,7 @@ async fn a_leave_is_seen_as_one() {
 }
 
 #[tokio::test]
-async fn a_failed_member_is_made_to_leave_and_forgotten() {
+async fn force_leave_prunes_a_failed_member() {
     let (a, b) = (start("a").await, start("b").await);
     let mut events = a.events();
     join(&b, &a).await;
@@ -201,18 +201,18 @@ async fn a_failed_member_is_made_to_leave_and_forgotten() {
     down(&mut events, "b").await;
     a.force_leave("b", true).await.unwrap();
     assert!(a.member("b").await.unwrap().is_none());
-    let error = a.force_leave("nobody", false).await.unwrap_err();
-    assert!(error.to_string().contains("\"nobody\""), "{error}");
+    let error = a.force_leave("unknown", false).await.unwrap_err();
+    assert!(error.to_string().contains("\"unknown\""), "{error}");
 }
 
 #[tokio::test]
-async fn the_second_of_a_name_is_told() {
-    let (a, b, again) = (start("a").await, start("b").await, start("b").await);
+async fn duplicate_name_fails_the_join() {
+    let (a, b, duplicate) = (start("a").await, start("b").await, start("b").await);
     join(&b, &a).await;
-    let error = again.join([a.local_addr().to_string()]).await.unwrap_err();
+    let error = duplicate.join([a.local_addr().to_string()]).await.unwrap_err();
     assert!(matches!(error, JoinError::NameTaken { .. }), "{error:?}");
     assert!(error.to_string().contains("\"b\"") && error.to_string().contains("another name"), "{error}");
-    assert_eq!(a.member("b").await.unwrap().unwrap().record.addresses(), b.advertised(), "the first one stays");
+    assert_eq!(a.member("b").await.unwrap().unwrap().record.addresses(), b.advertised(), "the first node keeps the name");
 }
 
 #[tokio::test]
@@ -220,14 +220,14 @@ async fn an_unreachable_seed_is_named() {
     let (a, gone) = (start("a").await, start("gone").await);
     let at = gone.local_addr().to_string();
     gone.stop().await;
-    let error = timeout(TIMEOUT, a.join([at.clone()])).await.expect("in time").unwrap_err();
+    let error = timeout(TIMEOUT, a.join([at.clone()])).await.expect("timed out").unwrap_err();
     assert!(error.to_string().contains(&at) && error.to_string().contains("check that"), "{error}");
     let error = a.join(["no.such.host.invalid:1"]).await.unwrap_err();
     assert!(error.to_string().contains("no.such.host.invalid:1"), "{error}");
 }
 
 #[tokio::test]
-async fn bad_use_names_the_thing_and_the_remedy() {
+async fn errors_name_the_value_and_the_remedy() {
     let a = start("a").await;
     let error = a.set_tags([("k", "v".repeat(600))]).await.unwrap_err();
     assert!(error.to_string().contains("shorten them to 512"), "{error}");
@@ -240,17 +240,17 @@ async fn bad_use_names_the_thing_and_the_remedy() {
 }
 
 #[tokio::test]
-async fn clusters_of_other_labels_do_not_hear_each_other() {
+async fn nodes_with_different_labels_cannot_join() {
     let (a, b) = (start("a").await, start("b").await);
     let c = Node::bind("127.0.0.1:0").name("c").label("other").start().await.unwrap();
     join(&b, &a).await;
-    assert!(timeout(TIMEOUT, c.join([a.local_addr().to_string()])).await.expect("in time").is_err());
+    assert!(timeout(TIMEOUT, c.join([a.local_addr().to_string()])).await.expect("timed out").is_err());
     assert_eq!(a.members().await.unwrap().len(), 2);
     assert!(a.counters().await.unwrap().rejections() > 0);
 }
 
 #[tokio::test]
-async fn nodes_meet_over_ipv6() {
+async fn nodes_join_over_ipv6() {
     let a = Node::bind("[::1]:0").name("a").start().await.unwrap();
     let b = Node::bind("[::1]:0").name("b").start().await.unwrap();
     let mut events = a.events();
@@ -259,7 +259,7 @@ async fn nodes_meet_over_ipv6() {
 }
 
 #[tokio::test]
-async fn a_wait_says_who_has_it_and_who_does_not() {
+async fn event_wait_reports_covered_and_missing_members() {
     let a = start("a").await;
     let mut at_a = a.events();
     let others = [start("b").await, start("c").await];
@@ -267,17 +267,17 @@ async fn a_wait_says_who_has_it_and_who_does_not() {
         join(node, &a).await;
         up(&mut at_a, node.name()).await;
     }
-    let all = a.event_wait(Filter::all(), "leader", "a", Share::All, TIMEOUT).await.unwrap();
+    let all = a.event_wait(Filter::all(), "leader", "a", Coverage::All, TIMEOUT).await.unwrap();
     assert!(all.met && (all.addressed, all.covered) == (3, 3) && all.missing == Some(vec![]), "{all:?}");
     let tree = others[1].event_tree(all.id).await.unwrap();
     assert!(tree.branches.len() == 3 && &*tree.branches[0].node == "a" && tree.silent.is_empty(), "{tree:?}");
     let faults = others[0].faults();
-    let still = faults.pause().await.unwrap();
-    let some = a.event_wait(Filter::all(), "leader", "b", Share::All, Duration::from_millis(300)).await.unwrap();
-    drop(still);
+    let paused = faults.pause().await.unwrap();
+    let some = a.event_wait(Filter::all(), "leader", "b", Coverage::All, Duration::from_millis(300)).await.unwrap();
+    drop(paused);
     assert!(!some.met && some.missing == Some(vec!["b".into()]), "{some:?}");
-    let nobody = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Share::All, TIMEOUT).await.unwrap();
-    assert!(nobody.met && nobody.addressed == 0);
+    let none = a.event_wait(Filter::all().node("x").unwrap(), "leader", "", Coverage::All, TIMEOUT).await.unwrap();
+    assert!(none.met && none.addressed == 0);
 }
 
 #[tokio::test]

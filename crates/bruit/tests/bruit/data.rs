@@ -1,4 +1,4 @@
-//! A node with a data directory: what it is after its process ended.
+//! Restarts, locking and corruption of a node's data directory.
 
 use crate::programs::example;
 use crate::wait::TIMEOUT;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A directory of a test's own, gone with it.
+/// A temporary directory that is removed on drop.
 struct Dir(PathBuf);
 
 impl Dir {
@@ -33,22 +33,22 @@ impl Drop for Dir {
 }
 
 async fn start(dir: &Dir, name: &str) -> Node {
-    Node::bind("127.0.0.1:0").name(name).data_dir(dir.of(name)).start().await.expect("it starts")
+    Node::bind("127.0.0.1:0").name(name).data_dir(dir.of(name)).start().await.expect("the node starts")
 }
 
-async fn wait<R>(events: &mut Events<Event>, mut is: impl FnMut(&Event) -> Option<R>) -> R {
+async fn wait<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> Option<R>) -> R {
     let found = async {
         loop {
             let event = events.next().await.expect("the node runs");
-            if let Some(found) = is(&event) {
+            if let Some(found) = select(&event) {
                 return found;
             }
         }
     };
-    timeout(TIMEOUT, found).await.expect("in time")
+    timeout(TIMEOUT, found).await.expect("timed out")
 }
 
-/// Until `done` holds; looked at whenever something happens at the node.
+/// Polls until `done` returns true, and panics with `what` on timeout.
 async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
     let holds = async {
         while !done().await {
@@ -59,52 +59,57 @@ async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F
 }
 
 async fn alive(node: &Node) -> usize {
-    node.members().await.expect("it runs").iter().filter(|m| m.status == Status::Alive).count()
+    node.members().await.expect("the node is running").iter().filter(|m| m.status == Status::Alive).count()
 }
 
 async fn names(node: &Node) -> Vec<String> {
-    node.history().await.expect("it runs").iter().map(|entry| format!("{} {} {}", entry.what, entry.node, entry.by)).collect()
+    node.history()
+        .await
+        .expect("the node is running")
+        .iter()
+        .map(|entry| format!("{} {} {}", entry.what, entry.node, entry.by))
+        .collect()
 }
 
-/// Three members, each on a directory of its own.
-async fn three(dir: &Dir) -> [Node; 3] {
+/// Starts a converged cluster of three nodes, each with its own data directory.
+async fn three_nodes(dir: &Dir) -> [Node; 3] {
     let nodes = [start(dir, "a").await, start(dir, "b").await, start(dir, "c").await];
     for node in &nodes[1..] {
-        node.asked_by("alice").join([nodes[0].local_addr().to_string()]).await.expect("it joins");
+        node.on_behalf_of("alice").join([nodes[0].local_addr().to_string()]).await.expect("the join succeeds");
     }
     for node in &nodes {
-        until("all are there", || async { alive(node).await == 3 }).await;
+        until("all members are alive", || async { alive(node).await == 3 }).await;
         until("both joins are recorded", || async { names(node).await.len() == 2 }).await;
     }
     nodes
 }
 
 #[tokio::test]
-async fn a_restart_needs_no_seeds_and_is_what_it_was() {
+async fn restart_restores_state_and_rejoins_without_seeds() {
     let dir = Dir::new();
-    let [a, b, c] = three(&dir).await;
+    let [a, b, c] = three_nodes(&dir).await;
     let before = b.member("b").await.unwrap().unwrap().incarnation;
     let history = names(&b).await;
     let mut events = c.events();
     b.stop().await;
     let b = start(&dir, "b").await;
-    assert_eq!(names(&b).await, history, "before it has met anybody");
+    assert_eq!(names(&b).await, history, "the history is restored from disk");
     assert!(b.damage().is_none());
     wait(&mut events, |e| matches!(e, Event::Changed(m) | Event::Up(m) if m.record.name() == "b").then_some(())).await;
-    until("it knows all", || async { alive(&b).await == 3 }).await;
+    until("the restarted node sees all members", || async { alive(&b).await == 3 }).await;
     let member = a.member("b").await.unwrap().unwrap();
     assert!(member.incarnation > before && member.record.addresses() == b.advertised());
 }
 
 #[tokio::test]
-async fn what_was_said_while_a_node_was_away_reaches_it_once() {
+async fn events_sent_while_a_node_was_down_are_delivered_once() {
     let dir = Dir::new();
-    let [a, b, c] = three(&dir).await;
-    let said = |event: &Event| if let Event::Delivered(event) = event { Some(event.name.to_string()) } else { None };
+    let [a, b, c] = three_nodes(&dir).await;
+    let delivered_name = |event: &Event| if let Event::Delivered(event) = event { Some(event.name.to_string()) } else { None };
     let mut events = b.events();
     a.event("before", b"").await.unwrap();
-    assert_eq!(wait(&mut events, said).await, "before");
-    until("that is on the disk", || async {
+    assert_eq!(wait(&mut events, delivered_name).await, "before");
+    until("the event id is persisted", || async {
         let table = std::fs::read(dir.of("b").join("table")).unwrap_or_default();
         let id = a.recent_events().await.unwrap().events[0].event.stamp.id;
         table.windows(12).any(|w| w[..8] == id.origin.0.to_be_bytes() && w[8..] == id.serial.to_be_bytes())
@@ -114,18 +119,18 @@ async fn what_was_said_while_a_node_was_away_reaches_it_once() {
     c.event("meanwhile", b"").await.unwrap();
     let b = start(&dir, "b").await;
     let mut events = b.events();
-    assert_eq!(wait(&mut events, said).await, "meanwhile");
+    assert_eq!(wait(&mut events, delivered_name).await, "meanwhile");
     c.event("after", b"").await.unwrap();
-    assert_eq!(wait(&mut events, said).await, "after");
+    assert_eq!(wait(&mut events, delivered_name).await, "after");
 }
 
 #[tokio::test]
-async fn all_restart_without_seeds() {
+async fn full_cluster_restart_needs_no_seeds() {
     let dir = Dir::new();
-    let nodes = three(&dir).await;
+    let nodes = three_nodes(&dir).await;
     let at: Vec<_> = nodes.iter().map(Node::local_addr).collect();
-    // Word of who is there is written each second or two.
-    until("all are on the disk", || async {
+    // The member list is persisted every second or two.
+    until("the member lists are persisted", || async {
         let tables = ["a", "b", "c"].map(|name| std::fs::read(dir.of(name).join("table")).unwrap_or_default());
         let port = |i: usize| at[i].port().to_be_bytes();
         let knows = |i: usize, j: usize| i == j || tables[i].windows(6).any(|w| w[..4] == [127, 0, 0, 1] && w[4..] == port(j));
@@ -135,38 +140,38 @@ async fn all_restart_without_seeds() {
     for node in &nodes {
         node.stop().await;
     }
-    let mut again = Vec::new();
+    let mut restarted = Vec::new();
     for (name, at) in ["a", "b", "c"].into_iter().zip(at) {
-        again.push(Node::bind(at.to_string()).name(name).data_dir(dir.of(name)).start().await.expect("it starts"));
+        restarted.push(Node::bind(at.to_string()).name(name).data_dir(dir.of(name)).start().await.expect("the node starts"));
     }
-    for node in &again {
-        until("they find each other", || async { alive(node).await == 3 }).await;
+    for node in &restarted {
+        until("the cluster converges", || async { alive(node).await == 3 }).await;
         assert_eq!(names(node).await.len(), 2);
     }
 }
 
 #[tokio::test]
-async fn what_operators_ask_for_outlives_whom_they_asked() {
+async fn history_entries_outlive_the_node_that_recorded_them() {
     let dir = Dir::new();
-    let [a, b, c] = three(&dir).await;
+    let [a, b, c] = three_nodes(&dir).await;
     assert!(names(&a).await.iter().all(|line| line.ends_with("alice")));
-    c.asked_by("bob@desk").leave().await.unwrap();
-    until("the last word of one that left", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
+    c.on_behalf_of("bob@desk").leave().await.unwrap();
+    until("the leave entry is replicated", || async { names(&a).await.contains(&"leave c bob@desk".into()) }).await;
     a.force_leave("c", true).await.unwrap();
-    until("known to all", || async { names(&b).await.contains(&"prune c a".into()) }).await;
+    until("the entries replicate", || async { names(&b).await.contains(&"prune c a".into()) }).await;
     assert_eq!(names(&a).await, names(&b).await);
-    assert!(a.force_leave("nobody", false).await.is_err());
-    assert_eq!(names(&a).await.len(), 4, "what was refused is not recorded");
+    assert!(a.force_leave("unknown", false).await.is_err());
+    assert_eq!(names(&a).await.len(), 4, "a refused action is not recorded");
 }
 
 #[tokio::test]
-async fn one_directory_is_for_one_process() {
+async fn data_directory_is_locked_exclusively() {
     let dir = Dir::new();
     let a = start(&dir, "a").await;
     let second = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).start().await;
-    let why = second.expect_err("a copy of a node that runs");
-    assert!(matches!(why, StartError::DataInUse { .. }), "{why:?}");
-    assert!(why.to_string().contains(&format!("process {} runs on it", std::process::id())), "{why}");
+    let error = second.expect_err("the directory is locked");
+    assert!(matches!(error, StartError::DataInUse { .. }), "{error:?}");
+    assert!(error.to_string().contains(&format!("locked by process {}", std::process::id())), "{error}");
     a.stop().await;
     drop(start(&dir, "a").await);
 }
@@ -183,10 +188,10 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
     }
     a.stop().await;
     let table = dir.of("a").join("table");
-    let whole = std::fs::read(&table).unwrap();
-    let mut changed = whole.clone();
-    changed[whole.len() / 2] ^= 1;
-    let cases = [whole[..whole.len() - 1].to_vec(), vec![], vec![0; whole.len()], changed];
+    let intact = std::fs::read(&table).unwrap();
+    let mut changed = intact.clone();
+    changed[intact.len() / 2] ^= 1;
+    let cases = [intact[..intact.len() - 1].to_vec(), vec![], vec![0; intact.len()], changed];
     for (i, bytes) in cases.into_iter().enumerate() {
         std::fs::write(&table, &bytes).unwrap();
         let a = start(&dir, "a").await;
@@ -197,12 +202,12 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
         assert_eq!(names(&a).await.len() >= 19, i == 0 || i == 3, "case {i}: the intact records are there");
         a.stop().await;
         let a = start(&dir, "a").await;
-        assert!(a.damage().is_none(), "case {i}: once");
+        assert!(a.damage().is_none(), "case {i}: damage is reported only once");
         a.stop().await;
     }
 }
 
-/// All files of a directory.
+/// Returns the names and contents of all files in a directory.
 fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let file = |entry: std::io::Result<std::fs::DirEntry>| {
         let entry = entry.unwrap();
@@ -212,11 +217,11 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn what_a_later_version_wrote_is_refused_and_stays_as_it_is() {
+async fn data_from_a_later_version_is_refused_and_left_unchanged() {
     let dir = Dir::new();
     start(&dir, "a").await.stop().await;
     let table = std::fs::read(dir.of("a").join("table")).unwrap();
-    // A change of a kind that is not known, in a record with a right checksum.
+    // A record with a valid checksum and an unknown kind of change.
     let unknown = [&table[..], &[4, 0, 0, 0, 0x21, 0x4b, 0xa1, 0x77, 1, b'k', 2, 7]].concat();
     let cases: [&[(&str, &[u8])]; 7] = [
         &[("table", b"bruit 2\nrows")],
@@ -232,15 +237,15 @@ async fn what_a_later_version_wrote_is_refused_and_stays_as_it_is() {
         std::fs::create_dir(&path).unwrap();
         case.iter().for_each(|(name, bytes)| std::fs::write(path.join(name), bytes).unwrap());
         let before = files(&path);
-        let why = Node::bind("127.0.0.1:0").name("a").data_dir(&path).start().await.expect_err("a later version's");
-        assert!(matches!(why, StartError::DataLater { .. }) && why.to_string().contains("format 1"), "case {i}: {why}");
+        let error = Node::bind("127.0.0.1:0").name("a").data_dir(&path).start().await.expect_err("the format is unsupported");
+        assert!(matches!(error, StartError::DataLater { .. }) && error.to_string().contains("format 1"), "case {i}: {error}");
         assert_eq!(files(&path), before, "case {i}");
     }
 }
 
-/// A later version adds parts, which keep rows in the table and files beside it: they are there when it comes back.
+/// A newer version may add protocols with their own rows and files. Those must survive a temporary downgrade.
 #[tokio::test]
-async fn what_nobody_here_knows_is_kept() {
+async fn unknown_rows_and_files_are_preserved() {
     let dir = Dir::new();
     start(&dir, "a").await.stop().await;
     let path = dir.of("a");
@@ -252,7 +257,7 @@ async fn what_nobody_here_knows_is_kept() {
         table.keep(&[rows.into_iter().map(|(key, value)| (key, Some(value))).collect()]).unwrap();
         table.medium().clone()
     };
-    // Torn, so that the log is written anew.
+    // A torn record forces the log to be rewritten.
     std::fs::write(path.join("table"), [&log.log.unwrap()[..], &[1, 2, 3]].concat()).unwrap();
     std::fs::write(path.join("entries"), b"of a database").unwrap();
     let a = start(&dir, "a").await;
@@ -265,19 +270,19 @@ async fn what_nobody_here_knows_is_kept() {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_be_is_an_error_that_names_it() {
+async fn unusable_directory_is_named_in_the_error() {
     let dir = Dir::new();
     std::fs::create_dir_all(&dir.0).unwrap();
     std::fs::write(dir.of("a"), b"a file").unwrap();
-    let why = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).start().await.expect_err("no directory");
-    assert!(matches!(why, StartError::Data { .. }) && why.to_string().contains(dir.of("a").to_str().unwrap()), "{why}");
+    let error = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).start().await.expect_err("the path is a file");
+    assert!(matches!(error, StartError::Data { .. }) && error.to_string().contains(dir.of("a").to_str().unwrap()), "{error}");
 }
 
-/// A process ended while it wrote a log to take the old one's place.
+/// Simulates a crash in the middle of a compaction.
 #[tokio::test]
-async fn half_of_a_new_log_harms_nobody() {
+async fn interrupted_compaction_loses_nothing() {
     let dir = Dir::new();
-    let [a, _b, _c] = three(&dir).await;
+    let [a, _b, _c] = three_nodes(&dir).await;
     a.stop().await;
     std::fs::write(dir.of("a").join("table.new"), b"bruit 1\nhalf of").unwrap();
     let a = start(&dir, "a").await;
@@ -285,31 +290,31 @@ async fn half_of_a_new_log_harms_nobody() {
     assert_eq!(names(&a).await.len(), 2);
 }
 
-/// SIGKILL amid its writes, again and again: what it said is safe is there.
+/// Repeatedly sends SIGKILL during writes, and checks that every acknowledged entry is restored.
 #[test]
-fn killed_in_a_loop_it_forgets_nothing_that_it_acknowledged() {
+fn acknowledged_entries_survive_repeated_kills() {
     let dir = Dir::new();
     let program = example("durable");
-    let mut safe: Vec<String> = Vec::new();
-    for life in 0..12 {
+    let mut acknowledged: Vec<String> = Vec::new();
+    for run in 0..12 {
         let mut command = Command::new(&program);
         command.args(["a", "127.0.0.1:0"]).arg(dir.of("a")).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("it runs");
+        let mut child = command.spawn().expect("the example starts");
         let mut input = child.stdin.take().expect("piped");
         let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines().map_while(Result::ok);
-        let remembered: Vec<String> = lines.by_ref().take_while(|line| line != "ready").collect();
-        for name in &safe {
-            assert!(remembered.contains(&format!("remembers {name}")), "life {life} has forgotten {name}");
+        let restored: Vec<String> = lines.by_ref().take_while(|line| line != "ready").collect();
+        for name in &acknowledged {
+            assert!(restored.contains(&format!("restored {name}")), "run {run} lost {name}");
         }
-        (0..50).for_each(|i| writeln!(input, "{life}-{i}").expect("it reads"));
-        let said = lines.by_ref().take(1 + 4 * life).filter_map(|line| line.strip_prefix("safe ").map(str::to_owned));
-        safe.extend(said);
-        child.kill().expect("it runs");
-        // What it had said by then counts.
-        safe.extend(lines.filter_map(|line| line.strip_prefix("safe ").map(str::to_owned)));
-        child.wait().expect("it ends");
+        (0..50).for_each(|i| writeln!(input, "{run}-{i}").expect("the example reads its input"));
+        let persisted = lines.by_ref().take(1 + 4 * run).filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned));
+        acknowledged.extend(persisted);
+        child.kill().expect("the node is running");
+        // Entries that were acknowledged before the kill count as well.
+        acknowledged.extend(lines.filter_map(|line| line.strip_prefix("persisted ").map(str::to_owned)));
+        child.wait().expect("the example exits");
     }
-    assert!(safe.len() > 200, "{} were acknowledged", safe.len());
+    assert!(acknowledged.len() > 200, "{} were acknowledged", acknowledged.len());
 }
 
 #[cfg(unix)]

@@ -1,20 +1,20 @@
-//! The driver on real sockets, with a protocol that only shows what it does.
+//! The driver on real sockets, running a minimal test protocol.
 
 use crate::common::{Event, Probe, ping, probe, wait};
 use crate::wait::{TIMEOUT, until};
-use bruit::{Cut, Driver, StartError};
+use bruit::{Driver, Partition, StartError};
 use bruit_proto::{Duration, Why};
 use tokio::net::TcpStream;
 
 #[tokio::test]
-async fn datagrams_go_there_and_back() {
+async fn datagrams_make_a_round_trip() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
     ping(&a, b.local_addr()).await;
     assert_eq!((a.traffic().packets_out, b.traffic().packets_in), (1, 1));
 }
 
 #[tokio::test]
-async fn both_families_on_one_socket() {
+async fn one_socket_serves_ipv4_and_ipv6() {
     let both = probe("[::]:0").await;
     let port = both.local_addr().port();
     ping(&probe("127.0.0.1:0").await, ([127, 0, 0, 1], port).into()).await;
@@ -24,64 +24,64 @@ async fn both_families_on_one_socket() {
 }
 
 #[tokio::test]
-async fn a_megabyte_goes_over_a_stream_by_credit() {
+async fn stream_transfers_a_megabyte_with_flow_control() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
     let mut events = b.events();
     let contact = a.contact(b.local_addr()).await.unwrap();
-    a.command(move |p, cx| p.give(cx, contact, 1 << 20, TIMEOUT)).await.unwrap();
-    wait(&mut events, |e| (*e == Event::Got(1 << 20)).then_some(())).await;
+    a.command(move |p, cx| p.send_blob(cx, contact, 1 << 20, TIMEOUT)).await.unwrap();
+    wait(&mut events, |e| (*e == Event::Received(1 << 20)).then_some(())).await;
     assert!(a.traffic().stream_bytes_out >= 1 << 20);
     assert!(b.traffic().stream_bytes_in >= 1 << 20);
 }
 
 #[tokio::test]
-async fn nobody_listening_refuses_at_once() {
+async fn connection_to_a_closed_port_is_refused() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
-    let nobody = b.local_addr();
+    let closed_port = b.local_addr();
     b.stop().await;
     let mut events = a.events();
-    let contact = a.contact(nobody).await.unwrap();
-    a.command(move |p, cx| p.give(cx, contact, 1, Duration::from_secs(60))).await.unwrap();
+    let contact = a.contact(closed_port).await.unwrap();
+    a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_secs(60))).await.unwrap();
     assert_eq!(wait(&mut events, closed).await, Why::Refused);
 }
 
 #[tokio::test]
-async fn behind_a_cut_nobody_answers() {
+async fn partition_drops_packets_and_times_out_connections() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
-    a.faults().cut(Cut::These(vec![b.local_addr()])).await.unwrap();
+    a.faults().partition(Partition::These(vec![b.local_addr()])).await.unwrap();
     let mut events = a.events();
     let contact = a.contact(b.local_addr()).await.unwrap();
     a.command(move |p, cx| p.ping(cx, contact, 9)).await.unwrap();
-    a.command(move |p, cx| p.give(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
+    a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
     assert_eq!(wait(&mut events, closed).await, Why::Late);
     assert_eq!((a.traffic().packets_faulted, b.traffic().packets_in), (1, 0));
-    a.faults().cut(Cut::Nobody).await.unwrap();
+    a.faults().partition(Partition::Nobody).await.unwrap();
     ping(&a, b.local_addr()).await;
 }
 
 #[tokio::test]
-async fn a_connection_across_a_new_cut_ends() {
+async fn new_partition_resets_open_connections() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
     let (mut ours, mut theirs) = (a.events(), b.events());
     let contact = a.contact(b.local_addr()).await.unwrap();
-    a.command(move |p, cx| p.give(cx, contact, 10, Duration::from_secs(60))).await.unwrap();
-    wait(&mut theirs, |e| (*e == Event::Got(10)).then_some(())).await;
-    a.faults().cut(Cut::Everyone).await.unwrap();
+    a.command(move |p, cx| p.send_blob(cx, contact, 10, Duration::from_secs(60))).await.unwrap();
+    wait(&mut theirs, |e| (*e == Event::Received(10)).then_some(())).await;
+    a.faults().partition(Partition::Everyone).await.unwrap();
     assert_eq!(wait(&mut ours, closed).await, Why::Reset);
 }
 
 #[tokio::test]
-async fn a_paused_node_stands_still_and_is_told() {
+async fn paused_node_is_notified_of_the_pause_on_resume() {
     let (a, b) = (probe("127.0.0.1:0").await, probe("127.0.0.1:0").await);
     let mut theirs = b.events();
     let paused = b.faults().pause().await.unwrap();
     let contact = a.contact(b.local_addr()).await.unwrap();
     a.command(move |p, cx| p.ping(cx, contact, 5)).await.unwrap();
-    assert!(tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(), "it stands");
+    assert!(tokio::time::timeout(Duration::from_millis(900), theirs.next()).await.is_err(), "a paused node emits no events");
     drop(paused);
     let lost = wait(&mut theirs, |e| match e {
-        Event::Stood(lost) => Some(*lost),
-        Event::Pinged(_) => panic!("it is told before it reads"),
+        Event::Paused(lost) => Some(*lost),
+        Event::Pinged(_) => panic!("a packet was handled before the pause was reported"),
         _ => None,
     });
     let lost = lost.await;
@@ -96,7 +96,7 @@ async fn a_stopped_node_frees_its_port() {
     assert!(matches!(Driver::bind(&at).run(|_| Probe::default()).await, Err(StartError::InUse { .. })));
     a.stop().await;
     assert!(!a.is_running());
-    assert!(a.look(|_| ()).await.is_err());
+    assert!(a.inspect(|_| ()).await.is_err());
     drop(probe(&at).await);
 }
 
@@ -110,16 +110,16 @@ async fn a_port_that_only_tcp_holds_is_in_use_too() {
 }
 
 #[tokio::test]
-async fn bad_addresses_say_what_to_do() {
+async fn bind_errors_include_a_remedy() {
     let error = |at: &'static str| async move { Driver::bind(at).run(|_| Probe::default()).await.unwrap_err().to_string() };
-    assert!(error("nonsense").await.contains("give host:port"));
+    assert!(error("nonsense").await.contains("expected host:port"));
     assert!(error("192.0.2.7:0").await.contains("not an address of this machine"));
     let long = Driver::bind("127.0.0.1:0").tag("k", "v".repeat(600)).run(|_| Probe::default()).await.unwrap_err();
     assert!(long.to_string().contains("shorten them to 512"), "{long}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_keeps_nobody_waiting() {
+async fn packet_flood_does_not_starve_commands_or_streams() {
     let node = probe("127.0.0.1:0").await;
     let (flood, at) = (std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), node.local_addr());
     let over = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
@@ -132,18 +132,18 @@ async fn a_flood_keeps_nobody_waiting() {
     let other = probe("127.0.0.1:0").await;
     let mut events = node.events();
     for _ in 0..100 {
-        node.look(|_| ()).await.unwrap();
+        node.inspect(|_| ()).await.unwrap();
     }
     let contact = other.contact(at).await.unwrap();
-    other.command(move |p, cx| p.give(cx, contact, 50_000, TIMEOUT)).await.unwrap();
-    wait(&mut events, |e| (*e == Event::Got(50_000)).then_some(())).await;
+    other.command(move |p, cx| p.send_blob(cx, contact, 50_000, TIMEOUT)).await.unwrap();
+    wait(&mut events, |e| (*e == Event::Received(50_000)).then_some(())).await;
     until(async || node.traffic().packets_in > 1_000).await;
     over.store(true, std::sync::atomic::Ordering::Relaxed);
     flooding.join().unwrap();
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_or_nonsense_do_no_harm() {
+async fn idle_and_garbage_connections_are_harmless() {
     let node = probe("127.0.0.1:0").await;
     let mut kept = Vec::new();
     for i in 0..600 {

@@ -1,8 +1,8 @@
-//! The database, on sockets and real disks.
+//! The key-value store on real sockets and disks.
 #![cfg(feature = "kv")]
 
 use crate::wait::TIMEOUT;
-use bruit::kv::{Config, Expected, Refused, Seen, Write};
+use bruit::kv::{Config, Expected, Refused, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::path::Path;
 use std::time::Duration;
@@ -14,11 +14,11 @@ async fn start(name: &str, seeds: &[&Node], dir: Option<&Path>) -> Node {
         builder = builder.data_dir(dir);
     }
     let node = builder.start().await.unwrap();
-    assert!(node.kv().ready(TIMEOUT).await.unwrap(), "{name} has all of it");
+    assert!(node.kv().ready(TIMEOUT).await.unwrap(), "{name} becomes ready");
     node
 }
 
-/// Until a node has this value, or none.
+/// Waits until `key` has `value` on `node`, where `None` means that the key is absent.
 async fn until(node: &Node, key: &str, value: Option<&str>) {
     let mut watch = node.kv().watch(key, None).await.unwrap();
     let has = async {
@@ -30,12 +30,12 @@ async fn until(node: &Node, key: &str, value: Option<&str>) {
 }
 
 #[tokio::test]
-async fn what_one_writes_all_have_and_it_outlives_its_writer() {
+async fn write_replicates_and_outlives_its_writer() {
     let a = start("a", &[], None).await;
     let b = start("b", &[&a], None).await;
     let c = start("c", &[&a], None).await;
     let written = a.kv().put("bucket/photos", "n_val=3").await.unwrap();
-    assert_eq!((written.safe.disks, written.safe.memories), (0, 1), "it says that there is no disk");
+    assert_eq!((written.safe.disks, written.safe.memories), (0, 1), "the write is stored in memory only");
     until(&b, "bucket/photos", Some("n_val=3")).await;
     let entry = b.kv().get("bucket/photos").await.unwrap().unwrap();
     assert_eq!((entry.version, entry.via.is_some()), (written.version, true));
@@ -47,11 +47,11 @@ async fn what_one_writes_all_have_and_it_outlives_its_writer() {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_is_there_after_a_restart() {
+async fn acknowledged_writes_survive_restart() {
     let dir = std::env::temp_dir().join(format!("bruit-kv-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&dir);
     let node = start("a", &[], Some(&dir)).await;
-    let write = Write::new().put("a", "1").put("b", "2").for_only(Duration::from_secs(3600)).put("c", vec![7; 300_000]);
+    let write = Write::new().put("a", "1").put("b", "2").ttl(Duration::from_secs(3600)).put("c", vec![7; 300_000]);
     let written = node.kv().write(write).await.unwrap();
     assert_eq!((written.safe.disks, written.safe.memories), (1, 0));
     node.stop().await;
@@ -63,35 +63,35 @@ async fn what_was_acknowledged_is_there_after_a_restart() {
     );
     assert!(all[1].left > Some(Duration::from_secs(3500)) && all[0].left.is_none());
     let changed = Write::new().put("a", "3").only_if(Expected::Version(written.version));
-    let stamp = node.kv().write(changed.clone()).await.unwrap().version;
-    assert!(matches!(node.kv().write(changed).await, Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == stamp));
+    let version = node.kv().write(changed.clone()).await.unwrap().version;
+    assert!(matches!(node.kv().write(changed).await, Err(CallError::Kv(Refused::Changed(_, Some(at)))) if at == version));
     node.stop().await;
     std::fs::remove_dir_all(&dir).unwrap();
 }
 
 #[tokio::test]
-async fn a_watch_tells_what_comes_and_goes_on_where_it_stopped() {
+async fn watch_reports_changes_and_resumes_from_its_cursor() {
     let a = start("a", &[], None).await;
     let mut watch = a.kv().watch("x/", None).await.unwrap();
-    a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").for_only(Duration::from_secs(3))).await.unwrap();
+    a.kv().write(Write::new().put("x/1", "1").put("y", "").put("x/2", "2").ttl(Duration::from_secs(3))).await.unwrap();
     let mut seen = Vec::new();
     for _ in 0..3 {
         seen.push(match tokio::time::timeout(TIMEOUT, watch.next()).await.unwrap().unwrap() {
-            Seen::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
-            Seen::Gone { key, .. } => format!("{key} gone"),
+            WatchEvent::Put(entry) => format!("{} = {}", entry.key, String::from_utf8(entry.value).unwrap()),
+            WatchEvent::Gone { key, .. } => format!("{key} gone"),
             other => panic!("{other:?}"),
         });
     }
     assert_eq!(seen, ["x/1 = 1", "x/2 = 2", "x/2 gone"]);
-    let place = watch.place();
+    let cursor = watch.cursor();
     a.kv().put("x/3", "3").await.unwrap();
-    let mut again = a.kv().watch("x/", Some(place)).await.unwrap();
-    assert!(matches!(again.next().await, Some(Seen::Put(entry)) if entry.key == "x/3"));
-    let mut lost = a.kv().watch("x/", Some("1-1".parse().unwrap())).await.unwrap();
-    assert_eq!(lost.next().await, Some(Seen::Gap));
-    assert!(matches!(lost.next().await, Some(Seen::Put(entry)) if entry.key == "x/1"));
-    assert!(matches!(lost.next().await, Some(Seen::Put(entry)) if entry.key == "x/3"));
-    assert_eq!(lost.next().await, Some(Seen::Caught));
+    let mut resumed = a.kv().watch("x/", Some(cursor)).await.unwrap();
+    assert!(matches!(resumed.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
+    let mut expired = a.kv().watch("x/", Some("1-1".parse().unwrap())).await.unwrap();
+    assert_eq!(expired.next().await, Some(WatchEvent::Gap));
+    assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/1"));
+    assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
+    assert_eq!(expired.next().await, Some(WatchEvent::Caught));
 }
 
 #[tokio::test]
@@ -132,7 +132,7 @@ async fn nodes_with_and_without_explicit_state_interoperate() {
     let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
     assert!(program.kv().ready(TIMEOUT).await.unwrap());
     assert!(program.kv().get("k").await.unwrap().is_some());
-    let is_included = || agent.handle().look(|full| full.adds(bruit::PeerId::named("program")));
+    let is_included = || agent.handle().inspect(|full| full.adds(bruit::PeerId::named("program")));
     let included = async {
         while !is_included().await.unwrap() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,7 +1,7 @@
 //! Write options, conditions, delete by prefix and watches of the database.
 #![cfg(feature = "kv")]
 
-use bruit::kv::{Config, DeletePrefix, Expected, InvalidWrite, Place, Refused, Seen, Stamp, Versions, Watch, Write};
+use bruit::kv::{Config, DeletePrefix, Expected, InvalidWrite, Place, Refused, Stamp, Versions, Watch, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ async fn fill(node: &Node, prefix: &str, count: usize) -> BTreeSet<String> {
     keys.into_iter().collect()
 }
 
-async fn next(watch: &mut Watch) -> Seen {
+async fn next(watch: &mut Watch) -> WatchEvent {
     timeout(DEADLINE, watch.next()).await.expect("an event in time").expect("the node runs")
 }
 
@@ -33,10 +33,10 @@ async fn next(watch: &mut Watch) -> Seen {
 async fn until_caught(watch: &mut Watch, keys: &mut BTreeSet<String>) {
     loop {
         match next(watch).await {
-            Seen::Gap => keys.clear(),
-            Seen::Put(entry) => _ = keys.insert(entry.key),
-            Seen::Gone { key, .. } => _ = keys.remove(&key),
-            Seen::Caught => return,
+            WatchEvent::Gap => keys.clear(),
+            WatchEvent::Put(entry) => _ = keys.insert(entry.key),
+            WatchEvent::Gone { key, .. } => _ = keys.remove(&key),
+            WatchEvent::Caught => return,
         }
     }
 }
@@ -44,7 +44,7 @@ async fn until_caught(watch: &mut Watch, keys: &mut BTreeSet<String>) {
 #[tokio::test]
 async fn options_before_a_single_change_apply_to_it() {
     let node = start("a").await;
-    let claim = Write::new().only_if(Expected::Nothing).for_only(HOUR).put("k", "v");
+    let claim = Write::new().only_if(Expected::Nothing).ttl(HOUR).put("k", "v");
     node.kv().write(claim.clone()).await.unwrap();
     assert!(node.kv().get("k").await.unwrap().unwrap().left.is_some());
     assert!(matches!(node.kv().write(claim).await, Err(CallError::Kv(Refused::Changed(..)))));
@@ -56,9 +56,9 @@ async fn options_that_cannot_be_applied_refuse_the_write() {
     let version = Expected::Version(node.kv().put("k", "old").await.unwrap().version);
     for (write, expected) in [
         (Write::new().only_if(version).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("only_if")),
-        (Write::new().for_only(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("for_only")),
-        (Write::new().delete("k").for_only(HOUR), InvalidWrite::TtlOnDelete("k".into())),
-        (Write::new().for_only(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
+        (Write::new().ttl(HOUR).put("k", "").put("l", ""), InvalidWrite::AmbiguousOption("ttl")),
+        (Write::new().delete("k").ttl(HOUR), InvalidWrite::TtlOnDelete("k".into())),
+        (Write::new().ttl(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
         (Write::new().put("k", "").only_if(Expected::Nothing).only_if(version), InvalidWrite::ConflictingConditions("k".into())),
     ] {
         assert!(matches!(node.kv().write(write).await, Err(CallError::InvalidWrite(found)) if found == expected), "{expected}");
@@ -105,7 +105,8 @@ async fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
     assert!(matches!(empty.source, CallError::InvalidWrite(InvalidWrite::EmptyPrefix)));
     let first = node.kv().delete_prefix(DeletePrefix::new("a/").limit(1200)).await.unwrap();
     assert_eq!((first.keys, first.next.as_deref()), (1200, Some("a/01199")));
-    let unconfirmed = node.kv().delete_prefix(DeletePrefix::new("a/").at(2, Duration::from_millis(20))).await.unwrap_err();
+    let unconfirmed =
+        node.kv().delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20))).await.unwrap_err();
     assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
     assert_eq!(unconfirmed.deleted, 1000);
     let rest = node.kv().delete_prefix("a/").await.unwrap();
@@ -120,8 +121,8 @@ async fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
     let mut watch = node.kv().watch("a/", None).await.unwrap();
     fill(&node, "other/", 3).await;
     for key in fill(&node, "a/", 20).await {
-        assert!(matches!(next(&mut watch).await, Seen::Put(entry) if entry.key == key), "{key}");
-        watch = node.kv().watch("a/", Some(watch.place())).await.unwrap();
+        assert!(matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key), "{key}");
+        watch = node.kv().watch("a/", Some(watch.cursor())).await.unwrap();
     }
 }
 
@@ -133,9 +134,9 @@ async fn a_watch_resumed_during_a_snapshot_loses_nothing() {
     for stop in [1, 2, 1001, 1501] {
         let mut watch = node.kv().watch("a/", Some("1-1".parse().unwrap())).await.unwrap();
         for _ in 0..stop {
-            assert_ne!(next(&mut watch).await, Seen::Caught);
+            assert_ne!(next(&mut watch).await, WatchEvent::Caught);
         }
-        let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.place())).await.unwrap(), BTreeSet::new());
+        let (mut resumed, mut keys) = (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
         until_caught(&mut resumed, &mut keys).await;
         assert_eq!(keys, all, "stopped after {stop} events");
     }
@@ -161,7 +162,7 @@ async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
     let (a, b) = (start("a").await, start("b").await);
     let all = fill(&a, "a/", 1500).await;
     let mut watch = b.kv().watch("a/", Some(Place::default())).await.unwrap();
-    assert_eq!(next(&mut watch).await, Seen::Gap);
+    assert_eq!(next(&mut watch).await, WatchEvent::Gap);
     b.join([a.local_addr().to_string()]).await.unwrap();
     let filled = async {
         while b.kv().status().await.unwrap().keys < all.len() {
@@ -169,7 +170,7 @@ async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
         }
     };
     timeout(DEADLINE, filled).await.unwrap();
-    assert_eq!(next(&mut watch).await, Seen::Gap);
+    assert_eq!(next(&mut watch).await, WatchEvent::Gap);
     let mut keys = BTreeSet::new();
     until_caught(&mut watch, &mut keys).await;
     assert_eq!(keys, all);

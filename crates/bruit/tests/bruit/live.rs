@@ -1,59 +1,61 @@
-//! Who of a group is alive, as that changes, and messages to one of them.
+//! Member watches and direct messages.
 
 use crate::wait::TIMEOUT;
 use bruit::{CallError, Filter, KeyRing, Node, PeerId, Undelivered};
 use tokio::time::timeout;
 
 #[tokio::test]
-async fn a_group_is_told_as_it_changes() {
+async fn member_watch_reports_changes() {
     let start = async |name: &str, role: &str| Node::bind("127.0.0.1:0").name(name).tag("role", role).start().await.unwrap();
     let (a, b, c) = (start("a", "db").await, start("b", "web").await, start("c", "web").await);
-    let mut live = a.live(Filter::parse(["role=web"]).unwrap());
-    let mut is = async |names: &[&str]| {
+    let mut live = a.watch_members(Filter::parse(["role=web"]).unwrap());
+    let mut expect_members = async |names: &[&str]| {
         let until = async {
-            while live.next().await.expect("it runs").iter().map(|record| record.name()).collect::<Vec<_>>() != names {}
+            while live.next().await.expect("the node is running").iter().map(|record| record.name()).collect::<Vec<_>>() != names
+            {
+            }
         };
-        timeout(TIMEOUT, until).await.unwrap_or_else(|_| panic!("never {names:?}"));
+        timeout(TIMEOUT, until).await.unwrap_or_else(|_| panic!("the members never became {names:?}"));
     };
-    is(&[]).await;
+    expect_members(&[]).await;
     for node in [&b, &c] {
         node.join([a.local_addr().to_string()]).await.unwrap();
     }
-    is(&["b", "c"]).await;
+    expect_members(&["b", "c"]).await;
     b.set_tags([("role", "db")]).await.unwrap();
-    is(&["c"]).await;
+    expect_members(&["c"]).await;
     c.leave().await.unwrap();
-    is(&[]).await;
+    expect_members(&[]).await;
     a.stop().await;
     assert!(live.next().await.is_none());
 }
 
 #[tokio::test]
-async fn a_message_is_acknowledged_when_it_is_in_the_inbox_and_only_then() {
+async fn direct_message_is_acknowledged_only_once_it_is_in_the_inbox() {
     let start = async |name: &str| Node::bind("127.0.0.1:0").name(name).keys(KeyRing::generate([1; 32])).start().await.unwrap();
     let (a, b) = (start("a").await, start("b").await);
     a.join([b.local_addr().to_string()]).await.unwrap();
-    let fate = async |to: &str, bytes: usize| match a.tell(PeerId::named(to), vec![7; bytes]).await {
+    let send = async |to: &str, bytes: usize| match a.send_to(PeerId::named(to), vec![7; bytes]).await {
         Ok(()) => None,
         Err(CallError::Undelivered(why)) => Some(why),
         Err(other) => panic!("{other}"),
     };
-    assert_eq!(fate("b", 1).await, Some(Undelivered::Refused));
-    assert_eq!(fate("c", 1).await, Some(Undelivered::NotLive));
-    assert_eq!(fate("b", 32_769).await, Some(Undelivered::TooLarge(32_769)));
+    assert_eq!(send("b", 1).await, Some(Undelivered::Refused));
+    assert_eq!(send("c", 1).await, Some(Undelivered::NotLive));
+    assert_eq!(send("b", 32_769).await, Some(Undelivered::TooLarge(32_769)));
     let (mut own, mut inbox) = (a.inbox(), b.inbox());
     for (to, inbox) in [("a", &mut own), ("b", &mut inbox)] {
-        assert_eq!(fate(to, 32_768).await, None);
+        assert_eq!(send(to, 32_768).await, None);
         let received = inbox.next().await.unwrap();
         assert_eq!((received.from, received.payload), (PeerId::named("a"), vec![7; 32_768]));
     }
 
-    // More at once than may be under way, and as many as an inbox holds.
-    let tell = |(i, a): (u8, Node)| async move { a.tell(PeerId::named("b"), [i]).await.unwrap() };
-    (0..=255).map(|i| tell((i, a.clone()))).collect::<tokio::task::JoinSet<()>>().join_all().await;
-    assert_eq!(fate("b", 1).await, Some(Undelivered::Refused));
+    // Send more messages than may be in flight at once, and exactly as many as the inbox holds.
+    let send_to = |(i, a): (u8, Node)| async move { a.send_to(PeerId::named("b"), [i]).await.unwrap() };
+    (0..=255).map(|i| send_to((i, a.clone()))).collect::<tokio::task::JoinSet<()>>().join_all().await;
+    assert_eq!(send("b", 1).await, Some(Undelivered::Refused));
     b.stop().await;
-    assert_eq!(fate("b", 1).await, Some(Undelivered::Unanswered));
+    assert_eq!(send("b", 1).await, Some(Undelivered::Unanswered));
     let mut all = Vec::new();
     while let Some(received) = inbox.next().await {
         all.extend(received.payload);

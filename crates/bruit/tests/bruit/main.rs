@@ -1,11 +1,14 @@
 //! Integration tests of `bruit`.
 
 mod aggregate;
+mod backpressure;
 mod cancellation;
 mod cluster;
 mod common;
+mod custom_protocol;
 mod data;
 mod driver;
+mod encryption;
 mod examples;
 mod forward;
 mod history;
@@ -13,11 +16,8 @@ mod kv;
 mod kv_api;
 mod live;
 mod multicast;
-mod own;
-mod pressure;
 mod programs;
 mod ring;
-mod sealed;
 mod slots;
 mod small_packets;
 mod state;

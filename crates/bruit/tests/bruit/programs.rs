@@ -1,9 +1,9 @@
-//! Where the examples are, for tests that run them.
+//! Locates the example binaries for tests that run them.
 
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The program of this example; built now if `cargo test` has not built it, as with `--test`.
+/// Returns the path of an example's binary. Builds it first if `cargo test` has not, as happens with `--test`.
 pub(crate) fn example(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test runs from a file");
     let profile = test.ancestors().nth(2).expect("target/PROFILE/deps/test");

@@ -1,4 +1,4 @@
-//! Who owns a key, among nodes on real sockets.
+//! Key ownership in the hash ring, on real sockets.
 #![cfg(feature = "ring")]
 
 use crate::wait::TIMEOUT;
@@ -15,18 +15,18 @@ async fn start(name: &str, seed: Option<&Node>) -> Node {
     builder.ring(Config { serves: Some(([0, 0, 0, 0], 80).into()), ..Config::default() }).start().await.unwrap()
 }
 
-/// Waits until the ring at each of these is what is asked for.
-async fn see(nodes: &[&Node], what: impl Fn(&Shares) -> bool) {
+/// Waits until each node's ring snapshot satisfies `condition`.
+async fn wait_for_ring(nodes: &[&Node], condition: impl Fn(&Shares) -> bool) {
     for node in nodes {
         let mut watch = node.ring().watch().unwrap();
-        let seen = async { while !what(&watch.next().await.expect("it runs")) {} };
-        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().shares()));
+        let seen = async { while !condition(&watch.next().await.expect("the node is running")) {} };
+        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("{}: {:?}", node.name(), node.ring().snapshot()));
     }
 }
 
-fn is_shared_by(names: &[&str]) -> impl Fn(&Shares) -> bool {
+fn has_owners(names: &[&str]) -> impl Fn(&Shares) -> bool {
     let ids: Vec<PeerId> = names.iter().map(|name| PeerId::named(name)).collect();
-    move |shares| shares.ring().is_ok_and(|ring| ring.len() == ids.len() && ids.iter().all(|id| ring.contains(*id)))
+    move |snapshot| snapshot.ring().is_ok_and(|ring| ring.len() == ids.len() && ids.iter().all(|id| ring.contains(*id)))
 }
 
 fn owner(node: &Node, key: &str) -> String {
@@ -49,59 +49,59 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
     let a = start("a1", None).await;
     let error = a.ring().route("user-17").unwrap_err();
     assert!(matches!(error, CallError::Unowned(_)), "{error}");
-    a.ring().stand(Standing::Ready).await.unwrap();
+    a.ring().set_status(Standing::Ready).await.unwrap();
     assert_eq!(a.ring().route("user-17").unwrap(), Route::Here);
 
-    // Who joins is brought what will be its own, and owns nothing until it is ready.
+    // A joining node sees the slots that it will receive, but owns none until it is ready.
     let b = start("b1", Some(&a)).await;
-    let joins = |shares: &Shares| shares.sharers().iter().any(|s| s.record.name() == "b1" && s.standing == Standing::Joining);
-    see(&[&a, &b], |shares| joins(shares) && shares.ring().is_ok()).await;
-    let moves = a.ring().shares().unwrap().moves(1);
+    let joins = |snapshot: &Shares| snapshot.sharers().iter().any(|s| s.record.name() == "b1" && s.standing == Standing::Joining);
+    wait_for_ring(&[&a, &b], |snapshot| joins(snapshot) && snapshot.ring().is_ok()).await;
+    let moves = a.ring().snapshot().unwrap().moves(1);
     assert!(moves.len().abs_diff(usize::from(SLOTS) / 2) < 1000, "{}", moves.len());
     assert!(moves.iter().all(|m| (m.from, m.to) == (Some(PeerId::named("a1")), PeerId::named("b1"))));
     assert!(agree(&[&a, &b]).iter().all(|owner| owner == "a1"));
-    b.ring().stand(Standing::Ready).await.unwrap();
+    b.ring().set_status(Standing::Ready).await.unwrap();
     let c = start("b2", Some(&a)).await;
-    c.ring().stand(Standing::Ready).await.unwrap();
-    see(&[&a, &b, &c], is_shared_by(&["a1", "b1", "b2"])).await;
+    c.ring().set_status(Standing::Ready).await.unwrap();
+    wait_for_ring(&[&a, &b, &c], has_owners(&["a1", "b1", "b2"])).await;
     let three = agree(&[&a, &b, &c]);
-    let hash = |node: &Node| node.ring().shares().unwrap().ring().unwrap().hash();
+    let hash = |node: &Node| node.ring().snapshot().unwrap().ring().unwrap().hash();
     assert!(hash(&a) == hash(&b) && hash(&b) == hash(&c));
-    let shares = c.ring().shares().unwrap();
-    let owners = shares.owners("user-17", 2).unwrap();
+    let snapshot = c.ring().snapshot().unwrap();
+    let owners = snapshot.owners("user-17", 2).unwrap();
     assert_ne!(owners[0].record.tags().get("zone"), owners[1].record.tags().get("zone"));
-    let port = |shares: &Shares| shares.sharers().iter().map(|s| s.serves.unwrap().to_string()).collect::<BTreeSet<_>>();
-    assert_eq!(port(&shares), BTreeSet::from(["127.0.0.1:80".into()]), "an unspecified IP is the node's own");
+    let port = |snapshot: &Shares| snapshot.sharers().iter().map(|s| s.serves.unwrap().to_string()).collect::<BTreeSet<_>>();
+    assert_eq!(port(&snapshot), BTreeSet::from(["127.0.0.1:80".into()]), "an unspecified IP is the node's own");
 
-    // Who leaves owns its slots until it has handed them over.
-    let handed = |shares: Arc<Shares>| async move {
-        assert!(shares.ring().unwrap().contains(PeerId::named("b1")));
-        assert!(shares.moves(1).iter().all(|m| m.from == Some(PeerId::named("b1"))));
+    // A leaving node owns its slots until it has handed them over.
+    let handed = |snapshot: Arc<Shares>| async move {
+        assert!(snapshot.ring().unwrap().contains(PeerId::named("b1")));
+        assert!(snapshot.moves(1).iter().all(|m| m.from == Some(PeerId::named("b1"))));
     };
     assert!(b.ring().leave(TIMEOUT, handed).await.unwrap());
-    see(&[&a, &b, &c], is_shared_by(&["a1", "b2"])).await;
+    wait_for_ring(&[&a, &b, &c], has_owners(&["a1", "b2"])).await;
     let two = agree(&[&a, &b, &c]);
     assert!(three.iter().zip(&two).all(|(before, after)| before == "b1" || before == after), "no other key has moved");
 
     c.stop().await;
-    see(&[&a, &b], is_shared_by(&["a1"])).await;
+    wait_for_ring(&[&a, &b], has_owners(&["a1"])).await;
     assert!(agree(&[&a, &b]).iter().all(|owner| owner == "a1"));
 }
 
 #[tokio::test]
-async fn a_handover_that_takes_too_long_is_not_waited_for() {
+async fn leave_abandons_a_handover_after_its_timeout() {
     let a = start("a1", None).await;
-    a.ring().stand(Standing::Ready).await.unwrap();
+    a.ring().set_status(Standing::Ready).await.unwrap();
     let leave = timeout(TIMEOUT, a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>())).await;
-    assert!(!leave.expect("it ends although the handover never does").unwrap());
+    assert!(!leave.expect("the leave returns although the handover hangs").unwrap());
     let error = a.ring().route("user-17").unwrap_err();
     assert_eq!(error.to_string(), "no member of the ring is ready (0 prepare): a node owns keys once it says so");
 }
 
 #[tokio::test]
-async fn members_without_a_part_in_the_ring_own_nothing() {
+async fn members_without_the_ring_own_nothing() {
     let a = start("a1", None).await;
-    a.ring().stand(Standing::Ready).await.unwrap();
+    a.ring().set_status(Standing::Ready).await.unwrap();
     let plain = Node::bind("127.0.0.1:0").name("plain").start().await.unwrap();
     plain.join([a.local_addr().to_string()]).await.unwrap();
     assert!(matches!(plain.ring().route("user-17"), Err(CallError::NoRing)));
@@ -109,22 +109,22 @@ async fn members_without_a_part_in_the_ring_own_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_says_that_it_is_alone_and_a_drain_ends_in_its_time() {
+async fn lone_node_reports_its_health_and_drain_meets_its_deadline() {
     let a = start("a1", None).await;
     let mut events = a.events();
-    let mut tells = async |health: Health| {
-        let told = async { while !matches!(events.next().await.unwrap(), Event::Ring(told) if told == health) {} };
-        timeout(TIMEOUT, told).await.expect("it is told");
+    let mut expect_health = async |health: Health| {
+        let reported = async { while !matches!(events.next().await.unwrap(), Event::Ring(reported) if reported == health) {} };
+        timeout(TIMEOUT, reported).await.expect("timed out");
     };
-    a.ring().stand(Standing::Ready).await.unwrap();
-    tells(Health::Alone).await;
+    a.ring().set_status(Standing::Ready).await.unwrap();
+    expect_health(Health::Alone).await;
     let b = start("b1", Some(&a)).await;
-    see(&[&a], |shares| shares.sharers().len() == 2).await;
-    assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), Standing::Left, "it gets no slots by leaving");
-    b.ring().stand(Standing::Ready).await.unwrap();
-    tells(Health::Well).await;
+    wait_for_ring(&[&a], |snapshot| snapshot.sharers().len() == 2).await;
+    assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), Standing::Left, "a joining member is drained immediately");
+    b.ring().set_status(Standing::Ready).await.unwrap();
+    expect_health(Health::Well).await;
     a.ring().drain("b1", Duration::from_millis(200)).await.unwrap();
-    see(&[&a, &b], is_shared_by(&["a1"])).await;
+    wait_for_ring(&[&a, &b], has_owners(&["a1"])).await;
     assert!(matches!(a.set_tags([("zone", "z".repeat(129))]).await, Err(CallError::Zone(_))));
 }
 
@@ -137,27 +137,27 @@ async fn a_restart_moves_no_slot_that_is_held() {
     let a = start("a", None).await;
     let b = start("b", Some(&a)).await;
     for node in [&a, &b] {
-        node.ring().stand(Standing::Ready).await.unwrap();
+        node.ring().set_status(Standing::Ready).await.unwrap();
     }
-    see(&[&a, &b], is_shared_by(&["a", "b"])).await;
+    wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
     let before = agree(&[&a, &b]);
     let held = |live: bool| {
-        move |shares: &Shares| {
-            shares.sharers().len() == 2 && shares.get(PeerId::named("b")).is_some_and(|b| b.held && b.is_live() == live)
+        move |snapshot: &Shares| {
+            snapshot.sharers().len() == 2 && snapshot.get(PeerId::named("b")).is_some_and(|b| b.held && b.is_live() == live)
         }
     };
     b.leave().await.unwrap();
-    see(&[&a], held(false)).await;
+    wait_for_ring(&[&a], held(false)).await;
     assert_eq!(agree(&[&a]), before);
-    let shares = a.ring().shares().unwrap();
-    assert!((0..100_u8).all(|key| shares.hops([key], 0).unwrap()[0].route == Route::Here), "the next owner stands in");
+    let snapshot = a.ring().snapshot().unwrap();
+    assert!((0..100_u8).all(|key| snapshot.hops([key], 0).unwrap()[0].route == Route::Here), "the next owner takes the requests");
     let b = start("b", Some(&a)).await;
-    see(&[&a, &b], held(true)).await;
+    wait_for_ring(&[&a, &b], held(true)).await;
     assert_eq!(agree(&[&a, &b]), before);
     b.leave().await.unwrap();
-    see(&[&a], held(false)).await;
+    wait_for_ring(&[&a], held(false)).await;
     assert_eq!(a.ring().drain("b", TIMEOUT).await.unwrap(), Standing::Left);
-    see(&[&a], is_shared_by(&["a"])).await;
+    wait_for_ring(&[&a], has_owners(&["a"])).await;
 }
 
 #[cfg(feature = "forward")]
@@ -175,12 +175,12 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
         let app = Router::new().route("/", get(move || async move { name })).route("/slow", get(|| sleep(TIMEOUT)));
         let app = app.layer(Forward::new(&node).unwrap().timeout(Duration::from_secs(10)));
         tokio::spawn(axum::serve(listener, app.clone()).into_future());
-        node.ring().stand(Standing::Ready).await.unwrap();
+        node.ring().set_status(Standing::Ready).await.unwrap();
         (node, app)
     };
     let ((a, mut app), (b, _)) = (server("a").await, server("b").await);
     b.join([a.local_addr().to_string()]).await.unwrap();
-    see(&[&a, &b], is_shared_by(&["a", "b"])).await;
+    wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
     let mut ask = async |path: &str, headers: &[(&str, &str)]| {
         let request = headers.iter().fold(Request::get(path), |request, (name, value)| request.header(*name, *value));
         let answer = app.call(request.body(Body::empty()).unwrap()).await.unwrap();
@@ -189,7 +189,11 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
     let [ours, theirs] = ["a", "b"].map(|name| (0..99).map(|i| i.to_string()).find(|key| owner(&a, key) == name).unwrap());
     assert_eq!(ask("/", &[("ring-key", &ours)]).await, (200, "a".into()));
     assert_eq!(ask("/", &[("ring-key", &theirs)]).await, (200, "b".into()));
-    assert_eq!(ask("/", &[("ring-key", &theirs), ("ring-passed", "2")]).await, (200, "a".into()), "never a loop");
+    assert_eq!(
+        ask("/", &[("ring-key", &theirs), ("ring-passed", "2")]).await,
+        (200, "a".into()),
+        "the hop limit prevents a loop"
+    );
     assert_eq!(ask("/", &[]).await.0, 400);
     let (status, why) = ask("/slow", &[("ring-key", &theirs)]).await;
     assert!(status == 504 && why.starts_with("b at "), "{status} {why}");
@@ -198,10 +202,10 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
 #[tokio::test]
 async fn a_stopped_node_claims_no_keys() {
     let a = start("a1", None).await;
-    a.ring().stand(Standing::Ready).await.unwrap();
+    a.ring().set_status(Standing::Ready).await.unwrap();
     a.stop().await;
     assert!(matches!(a.ring().route("user-17"), Err(CallError::Stopped(_))));
-    assert!(a.ring().shares().unwrap().ring().is_err());
+    assert!(a.ring().snapshot().unwrap().ring().is_err());
 }
 
 #[cfg(feature = "testkit")]

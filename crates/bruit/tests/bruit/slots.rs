@@ -1,7 +1,7 @@
 //! A call that takes a slot of a bounded table frees it when it completes, and when it is cancelled at any point.
 
 use crate::wait::{TIMEOUT, until};
-use bruit::{Filter, Node, PeerId, Profile, Share};
+use bruit::{Coverage, Filter, Node, PeerId, Profile};
 use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -39,7 +39,7 @@ async fn cancel_after(node: &Node, polls: usize, call: impl Future) {
 async fn a_cancelled_aggregate_watch_ends_its_query() {
     let node = start("a").await;
     let question = |name: &str| bruit::Question::of(name).unwrap();
-    let watchers = async || node.handle().look(|full| full.aggregate().unwrap().watchers()).await.unwrap();
+    let watchers = async || node.handle().inspect(|full| full.aggregate().unwrap().watchers()).await.unwrap();
     cancel_after(&node, 1, node.aggregate().watch(question("cancelled"))).await;
     assert_eq!(watchers().await, 0);
     let watch = node.aggregate().watch(question("dropped")).await.unwrap();
@@ -60,20 +60,20 @@ async fn a_cancelled_aggregate_query_frees_its_slot() {
     let (a, b) = pair().await;
     let _paused = b.faults().pause().await.unwrap();
     for polls in (1..=3).cycle().take(100) {
-        cancel_after(&a, polls, a.aggregate().ask(bruit::Question::names(), FOREVER)).await;
-        assert_eq!(a.handle().look(|full| full.aggregate().unwrap().holds()).await.unwrap(), 0, "after {polls} polls");
+        cancel_after(&a, polls, a.aggregate().query(bruit::Question::names(), FOREVER)).await;
+        assert_eq!(a.handle().inspect(|full| full.aggregate().unwrap().holds()).await.unwrap(), 0, "after {polls} polls");
     }
 }
 
 #[cfg(feature = "aggregate")]
 #[tokio::test]
-async fn a_panic_in_an_offered_closure_costs_one_value() {
+async fn panic_in_a_gauge_closure_loses_only_one_value() {
     let node = start("a").await;
     let mut values = [None, Some(2.0)].into_iter();
-    node.aggregate().offer("load", move || values.next().flatten().expect("a deliberate panic")).await.unwrap();
-    let ask = async || node.aggregate().ask(bruit::Question::of("load").unwrap(), TIMEOUT).await;
-    assert!(matches!(ask().await, Err(bruit::CallError::NoNumber { .. })));
-    assert_eq!(ask().await.unwrap().sum, 2.0);
+    node.aggregate().set_with("load", move || values.next().flatten().expect("a deliberate panic")).await.unwrap();
+    let query = async || node.aggregate().query(bruit::Question::of("load").unwrap(), TIMEOUT).await;
+    assert!(matches!(query().await, Err(bruit::CallError::NoNumber { .. })));
+    assert_eq!(query().await.unwrap().sum, 2.0);
 }
 
 #[cfg(feature = "kv")]
@@ -82,7 +82,7 @@ async fn a_cancelled_write_stops_waiting_for_acknowledgements() {
     let node = Node::bind("127.0.0.1:0").kv(bruit::kv::Config::default()).start().await.unwrap();
     assert!(node.kv().ready(TIMEOUT).await.unwrap());
     for polls in (1..=2).cycle().take(2100) {
-        cancel_after(&node, polls, node.kv().write(bruit::kv::Write::new().put("key", "value").at(2, FOREVER))).await;
+        cancel_after(&node, polls, node.kv().write(bruit::kv::Write::new().put("key", "value").wait_for_acks(2, FOREVER))).await;
     }
     node.kv().put("key", "last").await.unwrap();
 }
@@ -91,11 +91,11 @@ async fn a_cancelled_write_stops_waiting_for_acknowledgements() {
 async fn a_cancelled_event_wait_stops_collecting_reports() {
     let (a, _b) = pair().await;
     for polls in 2..=5 {
-        cancel_after(&a, polls, a.event_wait(Filter::all(), "deploy", "", Share::Count(3), FOREVER)).await;
+        cancel_after(&a, polls, a.event_wait(Filter::all(), "deploy", "", Coverage::Count(3), FOREVER)).await;
     }
     until(async || a.recent_events().await.unwrap().events.len() == 4).await;
     for id in a.recent_events().await.unwrap().events.iter().map(|event| event.event.stamp.id) {
-        assert!(a.handle().look(move |full| full.events().covered(id).is_none()).await.unwrap());
+        assert!(a.handle().inspect(move |full| full.events().covered(id).is_none()).await.unwrap());
     }
 }
 
@@ -104,10 +104,10 @@ async fn messages_to_a_paused_member_do_not_delay_others() {
     let ((a, b), c) = (pair().await, start("c").await);
     a.join([c.local_addr().to_string()]).await.unwrap();
     let (_paused, _inbox) = (b.faults().pause().await.unwrap(), c.inbox());
-    let mut stuck: Vec<_> = (0..200).map(|_| Box::pin(a.tell(PeerId::named("b"), ""))).collect();
+    let mut stuck: Vec<_> = (0..200).map(|_| Box::pin(a.send_to(PeerId::named("b"), ""))).collect();
     for call in &mut stuck {
         assert!(call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     }
     // These calls are not polled again, so they never give up their slots or their places in the queue.
-    timeout(TIMEOUT, a.tell(PeerId::named("c"), "")).await.unwrap().unwrap();
+    timeout(TIMEOUT, a.send_to(PeerId::named("c"), "")).await.unwrap().unwrap();
 }

@@ -46,13 +46,13 @@ impl Medium for SlowSync {
 async fn a_stalled_write_or_compaction_is_a_failure() {
     let ((entered, enters), (resume, resumes)) = (sync_channel(1), sync_channel(1));
     let table = Table::open(SlowSync(Memory::default(), entered, resumes)).unwrap().0;
-    let disk = Opened { table: Log(table, None), apart: None }.run(mpsc::channel(1).1).unwrap();
+    let disk = Opened { table: Log(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
     // The first write creates the log, and is large enough to start a compaction.
-    assert_eq!(disk.keep(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::SHORT]))]), None);
+    assert_eq!(disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::SHORT]))]), None);
     for operation in ["a write", "compaction"] {
         enters.recv().unwrap();
         let failing = disk.watch().0.borrow().storage(Instant::now() + STALL_TIMEOUT).failing;
-        assert!(failing.as_ref().is_some_and(|why| why.contains(operation)), "{failing:?}");
+        assert!(failing.as_ref().is_some_and(|error| error.contains(operation)), "{failing:?}");
         resume.send(()).unwrap();
     }
 }
@@ -73,7 +73,7 @@ impl Running {
     }
 
     async fn write(&mut self) -> Result<(), Lost> {
-        assert_eq!(self.disk.keep(Receipt(0), batch(0)), None);
+        assert_eq!(self.disk.persist(Receipt(0), batch(0)), None);
         outcome(&mut self.disk).await.1
     }
 }
@@ -107,7 +107,7 @@ async fn no_write_is_acknowledged_after_the_files_were_deleted_or_replaced() {
         let before = contents(&running.root.join("data"));
         assert_eq!(running.write().await, Err(Lost), "{change}");
         let failing = running.disk.watch().now().failing;
-        assert!(failing.as_ref().is_some_and(|why| why.contains(reason)), "{change}: {failing:?}");
+        assert!(failing.as_ref().is_some_and(|error| error.contains(reason)), "{change}: {failing:?}");
         assert_eq!(contents(&running.root.join("data")), before, "{change}");
     }
 }
@@ -118,9 +118,9 @@ async fn an_idle_node_notices_that_its_directory_was_moved_and_that_it_is_back()
     let mut running = Running::start("moved").await;
     let (data, away, watch) = (running.root.join("data"), running.root.join("away"), running.disk.watch());
     fs::rename(&data, &away).unwrap();
-    timeout(TIMEOUT, watch.turns(true)).await.unwrap().unwrap();
+    timeout(TIMEOUT, watch.wait_for_failing(true)).await.unwrap().unwrap();
     assert_eq!(running.write().await, Err(Lost));
     fs::rename(&away, &data).unwrap();
-    timeout(TIMEOUT, watch.turns(false)).await.unwrap().unwrap();
+    timeout(TIMEOUT, watch.wait_for_failing(false)).await.unwrap().unwrap();
     assert_eq!(running.write().await, Ok(()));
 }

@@ -1,4 +1,4 @@
-//! Why a request was not forwarded.
+//! Errors from forwarding a request.
 
 use crate::ring::Unowned;
 use hyper::StatusCode;
@@ -6,12 +6,12 @@ use hyper::header::HeaderName;
 use std::error::Error;
 use std::time::Duration;
 
-/// Why a request has no response.
+/// An error that prevented a forwarded request from getting a response.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ForwardError {
     /// The request lacks the header that names its key.
-    #[error("name the key of this request in its header `{0}`")]
+    #[error("missing routing key; set the request header `{0}`")]
     NoKey(HeaderName),
     /// No member owns any key.
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub enum ForwardError {
 }
 
 impl ForwardError {
-    /// The status for the client, and a stable code for programs.
+    /// Returns the HTTP status for the client, and a stable machine-readable error code.
     pub fn code(&self) -> (StatusCode, &'static str) {
         match self {
             ForwardError::NoKey(_) => (StatusCode::BAD_REQUEST, "no-key"),

@@ -189,7 +189,7 @@ impl Forward {
     }
 
     fn death_of(&self, to: &Destination<'_>) -> Death {
-        let (mut failed, member) = (self.shared.part.failed.clone(), to.member.map(|member| member.record.id()));
+        let (mut failed, member) = (self.shared.ring.failed.clone(), to.member.map(|member| member.record.id()));
         Box::pin(async move {
             let Some(member) = member else { return std::future::pending().await };
             if failed.wait_for(|failed| failed.contains(&member)).await.is_err() {

@@ -1,4 +1,4 @@
-//! [`Forward`] as middleware of tower, on which axum and others build.
+//! [`Forward`] as tower middleware, for axum and other frameworks that build on tower.
 
 use super::upload::Upload;
 use super::{Attempt, Forward};
@@ -13,7 +13,8 @@ use std::task::{Context, Poll};
 use tower_layer::Layer;
 use tower_service::Service;
 
-/// A service that gets the requests for this node's keys alone. A [failure](super::ForwardError) is answered as text.
+/// A service that passes only the requests for this node's keys to the inner service, and forwards the others. A
+/// [`ForwardError`](super::ForwardError) becomes a plain-text response.
 #[derive(Clone, Debug)]
 pub struct Forwarding<S> {
     forward: Forward,
@@ -37,7 +38,7 @@ where
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
-    /// Requests for others do not wait for the inner service.
+    /// Always ready, so that requests for other members do not wait for the inner service.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }

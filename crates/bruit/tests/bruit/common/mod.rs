@@ -1,13 +1,13 @@
-//! A protocol that shows what the driver does: it answers pings, sends a blob over a stream, and tells all it hears.
+//! A minimal protocol for testing the driver. It answers pings, sends a blob over a stream, and emits an event for each input.
 
-use bruit::{Driver, Handle, Local, News};
+use bruit::{Driver, Handle, Local, Notification};
 use bruit_proto::{
     Class, Context, Duration, Malformed, Origin, Outlet, PeerId, Protocol, Reader, Room, StreamId, StreamNews, Why, Wire,
     put_bytes, put_varint,
 };
 use std::net::SocketAddr;
 
-/// One chunk of a blob.
+/// The size of one chunk of a blob, in bytes.
 pub(crate) const CHUNK: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -49,15 +49,15 @@ impl Wire for Message {
 pub(crate) enum Event {
     Pinged(u64),
     Ponged(u64),
-    /// The bytes of a blob that came, all of them so far.
-    Got(usize),
+    /// The total number of blob bytes received so far.
+    Received(usize),
     Closed(Why),
-    Stood(Duration),
+    Paused(Duration),
 }
 
 #[derive(Default)]
 pub(crate) struct Probe {
-    got: usize,
+    received: usize,
     to_send: Option<(StreamId, usize)>,
 }
 
@@ -66,8 +66,8 @@ impl Probe {
         cx.send(to, Message::Ping(n));
     }
 
-    /// Sends so many bytes over a stream.
-    pub(crate) fn give(&mut self, cx: &mut Context<'_, Self>, to: PeerId, bytes: usize, deadline: Duration) {
+    /// Sends a blob of `bytes` bytes over a stream.
+    pub(crate) fn send_blob(&mut self, cx: &mut Context<'_, Self>, to: PeerId, bytes: usize, deadline: Duration) {
         let stream = cx.open(to, Class::Bulk, deadline);
         self.to_send = Some((stream, bytes));
     }
@@ -90,8 +90,8 @@ impl Protocol for Probe {
             }
             Message::Pong(n) => cx.notify(Event::Ponged(n)),
             Message::Chunk(bytes) => {
-                self.got += bytes.len();
-                cx.notify(Event::Got(self.got));
+                self.received += bytes.len();
+                cx.notify(Event::Received(self.received));
             }
         }
     }
@@ -100,14 +100,14 @@ impl Protocol for Probe {
         cx.set((), Duration::from_millis(100));
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, _: StreamId, what: StreamNews) {
-        if let StreamNews::Closed(why) = what {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, _: StreamId, event: StreamNews) {
+        if let StreamNews::Closed(why) = event {
             cx.notify(Event::Closed(why));
         }
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        cx.notify(Event::Stood(lost));
+        cx.notify(Event::Paused(lost));
     }
 
     fn fill(&mut self, _: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
@@ -122,17 +122,17 @@ impl Protocol for Probe {
     }
 }
 
-/// A running [`Probe`].
+/// Starts a node that runs [`Probe`].
 pub(crate) async fn probe(bind: &str) -> Handle<Probe> {
-    Driver::bind(bind).encrypt(bruit::Encrypt::Off).run(|_: &Local| Probe::default()).await.expect("it starts")
+    Driver::bind(bind).encrypt(bruit::Encrypt::Off).run(|_: &Local| Probe::default()).await.expect("the node starts")
 }
 
-/// Waits for the first event that `is` says something about.
-pub(crate) async fn wait<R>(events: &mut bruit::Events<News<Event>>, is: impl Fn(&Event) -> Option<R>) -> R {
+/// Waits for the first event for which `select` returns a value.
+pub(crate) async fn wait<R>(events: &mut bruit::Events<Notification<Event>>, select: impl Fn(&Event) -> Option<R>) -> R {
     let found = async {
         loop {
             match events.next().await.expect("the node runs") {
-                News::Event(event) if is(&event).is_some() => return is(&event).expect("checked"),
+                Notification::Event(event) if select(&event).is_some() => return select(&event).expect("checked"),
                 _ => {}
             }
         }
@@ -140,10 +140,10 @@ pub(crate) async fn wait<R>(events: &mut bruit::Events<News<Event>>, is: impl Fn
     tokio::time::timeout(Duration::from_secs(120), found).await.expect("the event arrives")
 }
 
-/// Pings `to` until a pong comes.
+/// Pings `to` and waits for the pong.
 pub(crate) async fn ping(from: &Handle<Probe>, to: SocketAddr) {
     let mut events = from.events();
-    let contact = from.contact(to).await.expect("it runs");
-    from.command(move |p, cx| p.ping(cx, contact, 1)).await.expect("it runs");
+    let contact = from.contact(to).await.expect("the node is running");
+    from.command(move |p, cx| p.ping(cx, contact, 1)).await.expect("the node is running");
     wait(&mut events, |e| (*e == Event::Ponged(1)).then_some(())).await;
 }

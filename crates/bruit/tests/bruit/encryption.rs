@@ -1,4 +1,4 @@
-//! Sealed nodes on real sockets: who gets in, who does not, and how keys change while all goes on.
+//! Encryption on real sockets: admission by key, key rotation and key files.
 
 use crate::wait::TIMEOUT;
 use bruit::{CallError, Encrypt, Event, Events, JoinError, KeyFileError, KeyRing, Node, StartError, read_keys};
@@ -11,7 +11,7 @@ fn keys(bytes: &[u8]) -> KeyRing {
 }
 
 async fn start(name: &str, ring: KeyRing) -> Node {
-    Node::bind("127.0.0.1:0").name(name).keys(ring).start().await.expect("it starts")
+    Node::bind("127.0.0.1:0").name(name).keys(ring).start().await.expect("the node starts")
 }
 
 async fn join(node: &Node, through: &Node) -> Result<(), JoinError> {
@@ -19,11 +19,11 @@ async fn join(node: &Node, through: &Node) -> Result<(), JoinError> {
 }
 
 async fn delivered(events: &mut Events<Event>, name: &str) {
-    let heard = async { while !matches!(events.next().await, Some(Event::Delivered(said)) if *said.name == *name) {} };
-    timeout(TIMEOUT, heard).await.expect("the event comes");
+    let received = async { while !matches!(events.next().await, Some(Event::Delivered(event)) if *event.name == *name) {} };
+    timeout(TIMEOUT, received).await.expect("the event is delivered");
 }
 
-/// A file of its own in the temporary directory.
+/// Writes a temporary file and returns its path.
 fn file(name: &str, text: &str) -> PathBuf {
     let path = std::env::temp_dir().join(format!("bruit-{}-{name}", std::process::id()));
     std::fs::write(&path, text).unwrap();
@@ -31,16 +31,16 @@ fn file(name: &str, text: &str) -> PathBuf {
 }
 
 #[tokio::test]
-async fn a_key_lets_in_and_another_or_none_does_not() {
+async fn only_nodes_with_the_key_can_join() {
     let (one, two) = (start("one", keys(&[7])).await, start("two", keys(&[7])).await);
     join(&two, &one).await.expect("the same key");
     let mut events = two.events();
     one.event("deploy", b"v2").await.unwrap();
     delivered(&mut events, "deploy").await;
 
-    let stranger = start("stranger", keys(&[8])).await;
+    let outsider = start("outsider", keys(&[8])).await;
     let bare = Node::bind("127.0.0.1:0").name("bare").start().await.unwrap();
-    for node in [&stranger, &bare] {
+    for node in [&outsider, &bare] {
         assert!(matches!(join(node, &one).await, Err(JoinError::Unreachable { .. })));
         assert_eq!(node.members().await.unwrap().len(), 1);
     }
@@ -56,7 +56,7 @@ async fn a_key_lets_in_and_another_or_none_does_not() {
 }
 
 #[tokio::test]
-async fn keys_rotate_and_a_cluster_is_sealed_while_it_runs() {
+async fn running_cluster_enables_encryption_and_rotates_keys() {
     let mut nodes = Vec::new();
     for name in ["one", "two", "three"] {
         nodes.push(Node::bind("127.0.0.1:0").name(name).start().await.unwrap());
@@ -74,41 +74,41 @@ async fn keys_rotate_and_a_cluster_is_sealed_while_it_runs() {
     ];
     for (i, (encrypt, ring)) in steps.into_iter().enumerate() {
         for (j, node) in nodes.iter().enumerate() {
-            node.reseal(encrypt, Some(keys(&ring))).await.unwrap();
-            let said = format!("{i}-{j}");
-            nodes[(j + 1) % 3].event(&said, b"").await.unwrap();
+            node.set_encryption(encrypt, Some(keys(&ring))).await.unwrap();
+            let name = format!("{i}-{j}");
+            nodes[(j + 1) % 3].event(&name, b"").await.unwrap();
             for events in &mut events {
-                delivered(events, &said).await;
+                delivered(events, &name).await;
             }
         }
     }
     assert_eq!(nodes[0].key_ids().await.unwrap(), keys(&[8]).ids().collect::<Vec<_>>());
     let late = start("late", keys(&[7])).await;
-    assert!(join(&late, &nodes[0]).await.is_err(), "the old key is worth nothing any more");
-    late.reseal(Encrypt::Require, Some(keys(&[8]))).await.unwrap();
+    assert!(join(&late, &nodes[0]).await.is_err(), "the retired key is rejected");
+    late.set_encryption(Encrypt::Require, Some(keys(&[8]))).await.unwrap();
     join(&late, &nodes[0]).await.unwrap();
-    assert!(matches!(late.reseal(Encrypt::Permissive, None).await, Err(CallError::NoKey)));
+    assert!(matches!(late.set_encryption(Encrypt::Permissive, None).await, Err(CallError::NoKey)));
 }
 
 #[tokio::test]
-async fn where_others_reach_it_a_node_without_a_key_does_not_start_unless_told_to() {
+async fn non_loopback_node_needs_a_key_or_explicit_plaintext() {
     let bind = || Node::bind("0.0.0.0:0").name("one").advertise("127.0.0.1:0".parse().unwrap());
     let error = bind().start().await.unwrap_err();
     assert!(matches!(error, StartError::NoKey { .. }));
     for remedy in ["key file", "bruit keys generate", "encryption off"] {
         assert!(error.to_string().contains(remedy), "{error}");
     }
-    drop(bind().encrypt(Encrypt::Off).start().await.expect("it was told to"));
+    drop(bind().encrypt(Encrypt::Off).start().await.expect("plaintext was requested"));
     let good = file("good.key", &format!("# ours\n{}\n", "07".repeat(32)));
     let node = bind().key_file(&good).start().await.expect("it has a key");
     assert_eq!(node.key_ids().await.unwrap().len(), 1);
-    let asked = Node::bind("127.0.0.1:0").encrypt(Encrypt::Require).start().await;
-    assert!(matches!(asked, Err(StartError::NoKey { .. })), "to seal it needs one on loopback, too");
+    let required = Node::bind("127.0.0.1:0").encrypt(Encrypt::Require).start().await;
+    assert!(matches!(required, Err(StartError::NoKey { .. })), "encryption needs a key on loopback too");
     std::fs::remove_file(good).unwrap();
 }
 
 #[tokio::test]
-async fn a_bad_key_file_is_named_and_its_keys_are_not() {
+async fn key_file_error_names_the_file_but_not_its_contents() {
     let secret = "0123456789abcdef";
     let bad = file("bad.key", &format!("\n{secret}\n"));
     let error = Node::bind("127.0.0.1:0").key_file(&bad).start().await.unwrap_err();

@@ -1,10 +1,10 @@
-//! The tokio side of a ring member: it computes the ring off the node's task, resolves seeds and relays events. Decisions are made
-//! by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
+//! The tokio side of a ring member: it computes the ring off the node's task, resolves seeds and relays events. Decisions are
+//! made by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
 
 use super::{Config, Role, Shares, Standing};
 use crate::event::Event;
-use crate::handle::Orders;
-use crate::live::concerns;
+use crate::handle::CommandSender;
+use crate::member_watch::affects_members;
 use crate::node::Node;
 use crate::seeds::{OwnAddresses, resolve_all};
 use crate::subscribers::{Events, Subscribers};
@@ -46,35 +46,35 @@ impl Setup {
     }
 
     /// Starts the tasks of a running node.
-    pub(crate) fn start(self, node: &Node) -> Part {
+    pub(crate) fn start(self, node: &Node) -> RingState {
         let (handle, Setup { config, seeds, role, .. }) = (node.handle(), self);
-        let (me, orders) = (handle.record().id(), handle.orders().clone());
-        let (shares_sender, shares) = watch::channel(Arc::new(Shares::of_nobody(me)));
+        let (me, commands) = (handle.record().id(), handle.commands().clone());
+        let (snapshot_sender, snapshot) = watch::channel(Arc::new(Shares::of_nobody(me)));
         let (failed_sender, failed) = watch::channel(BTreeSet::new());
-        tokio::spawn(compute(orders.clone(), Arc::clone(&config), node.events(), shares_sender, failed_sender));
+        tokio::spawn(compute(commands.clone(), Arc::clone(&config), node.events(), snapshot_sender, failed_sender));
         tokio::spawn(relay_health(role.subscribe(), Arc::clone(handle.subscribers())));
         if !seeds.is_empty() {
-            tokio::spawn(check_seeds(orders, OwnAddresses::of(node), seeds));
+            tokio::spawn(check_seeds(commands, OwnAddresses::of(node), seeds));
         }
-        Part { me, config, shares, failed, role: role.subscribe() }
+        RingState { me, config, snapshot, failed, role: role.subscribe() }
     }
 }
 
 /// A node's view of the ring. It does not keep the node running.
 #[derive(Clone, Debug)]
-pub(crate) struct Part {
+pub(crate) struct RingState {
     me: PeerId,
     pub(crate) config: Arc<Config>,
     /// The last ring that was computed, also after the node has stopped.
-    pub(super) shares: watch::Receiver<Arc<Shares>>,
+    pub(super) snapshot: watch::Receiver<Arc<Shares>>,
     /// The members that are declared dead. A member that left gracefully is not among them.
     #[cfg_attr(not(feature = "forward"), allow(dead_code))]
     pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
-    /// Its sender lives in the node's stack, so it closes when the node stops.
+    /// The node's role. The sender lives in the protocol stack, so the channel closes when the node stops.
     pub(super) role: watch::Receiver<Role>,
 }
 
-impl Part {
+impl RingState {
     /// Whether the node has stopped, or is leaving the cluster. Other members then take over its keys.
     pub(super) fn has_departed(&self) -> bool {
         self.role.has_changed().is_err() || self.role.borrow().has_departed
@@ -82,39 +82,39 @@ impl Part {
 
     /// The current ring, which is empty once the node has departed.
     pub(super) fn current(&self) -> Arc<Shares> {
-        if self.has_departed() { Arc::new(Shares::of_nobody(self.me)) } else { Arc::clone(&self.shares.borrow()) }
+        if self.has_departed() { Arc::new(Shares::of_nobody(self.me)) } else { Arc::clone(&self.snapshot.borrow()) }
     }
 }
 
 /// Computes the ring again whenever its inputs change.
 async fn compute(
-    orders: Orders<Full>,
+    commands: CommandSender<Full>,
     config: Arc<Config>,
     mut events: Events<Event>,
-    shares: watch::Sender<Arc<Shares>>,
+    snapshot: watch::Sender<Arc<Shares>>,
     failed: watch::Sender<BTreeSet<PeerId>>,
 ) -> Option<()> {
     loop {
-        let inputs = orders.order({
+        let inputs = commands.call({
             let config = Arc::clone(&config);
             move |node, _| {
                 let dead = node.protocol().swim().members().filter(|member| member.status == Status::Dead);
                 (node.protocol().sharers(&config), dead.map(Member::id).collect::<BTreeSet<_>>())
             }
         });
-        let (sharers, dead) = inputs.await.ok()?;
+        let (members, dead) = inputs.await.ok()?;
         if *failed.borrow() != dead {
             failed.send_replace(dead);
         }
-        let before = Arc::clone(&shares.borrow());
-        if before.sharers() != sharers {
+        let before = Arc::clone(&snapshot.borrow());
+        if before.sharers() != members {
             // This takes some milliseconds, which would delay the other tasks of this thread.
             let config = Arc::clone(&config);
             let (next, config) =
-                tokio::task::spawn_blocking(move || (Arc::new(before.next(sharers, &config)), config)).await.ok()?;
+                tokio::task::spawn_blocking(move || (Arc::new(before.next(members, &config)), config)).await.ok()?;
             let compared = Arc::clone(&next);
-            orders.order(move |node, now| node.command(now, |full, _| full.compare_ring(&compared, &config))).await.ok()?;
-            shares.send(next).ok()?;
+            commands.call(move |node, now| node.command(now, |full, _| full.compare_ring(&compared, &config))).await.ok()?;
+            snapshot.send(next).ok()?;
         }
         while !affects_ring(&events.next().await?) {}
         // The next pass also covers the events that are already queued.
@@ -127,7 +127,7 @@ fn affects_ring(event: &Event) -> bool {
         Event::State { key, .. } | Event::StateRemoved { key, .. } => {
             &*key.namespace == CLAIMS || (!key.is_shared() && &*key.name == KEY)
         }
-        _ => concerns(event),
+        _ => affects_members(event),
     }
 }
 
@@ -136,15 +136,15 @@ async fn relay_health(mut role: watch::Receiver<Role>, subscribers: Arc<Subscrib
     let mut reported = discriminant(&Role::default().health);
     while let Ok(health) = role.wait_for(|role| discriminant(&role.health) != reported).await.map(|role| role.health.clone()) {
         reported = discriminant(&health);
-        subscribers.tell(&Event::Ring(health));
+        subscribers.publish(&Event::Ring(health));
     }
 }
 
 /// Reports whether the seeds may lead to another node, until the node has discovered the cluster.
-async fn check_seeds(orders: Orders<Full>, own: OwnAddresses, seeds: Vec<String>) {
+async fn check_seeds(commands: CommandSender<Full>, own: OwnAddresses, seeds: Vec<String>) {
     loop {
         let is_awaiting = !own.are_all_of(&resolve_all(&seeds, Instant::now() + LOOKUP_TIMEOUT).await);
-        let is_discovered = orders.order(move |node, now| {
+        let is_discovered = commands.call(move |node, now| {
             node.command(now, |full, _| full.set_ring_awaiting_seeds(is_awaiting));
             node.protocol().ring_control().is_none_or(|control| control.is_discovered())
         });

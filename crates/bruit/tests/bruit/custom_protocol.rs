@@ -1,11 +1,11 @@
-//! A protocol of a user's own beside all that a node runs, on sockets.
+//! A custom protocol alongside the default stack, on real sockets.
 
 use crate::wait::TIMEOUT;
 use bruit::proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
-use bruit::{News, Node};
+use bruit::{Node, Notification};
 use tokio::time::timeout;
 
-/// Greets whoever comes up, and tells who greeted.
+/// Greets each peer that comes up, and emits the sender of each greeting.
 #[derive(Default)]
 struct Greet {
     greeted: u32,
@@ -32,7 +32,9 @@ impl Protocol for Greet {
     fn on_timer(&mut self, _: &mut Context<'_, Self>, (): ()) {}
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, Hello: Hello) {
         self.greeted += 1;
-        from.peer.into_iter().for_each(|peer| cx.notify(peer));
+        if let Some(peer) = from.peer {
+            cx.notify(peer);
+        }
     }
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if change == Change::Up {
@@ -42,23 +44,23 @@ impl Protocol for Greet {
 }
 
 #[tokio::test]
-async fn a_protocol_of_ones_own_runs_beside_the_rest() {
+async fn custom_protocol_runs_alongside_the_default_stack() {
     let builder = |name| Node::bind("127.0.0.1:0").name(name);
-    let one = builder("one").beside("greet", |_| Greet::default()).start().await.unwrap();
-    let mut greetings = one.beside::<Greet>().expect("it was put there").events();
+    let one = builder("one").custom_protocol("greet", |_| Greet::default()).start().await.unwrap();
+    let mut greetings = one.custom_protocol::<Greet>().expect("the protocol was added").events();
     let seed = [one.local_addr().to_string()];
-    let two = builder("two").beside("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
+    let two = builder("two").custom_protocol("greet", |_| Greet::default()).seeds(seed.clone()).start().await.unwrap();
     let greeted = timeout(TIMEOUT, greetings.next()).await.expect("two greets");
-    assert_eq!(greeted, Some(News::Event(PeerId::named("two"))));
-    let own = two.beside::<Greet>().unwrap();
-    assert_eq!(own.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(), (1, 1));
+    assert_eq!(greeted, Some(Notification::Event(PeerId::named("two"))));
+    let custom = two.custom_protocol::<Greet>().unwrap();
+    assert_eq!(custom.command(|greet, cx| (greet.greeted, cx.peers.len())).await.unwrap(), (1, 1));
 
-    // A node without it is a member like any other, and the rest runs as ever.
+    // A node without the custom protocol is an ordinary member, and the built-in protocols are unaffected.
     let plain = builder("plain").seeds(seed).start().await.unwrap();
-    assert!(plain.beside::<Greet>().is_none());
+    assert!(plain.custom_protocol::<Greet>().is_none());
     timeout(TIMEOUT, plain.join(&[one.local_addr().to_string()])).await.unwrap().unwrap();
     one.event("deploy", b"v2").await.unwrap();
-    assert_eq!(own.look(|greet| greet.greeted).await.unwrap(), 1);
+    assert_eq!(custom.inspect(|greet| greet.greeted).await.unwrap(), 1);
 
     one.handle().stop().await;
     assert_eq!(timeout(TIMEOUT, greetings.next()).await.expect("the node has stopped"), None);

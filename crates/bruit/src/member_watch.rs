@@ -1,5 +1,7 @@
+//! Watching the live members that match a filter.
+
 use crate::event::Event;
-use crate::handle::Orders;
+use crate::handle::CommandSender;
 use crate::request::Request;
 use crate::subscribers::Events;
 use bruit_proto::Record;
@@ -7,48 +9,49 @@ use bruit_stacks::Full;
 use bruit_stacks::events::Filter;
 use std::sync::Arc;
 
-/// The live members of a group, as they change: [`Node::live`](crate::Node::live).
-#[must_use = "the members come by `next`"]
-pub struct Live {
+/// A stream of the live members that match a filter, returned by [`Node::watch_members`](crate::Node::watch_members).
+#[must_use = "a watch does nothing unless it is polled"]
+pub struct MemberWatch {
     pub(crate) group: Filter,
     pub(crate) events: Events<Event>,
-    /// No [`Node`](crate::Node), which would run as long as this is held.
-    pub(crate) orders: Orders<Full>,
-    pub(crate) told: Option<Vec<Arc<Record>>>,
-    /// Something has happened since they were looked at.
+    /// Not a [`Node`](crate::Node), which would keep the node running.
+    pub(crate) commands: CommandSender<Full>,
+    pub(crate) last_returned: Option<Vec<Arc<Record>>>,
+    /// Whether membership may have changed since it was last read.
     pub(crate) stale: bool,
     pub(crate) request: Request<Vec<Arc<Record>>>,
 }
 
-impl Live {
-    /// The members as they are now: the first time at once, then after each change, by name. Changes that come faster than they are
-    /// taken are one. `None` when the node has stopped.
+impl MemberWatch {
+    /// Returns the matching live members, sorted by name: immediately on the first call, and then after each change. Changes
+    /// between two calls are merged. Returns `None` once the node has stopped.
     ///
-    /// Cancellation: no change is lost, and this makes progress however often it is cancelled.
+    /// # Cancel safety
+    /// No change is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Vec<Arc<Record>>> {
         loop {
             if !self.request.is_in_flight() {
                 while !self.stale {
-                    self.stale = concerns(&self.events.next().await?);
+                    self.stale = affects_members(&self.events.next().await?);
                 }
                 // The request also covers the events that are already queued.
                 while self.events.try_next().is_some() {}
                 let group = self.group.clone();
-                self.request.send(&self.orders, move |full| live_members(full, &group)).await;
+                self.request.send(&self.commands, move |full| live_members(full, &group)).await;
             }
-            let now = self.request.response(&self.orders).await.ok()?;
+            let now = self.request.response(&self.commands).await.ok()?;
             self.stale = false;
-            if self.told.as_ref() != Some(&now) {
-                self.told = Some(now.clone());
+            if self.last_returned.as_ref() != Some(&now) {
+                self.last_returned = Some(now.clone());
                 return Some(now);
             }
         }
     }
 }
 
-impl std::fmt::Debug for Live {
+impl std::fmt::Debug for MemberWatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Live({:?})", self.group)
+        write!(f, "MemberWatch({:?})", self.group)
     }
 }
 
@@ -62,6 +65,6 @@ fn live_members(full: &Full, group: &Filter) -> Vec<Arc<Record>> {
 }
 
 /// Whether the live members or their records may have changed.
-pub(crate) fn concerns(event: &Event) -> bool {
+pub(crate) fn affects_members(event: &Event) -> bool {
     matches!(event, Event::Up(_) | Event::Down(_) | Event::Left(_) | Event::Changed(_) | Event::Lagged(_))
 }
