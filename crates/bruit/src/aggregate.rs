@@ -27,9 +27,13 @@ use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Held, Question, Refused, Schema, Totals};
 use bruit_stacks::swim::Swim;
+use futures_core::Stream;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context as TaskContext, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -322,7 +326,7 @@ impl<'a> Aggregates<'a> {
     }
 }
 
-/// A stream of the results of a standing query, returned by [`Aggregates::watch`]. The query runs until this is dropped.
+/// A [`Stream`] of the results of a standing query, returned by [`Aggregates::watch`]. The query runs until this is dropped.
 #[must_use = "dropping the watch ends the standing query"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
@@ -339,14 +343,24 @@ impl Watch {
     /// # Cancel safety
     /// No result is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Summary> {
-        while !self.request.is_in_flight() {
-            if let Notification::Event(aggregate::Event::Found { question, totals }) = self.events.next().await?
-                && *question == self.question
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Watch {
+    type Item = Summary;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Option<Summary>> {
+        let this = self.get_mut();
+        while !this.request.is_in_flight() {
+            let Some(event) = ready!(this.events.poll(cx)) else { return Poll::Ready(None) };
+            if let Notification::Event(aggregate::Event::Found { question, totals }) = event
+                && *question == this.question
             {
-                self.request.send(&self.commands, move |full| Summary::of_standing_query(full, &question, &totals)).await;
+                this.request.send(&this.commands, move |full| Summary::of_standing_query(full, &question, &totals));
             }
         }
-        self.request.response(&self.commands).await.ok()
+        this.request.poll_response(cx).map(Result::ok)
     }
 }
 

@@ -15,6 +15,8 @@ use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
@@ -64,7 +66,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         (disk, damage, storage): (mpsc::Sender<()>, Option<Damage>, StorageMonitor),
         task: AbortHandle,
     ) -> Self {
-        let commands = CommandSender(commands);
+        let commands = CommandSender(commands, runtime::Handle::current());
         Handle(Arc::new(Inner { commands, subscribers, meter, epoch, local, record, label, disk, damage, storage, task }))
     }
 
@@ -306,11 +308,11 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 }
 
 /// Sends commands to a node's task. Unlike a [`Handle`], it does not keep the node running.
-pub(crate) struct CommandSender<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>);
+pub(crate) struct CommandSender<P: Stack>(pub(crate) mpsc::Sender<ControlMessage<P>>, runtime::Handle);
 
 impl<P: Stack> Clone for CommandSender<P> {
     fn clone(&self) -> Self {
-        CommandSender(self.0.clone())
+        CommandSender(self.0.clone(), self.1.clone())
     }
 }
 
@@ -321,6 +323,16 @@ impl<P: Stack> CommandSender<P> {
     ) -> Result<R, Stopped> {
         let response = self.call_erased(Box::new(move |node, now| Box::new(f(node, now)))).await?;
         Ok(*response.downcast().expect("the response has the return type of `f`"))
+    }
+
+    /// Queues a command without waiting, from any thread. The command is dropped if the node has stopped.
+    pub(crate) fn send_detached(&self, command: ControlMessage<P>) {
+        if let Err(TrySendError::Full(command)) = self.0.try_send(command) {
+            // A task on the node's runtime waits for capacity. A future stored by the caller would hold a slot of the queue
+            // while it is not polled.
+            let queue = self.0.clone();
+            self.1.spawn(async move { drop(queue.send(command).await) });
+        }
     }
 
     /// Runs a type-erased call, so that the channel code is compiled once instead of for each of several hundred call sites.

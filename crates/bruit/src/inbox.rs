@@ -26,9 +26,13 @@ use crate::node::Node;
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::beside::Mailbox;
 use bruit_stacks::unicast::{Letter, Undelivered};
+use futures_core::Stream;
 use slots::{Slot, Slots};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
@@ -46,7 +50,7 @@ pub struct Received {
     pub payload: Vec<u8>,
 }
 
-/// A stream of the direct messages sent to this node, returned by [`Node::inbox`].
+/// A [`Stream`] of the direct messages sent to this node, returned by [`Node::inbox`].
 #[derive(Debug)]
 #[must_use = "incoming messages are refused once the inbox is dropped"]
 pub struct Inbox(mpsc::Receiver<Received>);
@@ -57,7 +61,15 @@ impl Inbox {
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<Received> {
-        self.0.recv().await
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Inbox {
+    type Item = Received;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Received>> {
+        self.get_mut().0.poll_recv(cx)
     }
 }
 

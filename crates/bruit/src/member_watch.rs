@@ -7,9 +7,13 @@ use crate::subscribers::Events;
 use bruit_proto::Record;
 use bruit_stacks::Full;
 use bruit_stacks::events::Filter;
+use futures_core::Stream;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
-/// A stream of the live members that match a filter, returned by [`Node::watch_members`](crate::Node::watch_members).
+/// A [`Stream`] of the live members that match a filter, returned by [`Node::watch_members`](crate::Node::watch_members).
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct MemberWatch {
     pub(crate) group: Filter,
@@ -29,21 +33,31 @@ impl MemberWatch {
     /// # Cancel safety
     /// No change is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Vec<Arc<Record>>> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for MemberWatch {
+    type Item = Vec<Arc<Record>>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Vec<Arc<Record>>>> {
+        let this = self.get_mut();
         loop {
-            if !self.request.is_in_flight() {
-                while !self.stale {
-                    self.stale = affects_members(&self.events.next().await?);
+            if !this.request.is_in_flight() {
+                while !this.stale {
+                    let Some(event) = ready!(this.events.poll(cx)) else { return Poll::Ready(None) };
+                    this.stale = affects_members(&event);
                 }
                 // The request also covers the events that are already queued.
-                while self.events.try_next().is_some() {}
-                let group = self.group.clone();
-                self.request.send(&self.commands, move |full| live_members(full, &group)).await;
+                while this.events.try_next().is_some() {}
+                let group = this.group.clone();
+                this.request.send(&this.commands, move |full| live_members(full, &group));
             }
-            let now = self.request.response(&self.commands).await.ok()?;
-            self.stale = false;
-            if self.last_returned.as_ref() != Some(&now) {
-                self.last_returned = Some(now.clone());
-                return Some(now);
+            let Ok(members) = ready!(this.request.poll_response(cx)) else { return Poll::Ready(None) };
+            this.stale = false;
+            if this.last_returned.as_ref() != Some(&members) {
+                this.last_returned = Some(members.clone());
+                return Poll::Ready(Some(members));
             }
         }
     }

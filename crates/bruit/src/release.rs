@@ -5,8 +5,6 @@ use crate::task::ControlMessage;
 use bruit_node::Node;
 use bruit_proto::Context;
 use bruit_stacks::Full;
-use tokio::runtime::Handle;
-use tokio::sync::mpsc::error::TrySendError;
 
 type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
 
@@ -16,17 +14,15 @@ type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
 /// is dropped, which frees the slot. A guard that is created after the `await` would leak it.
 pub(crate) struct ReleaseOnDrop {
     commands: CommandSender<Full>,
-    runtime: Handle,
     release: Option<Release>,
 }
 
 impl ReleaseOnDrop {
-    /// Must be called in the node's task.
     pub(crate) fn new(
         commands: CommandSender<Full>,
         release: impl FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync + 'static,
     ) -> ReleaseOnDrop {
-        ReleaseOnDrop { commands, runtime: Handle::current(), release: Some(Box::new(release)) }
+        ReleaseOnDrop { commands, release: Some(Box::new(release)) }
     }
 
     /// Drops the guard without a command, because the node has freed the slot itself.
@@ -39,10 +35,7 @@ impl ReleaseOnDrop {
     pub(crate) fn release(&mut self) {
         let Some(release) = self.release.take() else { return };
         let command = ControlMessage::Command(Box::new(move |node: &mut Node<Full>, now| node.command(now, release)));
-        if let Err(TrySendError::Full(command)) = self.commands.0.try_send(command) {
-            let queue = self.commands.0.clone();
-            self.runtime.spawn(async move { drop(queue.send(command).await) });
-        }
+        self.commands.send_detached(command);
     }
 }
 

@@ -1,18 +1,23 @@
-//! A request to a node's task that survives the cancellation of the future that sent it.
+//! Waits that a stream keeps between polls, so that they survive the cancellation of a call to `next`.
 
 use crate::driver::Stack;
 use crate::error::Stopped;
 use crate::handle::CommandSender;
 use crate::task::ControlMessage;
 use bruit_node::Node;
-use tokio::sync::mpsc::error::TrySendError;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
+#[cfg(any(feature = "kv", feature = "ring"))]
+use tokio::sync::watch;
 
-/// A slot for at most one read-only request in flight.
+type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send + Sync>>;
+
+/// A slot for at most one read-only request to the node's task.
 ///
 /// A `next` method that awaits a fresh round trip on each call never completes in a `select!` loop whose other branches are
 /// faster than that round trip. Keeping the request here lets the following call pick up the response.
-pub(crate) struct Request<R>(Option<oneshot::Receiver<R>>);
+pub(crate) struct Request<R>(Option<BoxFuture<Result<R, Stopped>>>);
 
 impl<R> Default for Request<R> {
     fn default() -> Self {
@@ -20,38 +25,56 @@ impl<R> Default for Request<R> {
     }
 }
 
-impl<R: Send + 'static> Request<R> {
-    /// Whether a request was sent and its response has not been taken.
+impl<R: Send + Sync + 'static> Request<R> {
+    /// Returns whether a request was sent and its response has not been taken.
     pub(crate) fn is_in_flight(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Queues `read` for the node's task. Inside a tokio runtime this completes on its first poll.
-    pub(crate) async fn send<P: Stack>(&mut self, commands: &CommandSender<P>, read: impl FnOnce(&P) -> R + Send + 'static) {
+    /// Queues `read` for the node's task.
+    pub(crate) fn send<P: Stack>(&mut self, commands: &CommandSender<P>, read: impl FnOnce(&P) -> R + Send + 'static) {
         let (respond, response) = oneshot::channel();
-        let command = ControlMessage::Command(Box::new(move |node: &mut Node<P>, _| drop(respond.send(read(node.protocol())))));
-        // If the node has stopped, the command is dropped and `response` reports it.
-        if let Err(TrySendError::Full(command)) = commands.0.try_send(command) {
-            // A task waits for capacity. A future stored here would hold a slot of the queue while it is not polled.
-            let queue = commands.0.clone();
-            let enqueue = async move { drop(queue.send(command).await) };
-            match tokio::runtime::Handle::try_current() {
-                Ok(runtime) => drop(runtime.spawn(enqueue)),
-                Err(_) => enqueue.await,
+        // If the node has stopped, the command is dropped and `poll_response` reports it.
+        commands.send_detached(ControlMessage::Command(Box::new(move |node: &mut Node<P>, _| {
+            drop(respond.send(read(node.protocol())));
+        })));
+        let queue = commands.0.clone();
+        self.0 = Some(Box::pin(async move {
+            tokio::select! {
+                biased;
+                response = response => response.map_err(|_| Stopped),
+                () = queue.closed() => Err(Stopped),
             }
-        }
-        self.0 = Some(response);
+        }));
     }
 
-    /// Waits for the response to the request in flight. Cancel safe.
-    pub(crate) async fn response<P: Stack>(&mut self, commands: &CommandSender<P>) -> Result<R, Stopped> {
-        let pending = self.0.as_mut().expect("a request is in flight");
-        let response = tokio::select! {
-            biased;
-            response = pending => response.map_err(|_| Stopped),
-            () = commands.0.closed() => Err(Stopped),
-        };
+    /// Polls for the response to the request in flight.
+    pub(crate) fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<Result<R, Stopped>> {
+        let response = ready!(self.0.as_mut().expect("a request is in flight").as_mut().poll(cx));
         self.0 = None;
-        response
+        Poll::Ready(response)
+    }
+}
+
+/// Makes [`watch::Receiver::changed`] pollable.
+#[cfg(any(feature = "kv", feature = "ring"))]
+#[derive(Default)]
+pub(crate) struct ChangeWaiter(Option<BoxFuture<Result<(), Stopped>>>);
+
+#[cfg(any(feature = "kv", feature = "ring"))]
+impl ChangeWaiter {
+    /// Polls until `receiver` has an unseen value or its sender is dropped. The caller must mark the value as seen.
+    pub(crate) fn poll<T: Send + Sync + 'static>(
+        &mut self,
+        receiver: &watch::Receiver<T>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), Stopped>> {
+        let changed = self.0.get_or_insert_with(|| {
+            let mut receiver = receiver.clone();
+            Box::pin(async move { receiver.changed().await.map_err(|_| Stopped) })
+        });
+        let outcome = ready!(changed.as_mut().poll(cx));
+        self.0 = None;
+        Poll::Ready(outcome)
     }
 }

@@ -34,11 +34,16 @@ pub(crate) use runtime::{RingState, Setup};
 
 use crate::error::{CallError, Stopped};
 use crate::node::Node;
+use crate::request::ChangeWaiter;
 use bruit_proto::PeerId;
 use bruit_stacks::Full;
 use bruit_stacks::sharing::{DRAIN_PORT, drain_message};
+use futures_core::Stream;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -102,7 +107,7 @@ impl RingHandle<'_> {
     pub fn watch(&self) -> Result<Watch, CallError> {
         let mut state = self.state()?.clone();
         state.snapshot.mark_changed();
-        Ok(Watch(state))
+        Ok(Watch { state, change_waiter: ChangeWaiter::default() })
     }
 
     /// Sets this node's ring status. A node starts as [`Joining`](Standing::Joining), while [`Shares::moves`] lists the slots
@@ -218,14 +223,16 @@ impl RingHandle<'_> {
     }
 }
 
-/// A stream of ring snapshots, returned by [`RingHandle::watch`].
-#[derive(Debug)]
-pub struct Watch(RingState);
+/// A [`Stream`] of ring snapshots, returned by [`RingHandle::watch`].
+pub struct Watch {
+    state: RingState,
+    change_waiter: ChangeWaiter,
+}
 
 impl Watch {
     /// Returns the current snapshot without waiting. It is empty once the node has left the cluster or stopped.
     pub fn now(&self) -> Arc<Shares> {
-        self.0.current()
+        self.state.current()
     }
 
     /// Returns the current ring: at once on the first call, and then after each change. Changes that occur between two calls are
@@ -234,8 +241,23 @@ impl Watch {
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
     pub async fn next(&mut self) -> Option<Arc<Shares>> {
-        self.0.snapshot.changed().await.ok()?;
-        let snapshot = Arc::clone(&self.0.snapshot.borrow_and_update());
-        (!self.0.has_departed()).then_some(snapshot)
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Watch {
+    type Item = Arc<Shares>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<Shares>>> {
+        let Watch { state, change_waiter } = self.get_mut();
+        let Ok(()) = ready!(change_waiter.poll(&state.snapshot, cx)) else { return Poll::Ready(None) };
+        let snapshot = Arc::clone(&state.snapshot.borrow_and_update());
+        Poll::Ready((!state.has_departed()).then_some(snapshot))
+    }
+}
+
+impl std::fmt::Debug for Watch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Watch").field(&self.state).finish()
     }
 }

@@ -55,7 +55,7 @@ impl<E: From<Lagged>> Events<E> {
         self.queue.try_recv().ok().or_else(|| self.lagged())
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<E>> {
         match self.queue.poll_recv(cx) {
             Poll::Ready(Some(event)) => Poll::Ready(Some(event)),
             // The dropped events are newer than everything that was queued, so the gap is reported last.

@@ -1,13 +1,18 @@
 //! Watching a key prefix for changes.
 
 use super::{Entry, PAGE, PAGE_BYTES, Place, Stamp, Waiters, page};
+use crate::error::Stopped;
 use crate::handle::CommandSender;
-use crate::request::Request;
+use crate::request::{ChangeWaiter, Request};
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Change, Kv};
+use futures_core::Stream;
 use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
 use tokio::sync::watch;
 
 /// An event of a [`Watch`].
@@ -29,8 +34,8 @@ pub enum WatchEvent {
     Caught,
 }
 
-/// A stream of the changes under a key prefix, including deletes and expiries. If a key changes faster than the events are read,
-/// intermediate values may be skipped.
+/// A [`Stream`] of the changes under a key prefix, including deletes and expiries. If a key changes faster than the events are
+/// read, intermediate values may be skipped.
 ///
 /// A watch reads nothing from a node that is not synced. It waits, and then delivers the changes that it missed or a new
 /// snapshot.
@@ -40,6 +45,7 @@ pub struct Watch {
     commands: CommandSender<Full>,
     waiters: Arc<Waiters>,
     changed: watch::Receiver<()>,
+    change_waiter: ChangeWaiter,
     prefix: Arc<str>,
     /// Events that were read but not yet delivered, each with the cursor that is valid once it is.
     events: VecDeque<(WatchEvent, Place)>,
@@ -90,6 +96,7 @@ impl Watch {
         Watch {
             commands,
             changed: waiters.changed.subscribe(),
+            change_waiter: ChangeWaiter::default(),
             waiters,
             prefix: prefix.into(),
             events: VecDeque::new(),
@@ -113,28 +120,38 @@ impl Watch {
     /// # Cancel safety
     /// No event is lost, and the watch makes progress however often this is cancelled.
     pub async fn next(&mut self) -> Option<WatchEvent> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Watch {
+    type Item = WatchEvent;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<WatchEvent>> {
+        let this = self.get_mut();
         loop {
-            if let Some((event, cursor)) = self.events.pop_front() {
-                self.delivered = cursor;
-                return Some(event);
+            if let Some((event, cursor)) = this.events.pop_front() {
+                this.delivered = cursor;
+                return Poll::Ready(Some(event));
             }
-            if let Position::Journal(cursor) = self.position {
+            if let Position::Journal(cursor) = this.position {
                 // Skips the changes of other prefixes.
-                self.delivered = cursor;
+                this.delivered = cursor;
             }
-            if self.idle {
-                self.changed.changed().await.ok()?;
-                self.idle = false;
+            if this.idle {
+                let Ok(()) = ready!(this.change_waiter.poll(&this.changed, cx)) else { return Poll::Ready(None) };
+                this.idle = false;
             }
-            if !self.request.is_in_flight() {
-                self.changed.mark_unchanged();
-                let (position, prefix, waiters) = (self.position.clone(), Arc::clone(&self.prefix), Arc::clone(&self.waiters));
+            if !this.request.is_in_flight() {
+                this.changed.mark_unchanged();
+                let (position, prefix, waiters) = (this.position.clone(), Arc::clone(&this.prefix), Arc::clone(&this.waiters));
                 let read = move |full: &Full| position.read(full.kv()?, &prefix, waiters.syncs.load(Ordering::Relaxed));
-                self.request.send(&self.commands, read).await;
+                this.request.send(&this.commands, read);
             }
-            match self.request.response(&self.commands).await.ok()? {
-                Some(Page { events, next, more }) => (self.events, self.position, self.idle) = (events, next, !more),
-                None => self.idle = true,
+            match ready!(this.request.poll_response(cx)) {
+                Ok(Some(Page { events, next, more })) => (this.events, this.position, this.idle) = (events, next, !more),
+                Ok(None) => this.idle = true,
+                Err(Stopped) => return Poll::Ready(None),
             }
         }
     }

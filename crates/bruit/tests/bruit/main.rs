@@ -21,5 +21,6 @@ mod ring;
 mod slots;
 mod small_packets;
 mod state;
+mod streams;
 mod view;
 mod wait;

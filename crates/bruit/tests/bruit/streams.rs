@@ -1,0 +1,113 @@
+//! Watches and the inbox implement `Stream`: they wake a waiting task, and end when the node stops.
+
+use crate::wait::TIMEOUT;
+use bruit::{Builder, Filter, Node, PeerId};
+use futures_core::Stream;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+use tokio::time::timeout;
+
+fn builder() -> Builder {
+    Node::bind("127.0.0.1:0").name("a")
+}
+
+/// Waits for the next item. A separate task polls the stream, so that only the stream's own wake-up can complete the wait.
+fn spawn_next<S>(mut stream: S) -> impl Future<Output = (Option<S::Item>, S)>
+where
+    S: Stream<Item: Send> + Send + Sync + Unpin + 'static,
+{
+    let task = tokio::spawn(async move { (poll_fn(|cx| Pin::new(&mut stream).poll_next(cx)).await, stream) });
+    async { timeout(TIMEOUT, task).await.expect("timed out").unwrap() }
+}
+
+/// Returns the item that `action` produces while the stream is already being awaited.
+async fn next_after<S>(stream: S, action: impl Future) -> (Option<S::Item>, S)
+where
+    S: Stream<Item: Send> + Send + Sync + Unpin + 'static,
+{
+    let next = spawn_next(stream);
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    action.await;
+    next.await
+}
+
+#[tokio::test]
+async fn inbox() {
+    let node = builder().start().await.unwrap();
+    let (message, inbox) = next_after(node.inbox(), node.send_to(PeerId::named("a"), "hello")).await;
+    assert_eq!(message.unwrap().payload, b"hello");
+    assert!(next_after(inbox, node.stop()).await.0.is_none());
+}
+
+#[tokio::test]
+async fn member_watch() {
+    let node = builder().start().await.unwrap();
+    let (members, watch) = spawn_next(node.watch_members(Filter::parse(["role=web"]).unwrap())).await;
+    assert!(members.unwrap().is_empty());
+    let (members, watch) = next_after(watch, async {
+        let web = Node::bind("127.0.0.1:0").name("b").tag("role", "web").start().await.unwrap();
+        web.join([node.local_addr().to_string()]).await.unwrap();
+    })
+    .await;
+    assert_eq!(members.unwrap()[0].name(), "b");
+    node.stop().await;
+    assert!(spawn_next(watch).await.0.is_none());
+}
+
+/// Requests that do not fit into the command queue are still delivered if the streams are first polled outside the runtime.
+#[tokio::test]
+async fn member_watches_polled_outside_the_runtime() {
+    let node = builder().start().await.unwrap();
+    let mut watches: Vec<_> = (0..200).map(|_| node.watch_members(Filter::all())).collect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for watch in &mut watches {
+                assert!(Pin::new(watch).poll_next(&mut Context::from_waker(Waker::noop())).is_pending());
+            }
+        });
+    });
+    timeout(TIMEOUT, node.members()).await.unwrap().unwrap();
+    for watch in watches {
+        assert_eq!(spawn_next(watch).await.0.unwrap().len(), 1);
+    }
+}
+
+#[cfg(feature = "kv")]
+#[tokio::test]
+async fn kv_watch() {
+    let node = builder().kv(bruit::kv::Config::default()).start().await.unwrap();
+    let kv = node.kv();
+    assert!(kv.ready(TIMEOUT).await.unwrap());
+    let (event, watch) = next_after(kv.watch("", None).await.unwrap(), kv.put("k", "v")).await;
+    assert!(matches!(event, Some(bruit::kv::WatchEvent::Put(entry)) if entry.key == "k"));
+    assert!(next_after(watch, node.stop()).await.0.is_none());
+}
+
+#[cfg(feature = "aggregate")]
+#[tokio::test]
+async fn aggregate_watch() {
+    let node = builder().aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
+    node.aggregate().set("load", 2.0).await.unwrap();
+    let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Question::of("load").unwrap()).await.unwrap()).await;
+    assert_eq!(summary.unwrap().sum, 2.0);
+    node.stop().await;
+    assert!(spawn_next(watch).await.0.is_none());
+}
+
+#[cfg(feature = "ring")]
+#[tokio::test]
+async fn ring_watch() {
+    let node = builder().ring(bruit::ring::Config::default()).start().await.unwrap();
+    let ring = node.ring();
+    let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
+    assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");
+    let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::Standing::Ready)).await;
+    while snapshot.unwrap().ring().is_err() {
+        (snapshot, watch) = spawn_next(watch).await;
+    }
+    node.stop().await;
+    assert!(spawn_next(watch).await.0.is_none());
+}
