@@ -3,7 +3,7 @@
 //! One process fills the directory and overwrites rows until the log is compacted. Meanwhile it persists single-row batches
 //! one at a time and reports their latency. A second process measures how long the directory takes to open.
 
-use bruit::proto::{Batch, Context, Lost, Malformed, Origin, Protocol, Reader, Receipt, Wire};
+use bruit::proto::{Batch, Context, Malformed, Origin, PersistError, Protocol, Reader, Receipt, Wire};
 use bruit::{Driver, Handle};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,7 +37,7 @@ impl Protocol for Recorder {
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
     fn on_message(&mut self, _: &mut Context<'_, Self>, _: Origin, _: NoMessage) {}
     fn on_timer(&mut self, _: &mut Context<'_, Self>, (): ()) {}
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.0.try_send((receipt, outcome.is_ok())).expect("the channel has capacity");
     }
 }

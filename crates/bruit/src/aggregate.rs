@@ -4,7 +4,7 @@
 //! [`Builder::aggregate`](crate::Builder::aggregate) and use it through [`Node::aggregate`](crate::Node::aggregate).
 //!
 //! ```
-//! use bruit::{AggregateConfig, Node, Question};
+//! use bruit::{AggregateConfig, Node, Query};
 //! use std::time::Duration;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -12,7 +12,7 @@
 //! let node = Node::bind("127.0.0.1:0").aggregate(AggregateConfig::default()).start().await?;
 //! node.aggregate().set("load", 0.7).await?;
 //!
-//! let summary = node.aggregate().query(Question::of("load")?, Duration::from_secs(2)).await?;
+//! let summary = node.aggregate().query(Query::of("load")?, Duration::from_secs(2)).await?;
 //! assert_eq!((summary.count, summary.average), (1, Some(0.7)));
 //! # Ok(()) }
 //! ```
@@ -25,7 +25,7 @@ use crate::request::Request;
 use crate::subscribers::{Events, Notification, Subscribers};
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
-use bruit_stacks::aggregate::{self, Aggregate, Answer, Held, Question, Refused, Schema, Totals};
+use bruit_stacks::aggregate::{self, Aggregate, Answer, Query, Refused, Sample, Schema, Totals};
 use bruit_stacks::swim::Swim;
 use futures_core::Stream;
 use std::collections::BTreeMap;
@@ -76,11 +76,11 @@ pub struct Summary {
     pub min: Option<NodeValue>,
     /// The largest value and its node.
     pub max: Option<NodeValue>,
-    /// The largest values in descending order. Empty unless requested with [`Question::with_top`].
+    /// The largest values in descending order. Empty unless requested with [`Query::with_top`].
     pub top: Vec<NodeValue>,
-    /// The sketch from which [quantiles](aggregate::Sketch::quantile) are read. Requested with [`Question::with_quantiles`].
-    pub sketch: aggregate::Sketch,
-    /// The name of each gauge and the number of nodes that have it. Empty unless requested with [`Question::names`].
+    /// The sketch from which [quantiles](aggregate::QuantileSketch::quantile) are read. Requested with [`Query::with_quantiles`].
+    pub sketch: aggregate::QuantileSketch,
+    /// The name of each gauge and the number of nodes that have it. Empty unless requested with [`Query::names`].
     pub names: BTreeMap<Arc<str>, u32>,
     /// The number of matching members that responded.
     pub answered: u32,
@@ -107,16 +107,16 @@ impl Summary {
     }
 
     /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a peer.
-    fn new(swim: &Swim, question: &Question, totals: &Totals, covers: impl Fn(PeerId) -> bool) -> Summary {
+    fn new(swim: &Swim, query: &Query, totals: &Totals, covers: impl Fn(PeerId) -> bool) -> Summary {
         let name = |peer: PeerId| match (swim.member(peer), totals.called.get(&peer)) {
             (Some(member), _) => member.record.name().into(),
             (None, Some(name)) => name.clone(),
             (None, None) => format!("{peer:?}").into(),
         };
-        let node_value = |sample: &Held| NodeValue { value: sample.value, node: name(sample.peer) };
+        let node_value = |sample: &Sample| NodeValue { value: sample.value, node: name(sample.peer) };
         // A wave also reaches nodes that became neighbours after it started.
         let is_missing = |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
-        let matching = swim.members().filter(|member| question.group().matches(member.record.name(), member.record.tags()));
+        let matching = swim.members().filter(|member| query.group().matches(member.record.name(), member.record.tags()));
         // A member that died after the query started still counts as missing.
         let missing = matching.filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
         // Under partial membership, the neighbours of other nodes have no local record and thus no name.
@@ -137,10 +137,9 @@ impl Summary {
     }
 
     /// Summarises one round of a standing query. Members that its initiator did not know count as missing and unnamed.
-    fn of_standing_query(full: &Full, question: &Question, totals: &Totals) -> Summary {
-        let summary = Summary::new(full.swim(), question, totals, |peer| full.adds(peer));
-        let matching =
-            full.swim().members().filter(|m| m.is_live() && question.group().matches(m.record.name(), m.record.tags()));
+    fn of_standing_query(full: &Full, query: &Query, totals: &Totals) -> Summary {
+        let summary = Summary::new(full.swim(), query, totals, |peer| full.runs_aggregation(peer));
+        let matching = full.swim().members().filter(|m| m.is_live() && query.group().matches(m.record.name(), m.record.tags()));
         let omitted = (matching.count() as u32).saturating_sub(summary.expected());
         Summary { unnamed: summary.unnamed + omitted, ..summary }
     }
@@ -150,7 +149,7 @@ impl Summary {
 #[derive(Clone, Debug)]
 pub struct StandingResult {
     /// The query that produced the result.
-    pub question: Arc<Question>,
+    pub question: Arc<Query>,
     /// The aggregated values.
     pub summary: Summary,
     /// The time since this node received the result.
@@ -192,7 +191,7 @@ impl<'a> Aggregates<'a> {
     pub async fn set_with(&self, name: &str, mut read: impl FnMut() -> f64 + Send + 'static) -> Result<(), CallError> {
         let read = move || catch_unwind(AssertUnwindSafe(&mut read)).unwrap_or(f64::NAN);
         let name = name.to_owned();
-        self.command(move |aggregate, _| aggregate.offer(&name, Box::new(read))).await
+        self.command(move |aggregate, _| aggregate.set_with(&name, Box::new(read))).await
     }
 
     /// Removes a gauge from this node.
@@ -234,24 +233,24 @@ impl<'a> Aggregates<'a> {
     ///
     /// # Cancel safety
     /// The query is cancelled and its slot is freed.
-    pub async fn query(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
+    pub async fn query(&self, query: Query, wait: Duration) -> Result<Summary, CallError> {
         let deadline = Instant::now() + wait.min(aggregate::MAX_WAIT);
-        let summary = self.query_once(question.clone(), deadline).await?;
-        match question.number() {
+        let summary = self.query_once(query.clone(), deadline).await?;
+        match query.gauge() {
             Some(name) if summary.count == 0 && summary.answered > 0 && summary.answered == summary.expected() => {
-                let known = self.query_once(Question::names().within(question.group().clone()), deadline).await?.names;
+                let known = self.query_once(Query::names().within(query.group().clone()), deadline).await?.names;
                 Err(CallError::NoNumber { name: name.to_string(), known: known.into_keys().collect::<Vec<_>>().join(", ") })
             }
             _ => Ok(summary),
         }
     }
 
-    async fn query_once(&self, question: Question, deadline: Instant) -> Result<Summary, CallError> {
+    async fn query_once(&self, query: Query, deadline: Instant) -> Result<Summary, CallError> {
         let mut events = self.events()?;
         loop {
-            let (question, commands) = (question.clone(), self.handle.commands().clone());
+            let (query, commands) = (query.clone(), self.handle.commands().clone());
             let start = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
-                let id = aggregate.ask(cx, question, deadline.saturating_duration_since(Instant::now()))?;
+                let id = aggregate.query(cx, query, deadline.saturating_duration_since(Instant::now()))?;
                 Ok((
                     id,
                     ReleaseOnDrop::new(commands, move |full, cx| {
@@ -264,13 +263,10 @@ impl<'a> Aggregates<'a> {
                 match events.next().await.ok_or(Stopped)? {
                     Notification::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
                         slot.disarm();
-                        let Answer { question, mut asked, totals, .. } = *answer;
+                        let Answer { question: query, mut asked, totals, .. } = *answer;
                         asked.sort_unstable();
                         let covers = move |peer| asked.binary_search(&peer).is_ok();
-                        return Ok(self
-                            .handle
-                            .inspect(move |full| Summary::new(full.swim(), &question, &totals, covers))
-                            .await?);
+                        return Ok(self.handle.inspect(move |full| Summary::new(full.swim(), &query, &totals, covers)).await?);
                     }
                     // The result may be among the dropped events, so repeat the query.
                     Notification::Lagged(_) => break,
@@ -293,15 +289,17 @@ impl<'a> Aggregates<'a> {
     ///
     /// # Cancel safety
     /// Cancelling has the same effect as dropping the watch.
-    pub async fn watch(&self, question: Question) -> Result<Watch, CallError> {
-        let (events, wanted) = (self.events()?, question.clone());
+    pub async fn watch(&self, query: Query) -> Result<Watch, CallError> {
+        let (events, wanted) = (self.events()?, query.clone());
         let commands = self.handle.commands().clone();
         let subscribe = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
-            aggregate.keep(cx, wanted.clone())?;
-            Ok(ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_aggregate(cx, |aggregate, _| aggregate.release(&wanted))))
+            aggregate.subscribe(cx, wanted.clone())?;
+            Ok(ReleaseOnDrop::new(commands, move |full, cx| {
+                _ = full.in_aggregate(cx, |aggregate, _| aggregate.unsubscribe(&wanted))
+            }))
         };
         let slot = self.command(subscribe).await?;
-        Ok(Watch { commands: self.handle.commands().clone(), question, events, request: Request::default(), slot })
+        Ok(Watch { commands: self.handle.commands().clone(), query, events, request: Request::default(), slot })
     }
 
     /// Returns the latest result of each standing query in the cluster, including those that other nodes started.
@@ -314,10 +312,10 @@ impl<'a> Aggregates<'a> {
     pub async fn standing_results(&self) -> Result<Vec<StandingResult>, Stopped> {
         let now = self.handle.now();
         let read = move |full: &Full| {
-            let found = full.aggregate().into_iter().flat_map(|aggregate| aggregate.found());
-            let results = found.map(|(question, totals, at)| StandingResult {
-                question: Arc::clone(question),
-                summary: Summary::of_standing_query(full, question, totals),
+            let found = full.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
+            let results = found.map(|(query, totals, at)| StandingResult {
+                question: Arc::clone(query),
+                summary: Summary::of_standing_query(full, query, totals),
                 age: now.since(at),
             });
             results.collect()
@@ -331,7 +329,7 @@ impl<'a> Aggregates<'a> {
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
     commands: CommandSender<Full>,
-    question: Question,
+    query: Query,
     events: Events<Notification<aggregate::Event>>,
     request: Request<Summary>,
     slot: ReleaseOnDrop,
@@ -354,10 +352,10 @@ impl Stream for Watch {
         let this = self.get_mut();
         while !this.request.is_in_flight() {
             let Some(event) = ready!(this.events.poll(cx)) else { return Poll::Ready(None) };
-            if let Notification::Event(aggregate::Event::Found { question, totals }) = event
-                && *question == this.question
+            if let Notification::Event(aggregate::Event::Found { question: query, totals }) = event
+                && *query == this.query
             {
-                this.request.send(&this.commands, move |full| Summary::of_standing_query(full, &question, &totals));
+                this.request.send(&this.commands, move |full| Summary::of_standing_query(full, &query, &totals));
             }
         }
         this.request.poll_response(cx).map(Result::ok)
@@ -366,7 +364,7 @@ impl Stream for Watch {
 
 impl std::fmt::Debug for Watch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Watch({:?})", self.question)
+        write!(f, "Watch({:?})", self.query)
     }
 }
 

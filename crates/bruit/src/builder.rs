@@ -39,7 +39,7 @@ pub struct Builder {
     #[cfg(feature = "ring")]
     ring: Option<crate::ring::Config>,
     #[cfg(feature = "ring")]
-    ring_status: Option<crate::ring::Standing>,
+    ring_status: Option<crate::ring::RingStatus>,
     membership: Membership,
     seeds: Vec<String>,
     custom: Option<custom::Factory>,
@@ -156,7 +156,7 @@ impl Builder {
 
     /// Enables the hash ring, [`Node::ring`], with these settings, which must be the same on all nodes.
     ///
-    /// The node owns no keys until its status is [`Ready`](crate::ring::Standing::Ready). This also enables
+    /// The node owns no keys until its status is [`Ready`](crate::ring::RingStatus::Ready). This also enables
     /// [`state`](Builder::state), in which nodes publish their ring status.
     #[cfg(feature = "ring")]
     pub fn ring(mut self, config: crate::ring::Config) -> Builder {
@@ -171,7 +171,7 @@ impl Builder {
     /// [`drain`](crate::ring::RingHandle::drain) is stored in the data directory. It overrides `status` after a restart, until
     /// the node is started with a different `status`.
     #[cfg(feature = "ring")]
-    pub fn ring_status(mut self, status: crate::ring::Standing) -> Builder {
+    pub fn ring_status(mut self, status: crate::ring::RingStatus) -> Builder {
         self.ring_status = Some(status);
         self
     }

@@ -2,7 +2,7 @@
 
 use crate::sockets::connect;
 use crate::traffic::Meter;
-use bruit_proto::{StreamId, Why};
+use bruit_proto::{CloseReason, StreamId};
 use std::io::{ErrorKind, Result};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -62,7 +62,7 @@ pub(crate) enum ConnectionEvent {
     Received(Vec<u8>),
     Sent(usize),
     Ended,
-    Failed(Why),
+    Failed(CloseReason),
 }
 
 /// The driver's handle to a connection. Dropping it closes the socket and discards unwritten data.
@@ -123,9 +123,9 @@ impl ConnectionContext {
                     tracing::trace!(target: crate::task::LOG_TARGET, %peer, %error, "cannot connect");
                     // Only a refusal shows that the peer's host was reached.
                     let why = match error.kind() {
-                        ErrorKind::ConnectionRefused => Why::Refused,
-                        ErrorKind::TimedOut => Why::Late,
-                        _ => Why::Reset,
+                        ErrorKind::ConnectionRefused => CloseReason::Refused,
+                        ErrorKind::TimedOut => CloseReason::Late,
+                        _ => CloseReason::Reset,
                     };
                     context.report(stream, ConnectionEvent::Failed(why)).await;
                 }
@@ -145,7 +145,7 @@ async fn run(context: ConnectionContext, stream: StreamId, socket: TcpStream, ou
     let _ = socket.set_nodelay(true);
     let (reader, writer) = socket.into_split();
     if tokio::try_join!(read(&context, stream, reader), write(&context, stream, writer, &outbox)).is_err() {
-        context.report(stream, ConnectionEvent::Failed(Why::Reset)).await;
+        context.report(stream, ConnectionEvent::Failed(CloseReason::Reset)).await;
     }
 }
 

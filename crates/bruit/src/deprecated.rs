@@ -2,8 +2,7 @@
 
 use crate::{Builder, CallError, CustomProtocol, Driver, Encrypt, Faults, Filter, Group, Handle, KeyRing, Local, MemberWatch};
 use crate::{Node, Partition, PeerId, Stack, Stopped, Storage, SubscriberEvent};
-use bruit_node::Tally;
-use bruit_stacks::swim::Case;
+use bruit_stacks::swim::SuspicionRecord;
 use std::sync::Arc;
 
 /// Former name of [`Partition`].
@@ -25,6 +24,10 @@ pub use crate::Coverage as Share;
 /// Former name of [`ParseCoverageError`](crate::ParseCoverageError).
 #[deprecated(since = "0.2.0", note = "renamed to `ParseCoverageError`")]
 pub use crate::ParseCoverageError as BadShare;
+
+/// Former name of [`EncryptionStats`](crate::EncryptionStats).
+#[deprecated(since = "0.2.0", note = "renamed to `EncryptionStats`")]
+pub use bruit_node::Tally as Sealing;
 
 /// Former name of [`CustomProtocol`].
 #[deprecated(since = "0.2.0", note = "renamed to `CustomProtocol`")]
@@ -67,7 +70,7 @@ impl Node {
 
     /// Former name of [`last_suspicion`](Self::last_suspicion).
     #[deprecated(since = "0.2.0", note = "renamed to `last_suspicion`")]
-    pub async fn why(&self, name: &str) -> Result<Option<Case>, Stopped> {
+    pub async fn why(&self, name: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         self.last_suspicion(name).await
     }
 
@@ -137,7 +140,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 
     /// Former name of [`encryption_stats`](Self::encryption_stats).
     #[deprecated(since = "0.2.0", note = "renamed to `encryption_stats`")]
-    pub async fn sealing(&self) -> Result<Option<Tally>, Stopped> {
+    pub async fn sealing(&self) -> Result<Option<bruit_node::Tally>, Stopped> {
         self.encryption_stats().await
     }
 
@@ -195,7 +198,7 @@ pub(crate) mod state {
 
 #[cfg(feature = "aggregate")]
 pub(crate) mod aggregate {
-    use crate::{Aggregates, CallError, NodeValue, Question, StandingResult, Stopped, Summary};
+    use crate::{Aggregates, CallError, NodeValue, Query, StandingResult, Stopped, Summary};
     use std::time::Duration;
 
     /// Former name of [`StandingResult`].
@@ -217,8 +220,8 @@ pub(crate) mod aggregate {
     impl Aggregates<'_> {
         /// Former name of [`query`](Self::query).
         #[deprecated(since = "0.2.0", note = "renamed to `query`")]
-        pub async fn ask(&self, question: Question, wait: Duration) -> Result<Summary, CallError> {
-            self.query(question, wait).await
+        pub async fn ask(&self, query: Query, wait: Duration) -> Result<Summary, CallError> {
+            self.query(query, wait).await
         }
 
         /// Former name of [`set_with`](Self::set_with).
@@ -237,7 +240,7 @@ pub(crate) mod aggregate {
 
 #[cfg(feature = "kv")]
 pub(crate) mod kv {
-    use crate::kv::{Place, Watch, Write};
+    use crate::kv::{Cursor, Watch, Write};
     use std::time::Duration;
 
     /// Former name of [`WatchEvent`](crate::kv::WatchEvent).
@@ -247,7 +250,7 @@ pub(crate) mod kv {
     impl Watch {
         /// Former name of [`cursor`](Self::cursor).
         #[deprecated(since = "0.2.0", note = "renamed to `cursor`")]
-        pub fn place(&self) -> Place {
+        pub fn place(&self) -> Cursor {
             self.cursor()
         }
     }
@@ -270,7 +273,7 @@ pub(crate) mod kv {
 #[cfg(feature = "ring")]
 pub(crate) mod ring {
     use crate::CallError;
-    use crate::ring::{RingHandle, Shares, Standing};
+    use crate::ring::{RingHandle, RingSnapshot, RingStatus};
     use std::sync::Arc;
 
     /// Former name of [`RingHandle`].
@@ -280,13 +283,13 @@ pub(crate) mod ring {
     impl RingHandle<'_> {
         /// Former name of [`snapshot`](Self::snapshot).
         #[deprecated(since = "0.2.0", note = "renamed to `snapshot`")]
-        pub fn shares(&self) -> Result<Arc<Shares>, CallError> {
+        pub fn shares(&self) -> Result<Arc<RingSnapshot>, CallError> {
             self.snapshot()
         }
 
         /// Former name of [`set_status`](Self::set_status).
         #[deprecated(since = "0.2.0", note = "renamed to `set_status`")]
-        pub async fn stand(&self, status: Standing) -> Result<(), CallError> {
+        pub async fn stand(&self, status: RingStatus) -> Result<(), CallError> {
             self.set_status(status).await
         }
     }

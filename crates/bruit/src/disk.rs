@@ -7,7 +7,7 @@ mod reserve;
 mod storage;
 mod writer;
 
-use bruit_proto::{Batch, Lost, Receipt, Restored, SortedRows};
+use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use directory::Directory;
 use directory::unsupported_version;
@@ -31,7 +31,7 @@ const MAIN_LOG: &str = "table";
 const SEPARATE_LOG: &str = "kv";
 
 /// The result of writing a batch.
-pub(crate) type Outcome = (Receipt, Result<(), Lost>);
+pub(crate) type Outcome = (Receipt, Result<(), PersistError>);
 
 /// A batch in a writer thread's queue.
 pub(crate) struct Queued {
@@ -156,7 +156,7 @@ impl Disk {
     ///
     /// # Panics
     /// Panics if the batch has keys for both logs, because it could not be written atomically.
-    pub(crate) fn persist(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), Lost>> {
+    pub(crate) fn persist(&self, receipt: Receipt, batch: Batch) -> Option<Result<(), PersistError>> {
         let Disk::Threads { table, separate, state, markers_seen, .. } = self else { return Some(Ok(())) };
         let count_with = |prefix: u8| batch.iter().filter(|(key, _)| key.first() == Some(&prefix)).count();
         let log = match separate.as_ref().map(|(prefix, log)| (count_with(*prefix), log)) {
@@ -168,7 +168,7 @@ impl Disk {
         };
         log.try_send(Queued { receipt, batch, markers_seen: *markers_seen }).err().map(|_| {
             state.send_modify(|state| state.lost += 1);
-            Err(Lost)
+            Err(PersistError)
         })
     }
 

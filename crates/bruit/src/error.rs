@@ -141,7 +141,7 @@ pub enum StartError {
     /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
-    Zone(#[from] crate::ring::LongZone),
+    Zone(#[from] crate::ring::ZoneTooLong),
     /// The operating system could not provide entropy for the random seed and the session id.
     #[error("cannot get entropy from the operating system: {0}")]
     Entropy(String),
@@ -316,7 +316,7 @@ pub enum CallError {
     /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]
-    Zone(#[from] crate::ring::LongZone),
+    Zone(#[from] crate::ring::ZoneTooLong),
     /// A direct message was not acknowledged.
     #[error(transparent)]
     Undelivered(#[from] crate::Undelivered),

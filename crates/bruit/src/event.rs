@@ -5,7 +5,7 @@ use crate::handle::Handle;
 use crate::subscribers::Lagged;
 use crate::task::Inspect;
 use bruit_node::Mismatch;
-use bruit_proto::{Change, Context, PeerId, Peers, Why};
+use bruit_proto::{Change, CloseReason, Context, PeerId, Peers};
 use bruit_stacks::events::{Delivered, EventId, Refused, Trace};
 use bruit_stacks::history::{Entry, EntryId};
 use bruit_stacks::swim::Member;
@@ -72,7 +72,7 @@ pub enum Event {
         /// The contact's id. [`Node::contact`](crate::Node::contact) returns its address.
         contact: PeerId,
         /// The reason for the failure.
-        why: Why,
+        why: CloseReason,
     },
     /// A remote node is reachable but incompatible, for example because its key or label differs. Both nodes emit this, at most
     /// once a minute per address.

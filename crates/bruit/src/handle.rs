@@ -128,7 +128,8 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// Returns the captured packets with a number above `after`, oldest first, and the number of packets skipped since
     /// [`tap`](Handle::tap) enabled capturing.
     ///
-    /// Only the last [`TAPPED`](crate::TAPPED) packets are retained. [`notes`](crate::capture::notes) describes their messages.
+    /// Only the last [`TAP_CAPACITY`](crate::TAP_CAPACITY) packets are retained. [`notes`](crate::capture::notes) describes
+    /// their messages.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -180,7 +181,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn encryption_stats(&self) -> Result<Option<Tally>, Stopped> {
-        self.call(|node, _| node.sealing()).await
+        self.call(|node, _| node.encryption_stats()).await
     }
 
     /// Returns the ids of the current encryption keys, starting with the one that encrypts. Empty if encryption is off.
@@ -208,7 +209,7 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
             None => return Err(CallError::NoKey),
         };
         let label = self.0.label.clone();
-        Ok(self.call(move |node, _| node.reseal(&label, seal)).await?)
+        Ok(self.call(move |node, _| node.set_encryption(&label, seal)).await?)
     }
 
     /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.

@@ -25,7 +25,7 @@ use crate::error::{CallError, Stopped};
 use crate::node::Node;
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::beside::Mailbox;
-use bruit_stacks::unicast::{Letter, Undelivered};
+use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use futures_core::Stream;
 use slots::{Slot, Slots};
 use std::collections::BTreeMap;
@@ -106,7 +106,7 @@ impl Inboxes {
         Inbox(inbox)
     }
 
-    fn take(&self, from: PeerId, Letter { port, payload }: Letter) -> Result<(), CallError> {
+    fn take(&self, from: PeerId, DirectMessage { port, payload }: DirectMessage) -> Result<(), CallError> {
         let queues = self.queues();
         let inbox = queues.as_ref().ok_or(Stopped)?.inboxes.get(&port).ok_or(Undelivered::Refused)?;
         Ok(inbox.try_send(Received { from, payload }).map_err(|_| Undelivered::Refused)?)
@@ -117,7 +117,7 @@ impl Inboxes {
 struct Delivery(Arc<Inboxes>);
 
 impl Mailbox for Delivery {
-    fn take(&mut self, from: PeerId, message: Letter) -> bool {
+    fn take(&mut self, from: PeerId, message: DirectMessage) -> bool {
         self.0.take(from, message).is_ok()
     }
 
@@ -159,7 +159,7 @@ impl Node {
     }
 
     pub(crate) async fn send(&self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
-        let (message, inboxes) = (Letter { port, payload: payload.into() }, Arc::clone(self.inboxes()));
+        let (message, inboxes) = (DirectMessage { port, payload: payload.into() }, Arc::clone(self.inboxes()));
         message.check()?;
         if to == self.handle().record().id() {
             return inboxes.take(to, message);

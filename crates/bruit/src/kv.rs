@@ -37,14 +37,16 @@ pub use self::memory::{max_for_memory, memory_for_max};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{InvalidWrite, Versions, Write};
 pub use crate::deprecated::kv::Seen;
+#[allow(deprecated)]
+pub use bruit_stacks::kv::{Place, Safe, Stamp};
 
 use crate::error::{CallError, Stopped};
 use crate::event::Event;
 use crate::handle::Handle;
 use bruit_proto::{Context, PeerId};
 pub use bruit_stacks::kv::{
-    Ack, Awaiting, Config, Counters, Degradation, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, Place, Refused, Safe,
-    Stage, Stamp, SyncState, SyncStatus,
+    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE,
+    Refused, Stage, SyncState, SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
 use bruit_stacks::{Full, kv};
@@ -72,7 +74,7 @@ fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row
 /// The pending writes and watches that wait for events from the replica.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    writes: Mutex<BTreeMap<u32, oneshot::Sender<(Safe, bool)>>>,
+    writes: Mutex<BTreeMap<u32, oneshot::Sender<(Durability, bool)>>>,
     /// Signalled whenever the data or the sync state changes.
     changed: tokio::sync::watch::Sender<()>,
     /// How often the node has become synced. A watch restarts its snapshot when this changes.
@@ -129,7 +131,7 @@ pub struct Entry {
     /// The value.
     pub value: Vec<u8>,
     /// The version of the value, for use in conditional writes.
-    pub version: Stamp,
+    pub version: Version,
     /// The remaining time to live, or `None` if the value does not expire.
     pub left: Option<Duration>,
     /// The peer from which this node received the value, or `None` if it was written locally or loaded from disk.
@@ -141,9 +143,9 @@ impl Entry {
         Entry {
             key: row.key().into(),
             value: row.value().into(),
-            version: row.stamp(),
-            left: kv.base().left(row).map(Duration::from_millis),
-            via: kv.base().via(row),
+            version: row.version(),
+            left: kv.table().remaining_ttl(row).map(Duration::from_millis),
+            via: kv.table().received_from(row),
         }
     }
 }
@@ -152,9 +154,9 @@ impl Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The new version of every key in the write.
-    pub version: Stamp,
+    pub version: Version,
     /// The number of nodes that have stored the write, on disk or, if they have no data directory, in memory.
-    pub safe: Safe,
+    pub safe: Durability,
 }
 
 /// The status of the local replica, returned by [`Database::status`].
@@ -288,8 +290,8 @@ impl Database<'_> {
     pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
         let rows = move |kv: &Kv| {
-            kv.must_be_whole()?;
-            let rows = page(kv.base().scan(&prefix, after.as_deref())).take(limit);
+            kv.check_readable()?;
+            let rows = page(kv.table().scan(&prefix, after.as_deref())).take(limit);
             Ok::<_, Refused>(rows.map(|row| Entry::new(kv, row)).collect())
         };
         Ok(self.inspect(rows).await??)
@@ -318,18 +320,18 @@ impl Database<'_> {
     }
 
     /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::cursor) of an earlier watch.
-    /// `Place::default()` starts with a snapshot. On a node that is not synced, the watch waits.
+    /// `Cursor::default()` starts with a snapshot. On a node that is not synced, the watch waits.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn watch(&self, prefix: &str, from: Option<Place>) -> Result<Watch, CallError> {
+    pub async fn watch(&self, prefix: &str, from: Option<Cursor>) -> Result<Watch, CallError> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         let cursor = match from {
             Some(cursor) => cursor,
-            None => self.inspect(|kv| kv.base().place()).await?,
+            None => self.inspect(|kv| kv.table().cursor()).await?,
         };
         Ok(Watch::new(self.handle.commands().clone(), waiters, prefix, cursor))
     }
@@ -343,20 +345,20 @@ impl Database<'_> {
     /// This method is cancel safe.
     pub async fn status(&self) -> Result<Status, CallError> {
         self.inspect(|kv| {
-            let (base, (unsaved, failing)) = (kv.base(), kv.unsaved());
+            let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
             Status {
                 stage: kv.stage(),
                 id: kv.id(),
-                keys: base.len(),
-                deleted: base.gone(),
-                bytes: base.bytes(),
+                keys: table.len(),
+                deleted: table.tombstones(),
+                bytes: table.bytes(),
                 max: kv.max(),
-                sum: base.sum(),
+                sum: table.checksum(),
                 unsaved,
                 failing,
-                with: kv.friends().to_vec(),
-                apart: kv.apart().collect(),
-                fast_clock: base.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
+                with: kv.replicas().to_vec(),
+                apart: kv.conflicting_peers().collect(),
+                fast_clock: table.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
                 counters: kv.counters(),
             }
         })

@@ -135,7 +135,9 @@ mod write_ahead;
 #[cfg(feature = "aggregate")]
 #[doc(inline)]
 pub use aggregate::{Aggregates, NodeValue, StandingResult, Summary, Watch};
-pub use bruit_node::{BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAPPED, Tally as Sealing, Tapped};
+pub use bruit_node::{
+    BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
+};
 /// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;
 pub use bruit_proto::{PeerId, Record, Tags};
@@ -144,14 +146,14 @@ pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;
 #[cfg(feature = "aggregate")]
-pub use bruit_stacks::aggregate::{Config as AggregateConfig, Question, Sketch};
+pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query};
 pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, Standing};
 pub use bruit_stacks::history::{Entry, EntryId, What};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{
-    Config as StateConfig, Detector, Disagreement, Doubt, Endpoint, Exchange, Key, NotRemoved, Pulse, Value,
+    Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key, NotRemoved, Value,
 };
-pub use bruit_stacks::swim::{Case, Ended, Member, Profile, Status, Step, Tried};
+pub use bruit_stacks::swim::{Member, ProbeAction, ProbeStep, Profile, Status, SuspicionOutcome, SuspicionRecord};
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
 pub use bruit_store::Damage;
@@ -190,4 +192,16 @@ pub use deprecated::aggregate::{Known, Owned};
 #[allow(deprecated)]
 pub use deprecated::state::Shared;
 #[allow(deprecated)]
-pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Share, Waited};
+pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Sealing, Share, Waited};
+
+// Former names of re-exported items.
+#[allow(deprecated)]
+pub use bruit_node::TAPPED;
+#[cfg(feature = "aggregate")]
+#[allow(deprecated)]
+pub use bruit_stacks::aggregate::{Question, Sketch};
+#[cfg(feature = "state")]
+#[allow(deprecated)]
+pub use bruit_stacks::state::{Doubt, Pulse};
+#[allow(deprecated)]
+pub use bruit_stacks::swim::{Case, Ended, Step, Tried};

@@ -5,7 +5,7 @@ use crate::error::{JoinError, Stopped};
 use crate::handle::Handle;
 use crate::seeds::Contact;
 use bruit_node::Mismatch;
-use bruit_proto::{PeerId, Why};
+use bruit_proto::{CloseReason, PeerId};
 use std::io;
 
 impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
@@ -32,7 +32,7 @@ pub(crate) struct JoinFailures {
 
 impl JoinFailures {
     /// Records an address that was unreachable or rejected the join.
-    pub(crate) fn add(&mut self, contact: Contact, why: Why, mismatch: Option<Mismatch>) {
+    pub(crate) fn add(&mut self, contact: Contact, why: CloseReason, mismatch: Option<Mismatch>) {
         self.any_unreachable |= mismatch.is_none();
         self.seeds.push(match mismatch {
             Some(mismatch) => format!("{contact} (it {mismatch})"),

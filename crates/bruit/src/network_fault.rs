@@ -80,7 +80,8 @@ impl Node {
                 (_, Some(Unreachable::Datagrams { peers, is_local })) => (NetworkFaultKind::UdpBlocked, is_local, peers),
                 (_, Some(_)) => (NetworkFaultKind::AddressUnreachable, true, Vec::new()),
                 (None, None) => {
-                    let peers: Vec<PeerId> = node.undialable(now).iter().copied().filter(|peer| swim.contains(*peer)).collect();
+                    let peers: Vec<PeerId> =
+                        node.tcp_blocked_peers(now).iter().copied().filter(|peer| swim.contains(*peer)).collect();
                     // One or two unreachable peers among many are more likely at fault than this node.
                     let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
                     (!peers.is_empty()).then_some((NetworkFaultKind::TcpBlocked, is_local, peers))?

@@ -16,11 +16,11 @@ use crate::seeds::{Contact, OwnAddresses, SeedNames, join, resolve_all};
 use crate::subscribers::Events;
 use crate::traffic::Traffic;
 use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
-use bruit_proto::{PeerId, Tags, Time, Why};
+use bruit_proto::{CloseReason, PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::history::{self, What};
-use bruit_stacks::swim::{Case, Member};
+use bruit_stacks::swim::{Member, SuspicionRecord};
 use bruit_store::Damage;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -148,7 +148,7 @@ impl Node {
             join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
         while !pending.is_empty() {
             let Ok(event) = timeout_at(end, events.next()).await else {
-                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), Why::Late, None));
+                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), CloseReason::Late, None));
                 break;
             };
             match event.ok_or(Stopped)? {
@@ -166,7 +166,7 @@ impl Node {
                     }
                     let over = pending.extract_if(.., |x| x.0 == contact);
                     over.for_each(|(_, at)| {
-                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != Why::Refused) {
+                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != CloseReason::Refused) {
                             Some(problem) => failed.unroutable(self.names.contact(at), &problem),
                             None => failed.add(self.names.contact(at), why, mismatch),
                         }
@@ -241,9 +241,9 @@ impl Node {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn last_suspicion(&self, name: &str) -> Result<Option<Case>, Stopped> {
+    pub async fn last_suspicion(&self, name: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |full| full.swim().case(peer).cloned()).await
+        self.handle.inspect(move |full| full.swim().last_suspicion(peer).cloned()).await
     }
 
     /// Broadcasts an event to all members, including this node. Each member delivers it once, as [`Event::Delivered`].

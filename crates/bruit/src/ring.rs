@@ -5,13 +5,13 @@
 //!
 //! ```
 //! use bruit::Node;
-//! use bruit::ring::{Config, Route, Standing};
+//! use bruit::ring::{Config, RingStatus, Route};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::bind("127.0.0.1:0").ring(Config::default()).start().await?;
 //! // A node owns no keys until it is ready.
-//! node.ring().set_status(Standing::Ready).await?;
+//! node.ring().set_status(RingStatus::Ready).await?;
 //!
 //! match node.ring().route("user-17")? {
 //!     Route::Here => println!("this node owns the key"),
@@ -26,10 +26,16 @@ mod runtime;
 
 #[allow(deprecated)]
 pub use crate::deprecated::ring::Sharing;
+#[allow(deprecated)]
+pub use bruit_stacks::ring::EVEN;
 pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
 pub use bruit_stacks::ring::control::{Health, Role};
-pub use bruit_stacks::ring::{EVEN, Move, Ring, SLOTS, TooMany, slot};
-pub use bruit_stacks::sharing::{Config, Hop, LongZone, MAX_FORWARDS, MAX_ZONE, Route, Sharer, Shares, Standing, Unowned};
+pub use bruit_stacks::ring::{BALANCED_OWNERS, Move, Ring, SLOTS, TooMany, slot};
+pub use bruit_stacks::sharing::{
+    Config, Hop, MAX_FORWARDS, MAX_ZONE, RingMember, RingSnapshot, RingStatus, Route, Unowned, ZoneTooLong,
+};
+#[allow(deprecated)]
+pub use bruit_stacks::sharing::{LongZone, Sharer, Shares, Standing};
 pub(crate) use runtime::{RingState, Setup};
 
 use crate::error::{CallError, Stopped};
@@ -67,13 +73,13 @@ impl RingHandle<'_> {
     }
 
     /// Waits until the ring satisfies `condition`. A timeout is no error, since a later command may have overridden this one.
-    async fn wait_for(&self, condition: impl Fn(&Shares) -> bool) -> Result<(), CallError> {
+    async fn wait_for(&self, condition: impl Fn(&RingSnapshot) -> bool) -> Result<(), CallError> {
         let mut snapshot = self.state()?.snapshot.clone();
         let outcome = timeout(EFFECT_TIMEOUT, snapshot.wait_for(|snapshot| condition(snapshot))).await;
         Ok(outcome.map_or(Ok(()), |seen| seen.map(drop)).map_err(|_| Stopped)?)
     }
 
-    async fn command(&self, status: Standing, drain: Option<Duration>) -> Result<Standing, CallError> {
+    async fn command(&self, status: RingStatus, drain: Option<Duration>) -> Result<RingStatus, CallError> {
         self.state()?;
         Ok(self.node.handle().command(move |full, cx| full.command_ring(cx, status, drain)).await??)
     }
@@ -82,7 +88,7 @@ impl RingHandle<'_> {
     ///
     /// # Errors
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
-    pub fn snapshot(&self) -> Result<Arc<Shares>, CallError> {
+    pub fn snapshot(&self) -> Result<Arc<RingSnapshot>, CallError> {
         Ok(self.state()?.current())
     }
 
@@ -110,8 +116,8 @@ impl RingHandle<'_> {
         Ok(Watch { state, change_waiter: ChangeWaiter::default() })
     }
 
-    /// Sets this node's ring status. A node starts as [`Joining`](Standing::Joining), while [`Shares::moves`] lists the slots
-    /// that it will receive. It owns them once it is [`Ready`](Standing::Ready).
+    /// Sets this node's ring status. A node starts as [`Joining`](RingStatus::Joining), while [`RingSnapshot::moves`] lists the
+    /// slots that it will receive. It owns them once it is [`Ready`](RingStatus::Ready).
     ///
     /// A node that has not reached its seeds stays `Joining`, and becomes ready when it does. This waits five seconds for that;
     /// [`role`](RingHandle::role) shows whether it has happened.
@@ -121,39 +127,39 @@ impl RingHandle<'_> {
     ///
     /// # Cancel safety
     /// The status may or may not have been set.
-    pub async fn set_status(&self, status: Standing) -> Result<(), CallError> {
+    pub async fn set_status(&self, status: RingStatus) -> Result<(), CallError> {
         let status = self.command(status, None).await?;
         let me = self.node.handle().record().id();
         self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())).await
     }
 
     /// Makes a member, possibly this node, give up its slots after `within`, and returns its status. It is
-    /// [`Leaving`](Standing::Leaving) until then, unless another command follows. Slots that are [held](Sharer::held) for it move
-    /// at once.
+    /// [`Leaving`](RingStatus::Leaving) until then, unless another command follows. Slots that are [held](RingMember::held) for
+    /// it move at once.
     ///
     /// # Errors
     /// Returns [`CallError`] if either node is not a member of the ring, or if the member does not reply.
     ///
     /// # Cancel safety
     /// The drain may or may not have been started.
-    pub async fn drain(&self, member: &str, within: Duration) -> Result<Standing, CallError> {
+    pub async fn drain(&self, member: &str, within: Duration) -> Result<RingStatus, CallError> {
         let id = PeerId::named(member);
         if id == self.node.handle().record().id() {
-            self.command(Standing::Leaving, Some(within)).await?;
+            self.command(RingStatus::Leaving, Some(within)).await?;
         } else if self.snapshot()?.get(id).ok_or_else(|| CallError::NotInRing(member.into()))?.is_live() {
             self.node.send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
             self.release(id).await?;
         }
-        let status = |snapshot: &Shares| snapshot.get(id).map_or(Standing::Left, |member| member.standing);
-        let minimum = if within.is_zero() { Standing::Left } else { Standing::Leaving };
+        let status = |snapshot: &RingSnapshot| snapshot.get(id).map_or(RingStatus::Left, |member| member.standing);
+        let minimum = if within.is_zero() { RingStatus::Left } else { RingStatus::Leaving };
         self.wait_for(|snapshot| status(snapshot) >= minimum).await?;
         Ok(status(&*self.snapshot()?))
     }
 
     /// Releases the slots that are held for `member`. This node need not be a member of the ring.
     pub(crate) async fn release(&self, member: PeerId) -> Result<(), CallError> {
-        Ok(self.node.handle().command(move |full, cx| full.release(cx, member)).await??)
+        Ok(self.node.handle().command(move |full, cx| full.release_claim(cx, member)).await??)
     }
 
     /// Queries the other live members for the version of their ring, and returns the reports that arrive within a second.
@@ -169,13 +175,13 @@ impl RingHandle<'_> {
             move |full: &Full| full.agreement().iter().flat_map(|all| all.reports()).filter(|x| x.1.at >= begun).collect();
         let mut reports = BTreeMap::new();
         for wait in REPLY_TIMEOUTS {
-            let live = snapshot.sharers().iter().filter(|member| member.is_live()).map(|member| member.record.id());
+            let live = snapshot.members().iter().filter(|member| member.is_live()).map(|member| member.record.id());
             let silent: Vec<PeerId> = live.filter(|id| *id != handle.record().id() && !reports.contains_key(id)).collect();
             if silent.is_empty() {
                 break;
             }
             for batch in silent.chunks(QUERY_BATCH).map(<[PeerId]>::to_vec) {
-                handle.command(move |full, cx| batch.into_iter().for_each(|peer| full.ask_for_ring(cx, peer))).await?;
+                handle.command(move |full, cx| batch.into_iter().for_each(|peer| full.request_ring_report(cx, peer))).await?;
                 sleep(Duration::from_millis(1)).await;
             }
             sleep(Duration::from_millis(wait)).await;
@@ -201,7 +207,7 @@ impl RingHandle<'_> {
     }
 
     /// Gives up this node's slots, while it stays a member of the cluster. It owns them until `hand_over` completes, and for
-    /// `within` at most; [`Shares::moves`] lists where they go. Returns whether `hand_over` completed in time.
+    /// `within` at most; [`RingSnapshot::moves`] lists where they go. Returns whether `hand_over` completed in time.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
@@ -211,14 +217,14 @@ impl RingHandle<'_> {
     pub async fn leave<F: Future<Output = ()>>(
         &self,
         within: Duration,
-        hand_over: impl FnOnce(Arc<Shares>) -> F,
+        hand_over: impl FnOnce(Arc<RingSnapshot>) -> F,
     ) -> Result<bool, CallError> {
         // The deadline only matters if this future is dropped, so it lies after the timeouts below.
-        let status = self.command(Standing::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
+        let status = self.command(RingStatus::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
         let me = self.node.handle().record().id();
         self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status)).await?;
         let is_in_time = timeout(within, hand_over(self.snapshot()?)).await.is_ok();
-        self.set_status(Standing::Left).await?;
+        self.set_status(RingStatus::Left).await?;
         Ok(is_in_time)
     }
 }
@@ -231,7 +237,7 @@ pub struct Watch {
 
 impl Watch {
     /// Returns the current snapshot without waiting. It is empty once the node has left the cluster or stopped.
-    pub fn now(&self) -> Arc<Shares> {
+    pub fn now(&self) -> Arc<RingSnapshot> {
         self.state.current()
     }
 
@@ -240,15 +246,15 @@ impl Watch {
     ///
     /// # Cancel safety
     /// This method is cancel safe: nothing is lost.
-    pub async fn next(&mut self) -> Option<Arc<Shares>> {
+    pub async fn next(&mut self) -> Option<Arc<RingSnapshot>> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 }
 
 impl Stream for Watch {
-    type Item = Arc<Shares>;
+    type Item = Arc<RingSnapshot>;
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<Shares>>> {
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<RingSnapshot>>> {
         let Watch { state, change_waiter } = self.get_mut();
         let Ok(()) = ready!(change_waiter.poll(&state.snapshot, cx)) else { return Poll::Ready(None) };
         let snapshot = Arc::clone(&state.snapshot.borrow_and_update());

@@ -28,7 +28,8 @@ use crate::event::Event;
 use crate::handle::Handle;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
-use bruit_stacks::state::{Disagreement, Doubt, Endpoint, Exchange, Key, Pulse, Schema, Value};
+pub use bruit_stacks::state::SuspicionRecord;
+use bruit_stacks::state::{Disagreement, Endpoint, Exchange, HeartbeatStats, Key, Schema, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A handle to a node's endpoint state, returned by [`Node::state`](crate::Node::state).
@@ -167,7 +168,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn endpoint(&self, node: &str) -> Result<Option<Endpoint>, Stopped> {
         let node = PeerId::named(node);
-        self.0.inspect(move |full| full.state()?.of(node)).await
+        self.0.inspect(move |full| full.state()?.snapshot_of(node)).await
     }
 
     /// Returns the endpoint state of all known nodes, including this one, except those that have been silent for three days.
@@ -178,7 +179,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn nodes(&self) -> Result<BTreeMap<PeerId, Endpoint>, Stopped> {
-        self.0.inspect(|full| full.state().map(|state| state.all()).unwrap_or_default()).await
+        self.0.inspect(|full| full.state().map(|state| state.snapshot()).unwrap_or_default()).await
     }
 
     /// Returns all shared keys with their latest values.
@@ -209,14 +210,14 @@ impl State<'_> {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn phi(&self) -> Result<BTreeMap<PeerId, Option<Pulse>>, Stopped> {
+    pub async fn phi(&self) -> Result<BTreeMap<PeerId, Option<HeartbeatStats>>, Stopped> {
         let (me, now) = (self.0.record().id(), self.0.now());
         self.0
             .inspect(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
                 let present = state.nodes().filter(|(_, endpoint)| endpoint.status != bruit_stacks::state::Status::Removed);
                 let others = present.map(|(node, _)| node).filter(|node| *node != me);
-                others.map(|node| (node, state.pulse(node, now))).collect()
+                others.map(|node| (node, state.heartbeat_stats(node, now))).collect()
             })
             .await
     }
@@ -229,7 +230,7 @@ impl State<'_> {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn phi_when_suspected(&self, node: &str) -> Result<Option<Doubt>, Stopped> {
+    pub async fn phi_when_suspected(&self, node: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let node = PeerId::named(node);
         self.0.inspect(move |full| full.state()?.phi_when_suspected(node)).await
     }

@@ -13,7 +13,7 @@ use crate::subscribers::Subscribers;
 use crate::traffic::Meter;
 use crate::write_ahead::WriteAhead;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{StreamId, Time, Wall, Why};
+use bruit_proto::{CloseReason, StreamId, Time, Wall};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -290,7 +290,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         let broken: Vec<StreamId> =
             self.streams.iter().filter(|x| self.faults.blocks_connections(x.1.peer)).map(|x| *x.0).collect();
         for stream in broken {
-            self.node.stream_failed(now, stream, Why::Reset);
+            self.node.stream_failed(now, stream, CloseReason::Reset);
         }
     }
 

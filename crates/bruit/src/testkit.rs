@@ -19,8 +19,8 @@ use crate::builder::full;
 use crate::driver::{Local, Stack};
 use crate::event::{Event, from_stack_event};
 use bruit_node::{Node, Settings};
-use bruit_proto::guest::Guest;
-use bruit_proto::{Context, Nobody, PeerId, Peers, Protocol, Record, Tags, Wire};
+use bruit_proto::guest;
+use bruit_proto::{Context, NoPeers, PeerId, Peers, Protocol, Record, Tags, Wire};
 use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
 use bruit_stacks::history::{self, Entry, EntryId, What};
@@ -83,7 +83,7 @@ impl Cluster<Full> {
         self.make = Some(Box::new(move |local| {
             let (events, node) = (Arc::clone(&events), local.record.name().to_owned());
             let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
-            full(local).with_guest(Guest::new(name, make(local), publish))
+            full(local).with_guest(guest::CustomProtocol::new(name, make(local), publish))
         }));
         self
     }
@@ -95,7 +95,7 @@ impl Cluster<Full> {
     /// Panics if the cluster is already running.
     #[cfg(feature = "ring")]
     #[must_use]
-    pub fn ring(mut self, config: crate::ring::Config, status: crate::ring::Standing) -> Cluster<Full> {
+    pub fn ring(mut self, config: crate::ring::Config, status: crate::ring::RingStatus) -> Cluster<Full> {
         let (mut full, config) = (self.make.take().expect("set the ring before the cluster runs"), Arc::new(config));
         self.make = Some(Box::new(move |local| {
             let full = full(local).with_state(Arc::default(), &local.restored);
@@ -277,7 +277,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
                 let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), birth.seed);
-                Node::new(settings, make(&Local { record, seed: birth.seed, restored: birth.disk.restored() }), Box::new(Nobody))
+                Node::new(settings, make(&Local { record, seed: birth.seed, restored: birth.disk.restored() }), Box::new(NoPeers))
             };
             self.world = Some(World::new(self.n, self.seed, self.links.clone(), make_node));
             (0..self.n).for_each(|i| self.start(i));

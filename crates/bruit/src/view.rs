@@ -42,9 +42,9 @@ impl Node {
             Some(View {
                 membership: core.membership(),
                 neighbours: by_name(view.neighbours().map(|descriptor| descriptor.record()).collect()),
-                reserve: by_name(view.reserve_cards().map(|descriptor| descriptor.record()).collect()),
+                reserve: by_name(view.passive_descriptors().map(|descriptor| descriptor.record()).collect()),
                 size: view.size(),
-                full: core.swim().full_member().cloned(),
+                full: core.swim().full_membership_peer().cloned(),
             })
         });
         read.await

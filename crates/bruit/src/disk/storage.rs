@@ -33,7 +33,7 @@ pub(crate) struct DiskState {
 /// The state of one log's thread.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogState {
-    /// Why the log cannot be written.
+    /// The error that prevents writes to the log, if any.
     pub(crate) failing: Option<String>,
     /// The running operation and its start. Watchers are not woken when it changes, unless it had stalled.
     pub(crate) running: Option<(&'static str, Instant)>,

@@ -77,7 +77,7 @@ async fn full_disk_and_its_recovery_are_reported() {
     memory.lock().unwrap().room = Some(10);
     for n in 0..2 {
         assert_eq!(disk.persist(Receipt(n), batch(n)), None);
-        assert_eq!(outcome(&mut disk).await, (Receipt(n), Err(Lost)));
+        assert_eq!(outcome(&mut disk).await, (Receipt(n), Err(PersistError)));
     }
     let failing = watch.wait_for_failing(true).await.unwrap();
     assert_eq!((failing.lost, failing.failing.is_some()), (2, true));
@@ -98,7 +98,11 @@ async fn stalled_disk_does_not_block_and_queued_batches_share_one_record() {
     let one = begins.recv().unwrap();
     let queue = QUEUE_CAPACITY as u64;
     assert!((1..=queue).all(|n| disk.persist(Receipt(n), batch(n)).is_none()), "batches are queued without blocking");
-    assert_eq!(disk.persist(Receipt(999), batch(999)), Some(Err(Lost)), "a batch that overflows the queue is lost immediately");
+    assert_eq!(
+        disk.persist(Receipt(999), batch(999)),
+        Some(Err(PersistError)),
+        "a batch that overflows the queue is lost immediately"
+    );
     resume.send(()).unwrap();
     assert_eq!(begins.recv().unwrap(), FRAMING + QUEUE_CAPACITY * (one - FRAMING), "the queued batches share one record");
     resume.send(()).unwrap();
@@ -137,7 +141,7 @@ async fn both_logs_are_watched() {
     for (i, key) in [0, 8].into_iter().enumerate() {
         memories[i].lock().unwrap().room = Some(0);
         assert_eq!(disk.persist(Receipt(0), vec![(vec![key], None)]), None);
-        assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(Lost)));
+        assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
         assert_eq!(watch.wait_for_failing(true).await.unwrap().lost, i as u64 + 1);
         memories[i].lock().unwrap().room = None;
         timeout(Duration::from_secs(30), watch.wait_for_failing(false)).await.expect("timed out").unwrap();

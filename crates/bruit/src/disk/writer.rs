@@ -1,6 +1,6 @@
 use super::storage::STALL_TIMEOUT;
 use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
-use bruit_proto::{Batch, Lost};
+use bruit_proto::{Batch, PersistError};
 use bruit_store::{Medium, Table};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl<M: Medium> Writer<M> {
             });
             for (receipt, outcome) in receipts.into_iter().zip(outcome) {
                 // The send fails only if the node has stopped.
-                let _ = self.done.blocking_send((receipt, outcome.map_err(|_| Lost)));
+                let _ = self.done.blocking_send((receipt, outcome.map_err(|_| PersistError)));
             }
         }
     }

@@ -104,9 +104,9 @@ impl Database<'_> {
         loop {
             let (prefix, size) = (prefix.clone().unwrap_or_default(), MAX_CHANGES.min(limit - *deleted));
             let scan = move |kv: &Kv| {
-                kv.must_be_whole()?;
+                kv.check_readable()?;
                 let mut rows =
-                    kv.base().scan(&prefix, after.as_deref()).filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
+                    kv.table().scan(&prefix, after.as_deref()).filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
                 let keys: Vec<String> = rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
                 Ok::<_, Refused>((keys, rows.next().is_some()))
             };

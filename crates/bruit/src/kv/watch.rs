@@ -1,6 +1,6 @@
 //! Watching a key prefix for changes.
 
-use super::{Entry, PAGE, PAGE_BYTES, Place, Stamp, Waiters, page};
+use super::{Cursor, Entry, PAGE, PAGE_BYTES, Version, Waiters, page};
 use crate::error::Stopped;
 use crate::handle::CommandSender;
 use crate::request::{ChangeWaiter, Request};
@@ -25,7 +25,7 @@ pub enum WatchEvent {
         /// The key.
         key: String,
         /// The version of the delete, or of the value if it expired.
-        version: Stamp,
+        version: Version,
     },
     /// A snapshot begins, because the changes since the cursor are no longer known. Every key follows as a [`WatchEvent::Put`];
     /// a key that does not is gone. Another `Gap` before [`WatchEvent::Caught`] restarts the snapshot.
@@ -48,9 +48,9 @@ pub struct Watch {
     change_waiter: ChangeWaiter,
     prefix: Arc<str>,
     /// Events that were read but not yet delivered, each with the cursor that is valid once it is.
-    events: VecDeque<(WatchEvent, Place)>,
+    events: VecDeque<(WatchEvent, Cursor)>,
     /// The cursor after the last delivered event.
-    delivered: Place,
+    delivered: Cursor,
     /// Where the next read begins.
     position: Position,
     /// Whether there is nothing to read until `changed` is signalled.
@@ -62,7 +62,7 @@ pub struct Watch {
 #[derive(Clone)]
 enum Position {
     /// In the journal of recent changes.
-    Journal(Place),
+    Journal(Cursor),
     Snapshot(Snapshot),
 }
 
@@ -70,7 +70,7 @@ enum Position {
 #[derive(Clone)]
 struct Snapshot {
     /// The end of the journal when the snapshot began. Changes from there on follow the snapshot.
-    began: Place,
+    began: Cursor,
     /// How often the node had become synced by then.
     syncs: u64,
     /// The last key that was read.
@@ -79,7 +79,7 @@ struct Snapshot {
 
 /// The result of one read.
 struct Page {
-    events: VecDeque<(WatchEvent, Place)>,
+    events: VecDeque<(WatchEvent, Cursor)>,
     next: Position,
     /// Whether another read would return more right away.
     more: bool,
@@ -92,7 +92,7 @@ impl std::fmt::Debug for Watch {
 }
 
 impl Watch {
-    pub(super) fn new(commands: CommandSender<Full>, waiters: Arc<Waiters>, prefix: &str, from: Place) -> Watch {
+    pub(super) fn new(commands: CommandSender<Full>, waiters: Arc<Waiters>, prefix: &str, from: Cursor) -> Watch {
         Watch {
             commands,
             changed: waiters.changed.subscribe(),
@@ -110,8 +110,8 @@ impl Watch {
     /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is opened there with
     /// [`Database::watch`](super::Database::watch) misses nothing.
     ///
-    /// During a snapshot this is `Place::default()`, which starts a new snapshot.
-    pub fn cursor(&self) -> Place {
+    /// During a snapshot this is `Cursor::default()`, which starts a new snapshot.
+    pub fn cursor(&self) -> Cursor {
         self.delivered
     }
 
@@ -160,7 +160,7 @@ impl Stream for Watch {
 impl Position {
     /// Reads one page, or nothing if the node is not synced.
     fn read(self, kv: &Kv, prefix: &str, syncs: u64) -> Option<Page> {
-        kv.must_be_whole().ok()?;
+        kv.check_readable().ok()?;
         Some(match self {
             Position::Journal(from) => read_journal(kv, prefix, from).unwrap_or_else(|| Snapshot::begin(kv, syncs)),
             // The node synced again in between, so the pages so far may lack keys that it had been missing.
@@ -171,7 +171,7 @@ impl Position {
 }
 
 /// The changes after `cursor`, or `None` if the journal no longer has them.
-fn read_journal(kv: &Kv, prefix: &str, mut cursor: Place) -> Option<Page> {
+fn read_journal(kv: &Kv, prefix: &str, mut cursor: Cursor) -> Option<Page> {
     let (mut events, mut bytes, mut more) = (VecDeque::new(), 0, true);
     while more && events.len() < PAGE && bytes < PAGE_BYTES {
         // One at a time, to learn the cursor of each.
@@ -196,16 +196,16 @@ fn read_journal(kv: &Kv, prefix: &str, mut cursor: Place) -> Option<Page> {
 
 impl Snapshot {
     fn begin(kv: &Kv, syncs: u64) -> Page {
-        let next = Position::Snapshot(Snapshot { began: kv.base().place(), syncs, after: None });
-        Page { events: [(WatchEvent::Gap, Place::default())].into(), next, more: true }
+        let next = Position::Snapshot(Snapshot { began: kv.table().cursor(), syncs, after: None });
+        Page { events: [(WatchEvent::Gap, Cursor::default())].into(), next, more: true }
     }
 
     fn read(self, kv: &Kv, prefix: &str) -> Page {
-        let entries: Vec<Entry> = page(kv.base().scan(prefix, self.after.as_deref())).map(|row| Entry::new(kv, row)).collect();
+        let entries: Vec<Entry> = page(kv.table().scan(prefix, self.after.as_deref())).map(|row| Entry::new(kv, row)).collect();
         let Some(last) = entries.last() else {
             return Page { events: [(WatchEvent::Caught, self.began)].into(), next: Position::Journal(self.began), more: true };
         };
         let next = Position::Snapshot(Snapshot { after: Some(last.key.clone()), ..self });
-        Page { events: entries.into_iter().map(|entry| (WatchEvent::Put(entry), Place::default())).collect(), next, more: true }
+        Page { events: entries.into_iter().map(|entry| (WatchEvent::Put(entry), Cursor::default())).collect(), next, more: true }
     }
 }

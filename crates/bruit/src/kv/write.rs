@@ -1,11 +1,11 @@
 //! The builder for a write, and how it is submitted.
 
-use super::{Ack, Database, Expected, Refused, Safe, Stamp, Written};
+use super::{Ack, Database, Durability, Expected, Refused, Version, Written};
 use crate::error::{CallError, Stopped};
 use crate::release::ReleaseOnDrop;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
-use bruit_stacks::kv::{Accepted, MAX_CHANGES, Order, Row};
+use bruit_stacks::kv::{Accepted, MAX_CHANGES, Mutation, Row};
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -40,12 +40,12 @@ pub enum Versions {
     /// Every version.
     Any,
     /// The listed versions.
-    OneOf(Vec<Stamp>),
+    OneOf(Vec<Version>),
 }
 
 impl Versions {
     /// Returns whether `version` is one of these versions.
-    pub fn contains(&self, version: Stamp) -> bool {
+    pub fn contains(&self, version: Version) -> bool {
         match self {
             Versions::Any => true,
             Versions::OneOf(versions) => versions.contains(&version),
@@ -100,7 +100,7 @@ impl Modifier {
     }
 
     /// Whether it permits changing a key with the `current` version.
-    fn permits(&self, current: Option<Stamp>) -> bool {
+    fn permits(&self, current: Option<Version>) -> bool {
         match self {
             Modifier::Ttl(_) => true,
             Modifier::OnlyIf(Expected::Nothing) => current.is_none(),
@@ -138,7 +138,7 @@ impl Write {
     }
 
     /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is skipped returns
-    /// `Stamp::default()` as its version and is stored on no node.
+    /// `Version::default()` as its version and is stored on no node.
     pub fn delete_if_exists(self, key: impl Into<String>) -> Write {
         self.change(key.into(), None, true)
     }
@@ -206,10 +206,10 @@ impl Change {
 
     /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal
     /// to the replica keeps its order of errors, and covers a value that expires in the same turn.
-    fn condition(&self, current: Option<Stamp>) -> Option<Expected> {
+    fn condition(&self, current: Option<Version>) -> Option<Expected> {
         if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
             let current = current.unwrap_or_default();
-            let other = Stamp { by: PeerId(!current.by.0), ..current };
+            let other = Version { by: PeerId(!current.by.0), ..current };
             return Some(Expected::Version(other));
         }
         let needs_value = !self.modifiers.iter().all(|modifier| modifier.permits(None));
@@ -225,7 +225,7 @@ fn apply(
     ack: Option<Ack>,
 ) -> Result<Option<Accepted>, CallError> {
     let kv = full.kv().ok_or(CallError::NoKv)?;
-    kv.must_be_whole()?;
+    kv.check_readable()?;
     if !(1..=MAX_CHANGES).contains(&changes.len()) {
         return Err(Refused::TooMany(changes.len()).into());
     }
@@ -235,13 +235,13 @@ fn apply(
     }
     let (mut mutations, mut optional) = (Vec::new(), Vec::new());
     for change in changes {
-        let current = kv.base().row(&change.key).map(Row::stamp);
+        let current = kv.table().row(&change.key).map(Row::version);
         let (ttl, only_if) = (change.ttl(), change.condition(current));
         if change.optional && current.is_none() && only_if.is_none() {
             continue;
         }
         optional.push(change.optional);
-        mutations.push(Order { key: change.key, value: change.value, ttl, only_if });
+        mutations.push(Mutation { key: change.key, value: change.value, ttl, only_if });
     }
     while !mutations.is_empty() {
         let refused = match full.write(cx, &mutations, ack).ok_or(CallError::NoKv)? {
@@ -284,7 +284,7 @@ impl Database<'_> {
             Ok::<_, CallError>(Some((accepted, slot)))
         };
         let Some((accepted, slot)) = self.handle.command(submit).await?? else {
-            return Ok(Written { version: Stamp::default(), safe: Safe::default() });
+            return Ok(Written { version: Version::default(), safe: Durability::default() });
         };
         let (safe, done) = outcome.await.map_err(|_| Stopped)?;
         if let Some(slot) = slot {

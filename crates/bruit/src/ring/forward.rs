@@ -1,20 +1,20 @@
 //! A layer for HTTP servers that forwards each request to the member that owns its key.
 //!
 //! ```no_run
-//! use bruit::ring::{Config, Standing, forward::Forward};
+//! use bruit::ring::{Config, RingStatus, forward::Forward};
 //! # async fn f() -> Result<(), Box<dyn std::error::Error>> {
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8000").await?;
 //! let config = Config { serves: Some(listener.local_addr()?), ..Config::default() };
 //! let node = bruit::Node::bind("127.0.0.1:7946").ring(config).start().await?;
 //! let app = axum::Router::new().fallback(async || "one of my keys").layer(Forward::new(&node)?);
-//! node.ring().set_status(Standing::Ready).await?;
+//! node.ring().set_status(RingStatus::Ready).await?;
 //! axum::serve(listener, app).await?;
 //! # Ok(()) }
 //! ```
 //!
-//! The key is in a header. [`Shares::hops`](super::Shares::hops) lists the owners that are tried, and the receiver decides by its
-//! own ring. Requests travel as plaintext HTTP/1.1, and bodies are streamed. Put the layer outside anything that rewrites paths,
-//! such as a nested router. An upgraded request's extensions are kept until its tunnel closes.
+//! The key is in a header. [`RingSnapshot::hops`](super::RingSnapshot::hops) lists the owners that are tried, and the receiver
+//! decides by its own ring. Requests travel as plaintext HTTP/1.1, and bodies are streamed. Put the layer outside anything that
+//! rewrites paths, such as a nested router. An upgraded request's extensions are kept until its tunnel closes.
 
 mod error;
 mod exchange;
@@ -26,7 +26,7 @@ mod upload;
 pub use error::ForwardError;
 pub use layer::Forwarding;
 
-use super::{Hop, MAX_FORWARDS, RingState, Route, Sharer};
+use super::{Hop, MAX_FORWARDS, RingMember, RingState, Route};
 use crate::{CallError, Node};
 use axum_core::body::Body;
 use bruit_proto::PeerId;
@@ -80,7 +80,7 @@ impl Shared {
     }
 
     /// Whether a member accepts requests on loopback although it appears to run on another host.
-    fn is_remote_loopback(&self, member: &Sharer) -> bool {
+    fn is_remote_loopback(&self, member: &RingMember) -> bool {
         let is_remote = |ip: IpAddr| !ip.to_canonical().is_loopback() && !self.addresses.contains(&ip);
         member.serves.is_some_and(|at| at.ip().to_canonical().is_loopback())
             && member.record.addresses().iter().all(|at| is_remote(at.ip()))

@@ -1,7 +1,7 @@
 //! The tokio side of a ring member: it computes the ring off the node's task, resolves seeds and relays events. Decisions are
 //! made by the state machine in [`bruit_stacks::ring::control`]. No task here keeps the node running, and all end with it.
 
-use super::{Config, Role, Shares, Standing};
+use super::{Config, RingSnapshot, RingStatus, Role};
 use crate::event::Event;
 use crate::handle::CommandSender;
 use crate::member_watch::affects_members;
@@ -26,13 +26,13 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A ring member whose node has not started yet.
 pub(crate) struct Setup {
     config: Arc<Config>,
-    configured: Option<Standing>,
+    configured: Option<RingStatus>,
     seeds: Vec<String>,
     role: watch::Sender<Role>,
 }
 
 impl Setup {
-    pub(crate) fn new(config: Config, configured: Option<Standing>, seeds: &[String]) -> Setup {
+    pub(crate) fn new(config: Config, configured: Option<RingStatus>, seeds: &[String]) -> Setup {
         Setup { config: Arc::new(config), configured, seeds: seeds.to_vec(), role: watch::Sender::default() }
     }
 
@@ -49,7 +49,7 @@ impl Setup {
     pub(crate) fn start(self, node: &Node) -> RingState {
         let (handle, Setup { config, seeds, role, .. }) = (node.handle(), self);
         let (me, commands) = (handle.record().id(), handle.commands().clone());
-        let (snapshot_sender, snapshot) = watch::channel(Arc::new(Shares::of_nobody(me)));
+        let (snapshot_sender, snapshot) = watch::channel(Arc::new(RingSnapshot::empty(me)));
         let (failed_sender, failed) = watch::channel(BTreeSet::new());
         tokio::spawn(compute(commands.clone(), Arc::clone(&config), node.events(), snapshot_sender, failed_sender));
         tokio::spawn(relay_health(role.subscribe(), Arc::clone(handle.subscribers())));
@@ -66,7 +66,7 @@ pub(crate) struct RingState {
     me: PeerId,
     pub(crate) config: Arc<Config>,
     /// The last ring that was computed, also after the node has stopped.
-    pub(super) snapshot: watch::Receiver<Arc<Shares>>,
+    pub(super) snapshot: watch::Receiver<Arc<RingSnapshot>>,
     /// The members that are declared dead. A member that left gracefully is not among them.
     #[cfg_attr(not(feature = "forward"), allow(dead_code))]
     pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
@@ -81,8 +81,8 @@ impl RingState {
     }
 
     /// The current ring, which is empty once the node has departed.
-    pub(super) fn current(&self) -> Arc<Shares> {
-        if self.has_departed() { Arc::new(Shares::of_nobody(self.me)) } else { Arc::clone(&self.snapshot.borrow()) }
+    pub(super) fn current(&self) -> Arc<RingSnapshot> {
+        if self.has_departed() { Arc::new(RingSnapshot::empty(self.me)) } else { Arc::clone(&self.snapshot.borrow()) }
     }
 }
 
@@ -91,7 +91,7 @@ async fn compute(
     commands: CommandSender<Full>,
     config: Arc<Config>,
     mut events: Events<Event>,
-    snapshot: watch::Sender<Arc<Shares>>,
+    snapshot: watch::Sender<Arc<RingSnapshot>>,
     failed: watch::Sender<BTreeSet<PeerId>>,
 ) -> Option<()> {
     loop {
@@ -99,7 +99,7 @@ async fn compute(
             let config = Arc::clone(&config);
             move |node, _| {
                 let dead = node.protocol().swim().members().filter(|member| member.status == Status::Dead);
-                (node.protocol().sharers(&config), dead.map(Member::id).collect::<BTreeSet<_>>())
+                (node.protocol().ring_members(&config), dead.map(Member::id).collect::<BTreeSet<_>>())
             }
         });
         let (members, dead) = inputs.await.ok()?;
@@ -107,7 +107,7 @@ async fn compute(
             failed.send_replace(dead);
         }
         let before = Arc::clone(&snapshot.borrow());
-        if before.sharers() != members {
+        if before.members() != members {
             // This takes some milliseconds, which would delay the other tasks of this thread.
             let config = Arc::clone(&config);
             let (next, config) =

@@ -2,7 +2,7 @@
 #![cfg(feature = "aggregate")]
 
 use crate::wait::{TIMEOUT, until};
-use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Question};
+use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Query};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -40,8 +40,8 @@ async fn wait_for_members(nodes: &[Node], n: usize) {
     }
 }
 
-fn load() -> Question {
-    Question::of("load").unwrap()
+fn load() -> Query {
+    Query::of("load").unwrap()
 }
 
 #[tokio::test]
@@ -56,7 +56,7 @@ async fn query_aggregates_over_all_members() {
     let zone = load().within(Filter::parse(["zone=b"]).unwrap());
     let some = nodes[0].aggregate().query(zone, TIMEOUT).await.unwrap();
     assert_eq!((some.sum, some.expected()), (12.0, 3));
-    let unknown = nodes[0].aggregate().query(Question::of("lod").unwrap(), TIMEOUT).await;
+    let unknown = nodes[0].aggregate().query(Query::of("lod").unwrap(), TIMEOUT).await;
     assert_eq!(unknown.unwrap_err().to_string(), "no member has a gauge named \"lod\"; existing gauges: load");
 }
 

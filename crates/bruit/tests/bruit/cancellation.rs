@@ -53,11 +53,11 @@ async fn abandoned_requests_do_not_block_the_node() {
 #[cfg(feature = "kv")]
 #[tokio::test]
 async fn database_watch() {
-    use bruit::kv::{Config, Place, WatchEvent};
+    use bruit::kv::{Config, Cursor, WatchEvent};
 
     let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
     assert!(node.kv().ready(DEADLINE).await.unwrap());
-    let mut watch = node.kv().watch("", Some(Place::default())).await.unwrap();
+    let mut watch = node.kv().watch("", Some(Cursor::default())).await.unwrap();
     assert_thread_safe(&watch);
     assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Gap));
     assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Caught));
@@ -73,7 +73,7 @@ async fn database_watch() {
 async fn aggregate_watch() {
     let node = Node::bind("127.0.0.1:0").name("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
     node.aggregate().set("load", 2.0).await.unwrap();
-    let mut watch = node.aggregate().watch(bruit::Question::of("load").unwrap()).await.unwrap();
+    let mut watch = node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap();
     assert_thread_safe(&watch);
     assert_eq!(retry(|| poll_once(watch.next())).await.unwrap().sum, 2.0);
 }

@@ -3,7 +3,7 @@
 use crate::common::{Event, Probe, ping, probe, wait};
 use crate::wait::{TIMEOUT, until};
 use bruit::{Driver, Partition, StartError};
-use bruit_proto::{Duration, Why};
+use bruit_proto::{CloseReason, Duration};
 use tokio::net::TcpStream;
 
 #[tokio::test]
@@ -42,7 +42,7 @@ async fn connection_to_a_closed_port_is_refused() {
     let mut events = a.events();
     let contact = a.contact(closed_port).await.unwrap();
     a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_secs(60))).await.unwrap();
-    assert_eq!(wait(&mut events, closed).await, Why::Refused);
+    assert_eq!(wait(&mut events, closed).await, CloseReason::Refused);
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn partition_drops_packets_and_times_out_connections() {
     let contact = a.contact(b.local_addr()).await.unwrap();
     a.command(move |p, cx| p.ping(cx, contact, 9)).await.unwrap();
     a.command(move |p, cx| p.send_blob(cx, contact, 1, Duration::from_millis(100))).await.unwrap();
-    assert_eq!(wait(&mut events, closed).await, Why::Late);
+    assert_eq!(wait(&mut events, closed).await, CloseReason::Late);
     assert_eq!((a.traffic().packets_faulted, b.traffic().packets_in), (1, 0));
     a.faults().partition(Partition::Nobody).await.unwrap();
     ping(&a, b.local_addr()).await;
@@ -67,7 +67,7 @@ async fn new_partition_resets_open_connections() {
     a.command(move |p, cx| p.send_blob(cx, contact, 10, Duration::from_secs(60))).await.unwrap();
     wait(&mut theirs, |e| (*e == Event::Received(10)).then_some(())).await;
     a.faults().partition(Partition::Everyone).await.unwrap();
-    assert_eq!(wait(&mut ours, closed).await, Why::Reset);
+    assert_eq!(wait(&mut ours, closed).await, CloseReason::Reset);
 }
 
 #[tokio::test]
@@ -154,6 +154,6 @@ async fn idle_and_garbage_connections_are_harmless() {
     ping(&probe("127.0.0.1:0").await, node.local_addr()).await;
 }
 
-fn closed(event: &Event) -> Option<Why> {
+fn closed(event: &Event) -> Option<CloseReason> {
     if let Event::Closed(why) = event { Some(*why) } else { None }
 }

@@ -7,7 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use bruit::Node;
 use bruit::ring::forward::{Forward, ForwardError};
-use bruit::ring::{Config, Route, Standing};
+use bruit::ring::{Config, RingStatus, Route};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -28,7 +28,7 @@ impl Pair {
         let b = Node::bind("127.0.0.1:0").name("b").seeds([a.local_addr().to_string()]);
         let b = b.ring(Config { serves: Some(b_serves), ..Config::default() }).start().await.unwrap();
         for node in [&a, &b] {
-            node.ring().set_status(Standing::Ready).await.unwrap();
+            node.ring().set_status(RingStatus::Ready).await.unwrap();
         }
         let mut watch = a.ring().watch().unwrap();
         let both = async { while !watch.next().await.unwrap().ring().is_ok_and(|ring| ring.len() == 2) {} };
@@ -100,7 +100,7 @@ async fn a_request_that_reaches_another_node_or_cluster_is_not_served() {
     for (name, label) in [("c", ""), ("b", "other")] {
         let (listener, at) = listen().await;
         let other = Node::bind("127.0.0.1:0").name(name).label(label).ring(Config::default()).start().await.unwrap();
-        other.ring().set_status(Standing::Ready).await.unwrap();
+        other.ring().set_status(RingStatus::Ready).await.unwrap();
         let app = Router::new().fallback(async || "other").layer(Forward::new(&other).unwrap());
         tokio::spawn(axum::serve(listener, app).into_future());
         let pair = Pair::start(at).await;

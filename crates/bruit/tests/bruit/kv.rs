@@ -132,7 +132,7 @@ async fn nodes_with_and_without_explicit_state_interoperate() {
     let program = with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
     assert!(program.kv().ready(TIMEOUT).await.unwrap());
     assert!(program.kv().get("k").await.unwrap().is_some());
-    let is_included = || agent.handle().inspect(|full| full.adds(bruit::PeerId::named("program")));
+    let is_included = || agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")));
     let included = async {
         while !is_included().await.unwrap() {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,7 +1,7 @@
 //! Write options, conditions, delete by prefix and watches of the database.
 #![cfg(feature = "kv")]
 
-use bruit::kv::{Config, DeletePrefix, Expected, InvalidWrite, Place, Refused, Stamp, Versions, Watch, WatchEvent, Write};
+use bruit::kv::{Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch, WatchEvent, Write};
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +71,7 @@ async fn options_that_cannot_be_applied_refuse_the_write() {
 async fn all_conditions_of_a_change_must_hold() {
     let node = start("a").await;
     let current = node.kv().put("k", "old").await.unwrap().version;
-    let (listed, other) = (Versions::OneOf(vec![Stamp::default(), current]), Versions::OneOf(vec![Stamp::default()]));
+    let (listed, other) = (Versions::OneOf(vec![Version::default(), current]), Versions::OneOf(vec![Version::default()]));
     let put = |key| Write::new().put(key, "new");
     for write in [
         put("k").if_match(other.clone()),
@@ -149,7 +149,7 @@ async fn a_watch_waits_until_the_node_is_synced() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let builder = Node::bind("127.0.0.1:0").name("b").seeds([silent.local_addr().unwrap().to_string()]);
     let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
-    let mut watch = b.kv().watch("a/", Some(Place::default())).await.unwrap();
+    let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
     assert!(timeout(Duration::from_millis(200), watch.next()).await.is_err());
     b.join([a.local_addr().to_string()]).await.unwrap();
     let mut keys = BTreeSet::new();
@@ -161,7 +161,7 @@ async fn a_watch_waits_until_the_node_is_synced() {
 async fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
     let (a, b) = (start("a").await, start("b").await);
     let all = fill(&a, "a/", 1500).await;
-    let mut watch = b.kv().watch("a/", Some(Place::default())).await.unwrap();
+    let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
     assert_eq!(next(&mut watch).await, WatchEvent::Gap);
     b.join([a.local_addr().to_string()]).await.unwrap();
     let filled = async {

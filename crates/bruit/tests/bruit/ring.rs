@@ -2,7 +2,7 @@
 #![cfg(feature = "ring")]
 
 use crate::wait::TIMEOUT;
-use bruit::ring::{Config, Health, OnCrash, Route, SLOTS, Shares, Standing};
+use bruit::ring::{Config, Health, OnCrash, RingSnapshot, RingStatus, Route, SLOTS};
 use bruit::{CallError, Event, Node, PeerId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ async fn start(name: &str, seed: Option<&Node>) -> Node {
 }
 
 /// Waits until each node's ring snapshot satisfies `condition`.
-async fn wait_for_ring(nodes: &[&Node], condition: impl Fn(&Shares) -> bool) {
+async fn wait_for_ring(nodes: &[&Node], condition: impl Fn(&RingSnapshot) -> bool) {
     for node in nodes {
         let mut watch = node.ring().watch().unwrap();
         let seen = async { while !condition(&watch.next().await.expect("the node is running")) {} };
@@ -24,7 +24,7 @@ async fn wait_for_ring(nodes: &[&Node], condition: impl Fn(&Shares) -> bool) {
     }
 }
 
-fn has_owners(names: &[&str]) -> impl Fn(&Shares) -> bool {
+fn has_owners(names: &[&str]) -> impl Fn(&RingSnapshot) -> bool {
     let ids: Vec<PeerId> = names.iter().map(|name| PeerId::named(name)).collect();
     move |snapshot| snapshot.ring().is_ok_and(|ring| ring.len() == ids.len() && ids.iter().all(|id| ring.contains(*id)))
 }
@@ -49,20 +49,21 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
     let a = start("a1", None).await;
     let error = a.ring().route("user-17").unwrap_err();
     assert!(matches!(error, CallError::Unowned(_)), "{error}");
-    a.ring().set_status(Standing::Ready).await.unwrap();
+    a.ring().set_status(RingStatus::Ready).await.unwrap();
     assert_eq!(a.ring().route("user-17").unwrap(), Route::Here);
 
     // A joining node sees the slots that it will receive, but owns none until it is ready.
     let b = start("b1", Some(&a)).await;
-    let joins = |snapshot: &Shares| snapshot.sharers().iter().any(|s| s.record.name() == "b1" && s.standing == Standing::Joining);
+    let joins =
+        |snapshot: &RingSnapshot| snapshot.members().iter().any(|s| s.record.name() == "b1" && s.standing == RingStatus::Joining);
     wait_for_ring(&[&a, &b], |snapshot| joins(snapshot) && snapshot.ring().is_ok()).await;
     let moves = a.ring().snapshot().unwrap().moves(1);
     assert!(moves.len().abs_diff(usize::from(SLOTS) / 2) < 1000, "{}", moves.len());
     assert!(moves.iter().all(|m| (m.from, m.to) == (Some(PeerId::named("a1")), PeerId::named("b1"))));
     assert!(agree(&[&a, &b]).iter().all(|owner| owner == "a1"));
-    b.ring().set_status(Standing::Ready).await.unwrap();
+    b.ring().set_status(RingStatus::Ready).await.unwrap();
     let c = start("b2", Some(&a)).await;
-    c.ring().set_status(Standing::Ready).await.unwrap();
+    c.ring().set_status(RingStatus::Ready).await.unwrap();
     wait_for_ring(&[&a, &b, &c], has_owners(&["a1", "b1", "b2"])).await;
     let three = agree(&[&a, &b, &c]);
     let hash = |node: &Node| node.ring().snapshot().unwrap().ring().unwrap().hash();
@@ -70,11 +71,12 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
     let snapshot = c.ring().snapshot().unwrap();
     let owners = snapshot.owners("user-17", 2).unwrap();
     assert_ne!(owners[0].record.tags().get("zone"), owners[1].record.tags().get("zone"));
-    let port = |snapshot: &Shares| snapshot.sharers().iter().map(|s| s.serves.unwrap().to_string()).collect::<BTreeSet<_>>();
+    let port =
+        |snapshot: &RingSnapshot| snapshot.members().iter().map(|s| s.serves.unwrap().to_string()).collect::<BTreeSet<_>>();
     assert_eq!(port(&snapshot), BTreeSet::from(["127.0.0.1:80".into()]), "an unspecified IP is the node's own");
 
     // A leaving node owns its slots until it has handed them over.
-    let handed = |snapshot: Arc<Shares>| async move {
+    let handed = |snapshot: Arc<RingSnapshot>| async move {
         assert!(snapshot.ring().unwrap().contains(PeerId::named("b1")));
         assert!(snapshot.moves(1).iter().all(|m| m.from == Some(PeerId::named("b1"))));
     };
@@ -91,17 +93,17 @@ async fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
 #[tokio::test]
 async fn leave_abandons_a_handover_after_its_timeout() {
     let a = start("a1", None).await;
-    a.ring().set_status(Standing::Ready).await.unwrap();
+    a.ring().set_status(RingStatus::Ready).await.unwrap();
     let leave = timeout(TIMEOUT, a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>())).await;
     assert!(!leave.expect("the leave returns although the handover hangs").unwrap());
     let error = a.ring().route("user-17").unwrap_err();
-    assert_eq!(error.to_string(), "no member of the ring is ready (0 prepare): a node owns keys once it says so");
+    assert_eq!(error.to_string(), "no member of the ring is ready (0 joining): a node owns keys once its status is ready");
 }
 
 #[tokio::test]
 async fn members_without_the_ring_own_nothing() {
     let a = start("a1", None).await;
-    a.ring().set_status(Standing::Ready).await.unwrap();
+    a.ring().set_status(RingStatus::Ready).await.unwrap();
     let plain = Node::bind("127.0.0.1:0").name("plain").start().await.unwrap();
     plain.join([a.local_addr().to_string()]).await.unwrap();
     assert!(matches!(plain.ring().route("user-17"), Err(CallError::NoRing)));
@@ -116,12 +118,12 @@ async fn lone_node_reports_its_health_and_drain_meets_its_deadline() {
         let reported = async { while !matches!(events.next().await.unwrap(), Event::Ring(reported) if reported == health) {} };
         timeout(TIMEOUT, reported).await.expect("timed out");
     };
-    a.ring().set_status(Standing::Ready).await.unwrap();
+    a.ring().set_status(RingStatus::Ready).await.unwrap();
     expect_health(Health::Alone).await;
     let b = start("b1", Some(&a)).await;
-    wait_for_ring(&[&a], |snapshot| snapshot.sharers().len() == 2).await;
-    assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), Standing::Left, "a joining member is drained immediately");
-    b.ring().set_status(Standing::Ready).await.unwrap();
+    wait_for_ring(&[&a], |snapshot| snapshot.members().len() == 2).await;
+    assert_eq!(a.ring().drain("b1", TIMEOUT).await.unwrap(), RingStatus::Left, "a joining member is drained immediately");
+    b.ring().set_status(RingStatus::Ready).await.unwrap();
     expect_health(Health::Well).await;
     a.ring().drain("b1", Duration::from_millis(200)).await.unwrap();
     wait_for_ring(&[&a, &b], has_owners(&["a1"])).await;
@@ -137,13 +139,13 @@ async fn a_restart_moves_no_slot_that_is_held() {
     let a = start("a", None).await;
     let b = start("b", Some(&a)).await;
     for node in [&a, &b] {
-        node.ring().set_status(Standing::Ready).await.unwrap();
+        node.ring().set_status(RingStatus::Ready).await.unwrap();
     }
     wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
     let before = agree(&[&a, &b]);
     let held = |live: bool| {
-        move |snapshot: &Shares| {
-            snapshot.sharers().len() == 2 && snapshot.get(PeerId::named("b")).is_some_and(|b| b.held && b.is_live() == live)
+        move |snapshot: &RingSnapshot| {
+            snapshot.members().len() == 2 && snapshot.get(PeerId::named("b")).is_some_and(|b| b.held && b.is_live() == live)
         }
     };
     b.leave().await.unwrap();
@@ -156,7 +158,7 @@ async fn a_restart_moves_no_slot_that_is_held() {
     assert_eq!(agree(&[&a, &b]), before);
     b.leave().await.unwrap();
     wait_for_ring(&[&a], held(false)).await;
-    assert_eq!(a.ring().drain("b", TIMEOUT).await.unwrap(), Standing::Left);
+    assert_eq!(a.ring().drain("b", TIMEOUT).await.unwrap(), RingStatus::Left);
     wait_for_ring(&[&a], has_owners(&["a"])).await;
 }
 
@@ -175,7 +177,7 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
         let app = Router::new().route("/", get(move || async move { name })).route("/slow", get(|| sleep(TIMEOUT)));
         let app = app.layer(Forward::new(&node).unwrap().timeout(Duration::from_secs(10)));
         tokio::spawn(axum::serve(listener, app.clone()).into_future());
-        node.ring().set_status(Standing::Ready).await.unwrap();
+        node.ring().set_status(RingStatus::Ready).await.unwrap();
         (node, app)
     };
     let ((a, mut app), (b, _)) = (server("a").await, server("b").await);
@@ -202,7 +204,7 @@ async fn a_layer_handles_its_own_keys_and_forwards_the_others() {
 #[tokio::test]
 async fn a_stopped_node_claims_no_keys() {
     let a = start("a1", None).await;
-    a.ring().set_status(Standing::Ready).await.unwrap();
+    a.ring().set_status(RingStatus::Ready).await.unwrap();
     a.stop().await;
     assert!(matches!(a.ring().route("user-17"), Err(CallError::Stopped(_))));
     assert!(a.ring().snapshot().unwrap().ring().is_err());
@@ -213,24 +215,24 @@ async fn a_stopped_node_claims_no_keys() {
 fn simulated_nodes_keep_their_role_across_restarts() {
     for seed in 0..5 {
         let config = Config { on_crash: OnCrash::Hold, ..Config::default() };
-        let mut cluster = bruit::testkit::Cluster::new(3).seed(seed).ring(config, Standing::Ready);
+        let mut cluster = bruit::testkit::Cluster::new(3).seed(seed).ring(config, RingStatus::Ready);
         let restart = |cluster: &mut bruit::testkit::Cluster, seconds| {
             cluster.run(Duration::from_secs(5));
             cluster.restart(2);
             cluster.run(Duration::from_secs(seconds));
             let me = cluster.protocol(2).swim().me().id();
-            cluster.protocol(2).sharer(me).unwrap().standing
+            cluster.protocol(2).ring_member(me).unwrap().standing
         };
-        assert_eq!(restart(&mut cluster, 5), Standing::Ready);
-        cluster.command(2, |full, cx| full.command_ring(cx, Standing::Leaving, Some(Duration::from_secs(18)))).unwrap();
-        assert_eq!(restart(&mut cluster, 5), Standing::Leaving);
-        assert_eq!(restart(&mut cluster, 5), Standing::Left, "the drain keeps its deadline");
-        assert_eq!(restart(&mut cluster, 5), Standing::Left);
-        cluster.command(2, |full, cx| full.command_ring(cx, Standing::Ready, None)).unwrap();
-        assert_eq!(restart(&mut cluster, 5), Standing::Ready);
+        assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
+        cluster.command(2, |full, cx| full.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))).unwrap();
+        assert_eq!(restart(&mut cluster, 5), RingStatus::Leaving);
+        assert_eq!(restart(&mut cluster, 5), RingStatus::Left, "the drain keeps its deadline");
+        assert_eq!(restart(&mut cluster, 5), RingStatus::Left);
+        cluster.command(2, |full, cx| full.command_ring(cx, RingStatus::Ready, None)).unwrap();
+        assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
         cluster.partition(&[2]);
-        assert_eq!(restart(&mut cluster, 60), Standing::Joining, "it has not reached its seed");
+        assert_eq!(restart(&mut cluster, 60), RingStatus::Joining, "it has not reached its seed");
         cluster.heal();
-        cluster.run_until(|world| world.protocol(2).ring_control().unwrap().role().published == Standing::Ready).unwrap();
+        cluster.run_until(|world| world.protocol(2).ring_control().unwrap().role().published == RingStatus::Ready).unwrap();
     }
 }

@@ -38,11 +38,11 @@ async fn cancel_after(node: &Node, polls: usize, call: impl Future) {
 #[tokio::test]
 async fn a_cancelled_aggregate_watch_ends_its_query() {
     let node = start("a").await;
-    let question = |name: &str| bruit::Question::of(name).unwrap();
+    let query = |name: &str| bruit::Query::of(name).unwrap();
     let watchers = async || node.handle().inspect(|full| full.aggregate().unwrap().watchers()).await.unwrap();
-    cancel_after(&node, 1, node.aggregate().watch(question("cancelled"))).await;
+    cancel_after(&node, 1, node.aggregate().watch(query("cancelled"))).await;
     assert_eq!(watchers().await, 0);
-    let watch = node.aggregate().watch(question("dropped")).await.unwrap();
+    let watch = node.aggregate().watch(query("dropped")).await.unwrap();
     assert_eq!(watchers().await, 1);
     // Outside the runtime, and while the node's queue is full.
     let paused = node.faults().pause().await.unwrap();
@@ -60,8 +60,12 @@ async fn a_cancelled_aggregate_query_frees_its_slot() {
     let (a, b) = pair().await;
     let _paused = b.faults().pause().await.unwrap();
     for polls in (1..=3).cycle().take(100) {
-        cancel_after(&a, polls, a.aggregate().query(bruit::Question::names(), FOREVER)).await;
-        assert_eq!(a.handle().inspect(|full| full.aggregate().unwrap().holds()).await.unwrap(), 0, "after {polls} polls");
+        cancel_after(&a, polls, a.aggregate().query(bruit::Query::names(), FOREVER)).await;
+        assert_eq!(
+            a.handle().inspect(|full| full.aggregate().unwrap().tracked_entries()).await.unwrap(),
+            0,
+            "after {polls} polls"
+        );
     }
 }
 
@@ -71,7 +75,7 @@ async fn panic_in_a_gauge_closure_loses_only_one_value() {
     let node = start("a").await;
     let mut values = [None, Some(2.0)].into_iter();
     node.aggregate().set_with("load", move || values.next().flatten().expect("a deliberate panic")).await.unwrap();
-    let query = async || node.aggregate().query(bruit::Question::of("load").unwrap(), TIMEOUT).await;
+    let query = async || node.aggregate().query(bruit::Query::of("load").unwrap(), TIMEOUT).await;
     assert!(matches!(query().await, Err(bruit::CallError::NoNumber { .. })));
     assert_eq!(query().await.unwrap().sum, 2.0);
 }

@@ -91,7 +91,7 @@ async fn kv_watch() {
 async fn aggregate_watch() {
     let node = builder().aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
     node.aggregate().set("load", 2.0).await.unwrap();
-    let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Question::of("load").unwrap()).await.unwrap()).await;
+    let (summary, watch) = spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap()).await;
     assert_eq!(summary.unwrap().sum, 2.0);
     node.stop().await;
     assert!(spawn_next(watch).await.0.is_none());
@@ -104,7 +104,7 @@ async fn ring_watch() {
     let ring = node.ring();
     let (snapshot, watch) = spawn_next(ring.watch().unwrap()).await;
     assert!(snapshot.unwrap().ring().is_err(), "no member is ready yet");
-    let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::Standing::Ready)).await;
+    let (mut snapshot, mut watch) = next_after(watch, ring.set_status(bruit::ring::RingStatus::Ready)).await;
     while snapshot.unwrap().ring().is_err() {
         (snapshot, watch) = spawn_next(watch).await;
     }

@@ -72,7 +72,7 @@ impl Running {
         running
     }
 
-    async fn write(&mut self) -> Result<(), Lost> {
+    async fn write(&mut self) -> Result<(), PersistError> {
         assert_eq!(self.disk.persist(Receipt(0), batch(0)), None);
         outcome(&mut self.disk).await.1
     }
@@ -105,7 +105,7 @@ async fn no_write_is_acknowledged_after_the_files_were_deleted_or_replaced() {
         let mut running = Running::start(&format!("replaced-{i}")).await;
         assert!(std::process::Command::new("sh").args(["-c", change]).current_dir(&running.root).status().unwrap().success());
         let before = contents(&running.root.join("data"));
-        assert_eq!(running.write().await, Err(Lost), "{change}");
+        assert_eq!(running.write().await, Err(PersistError), "{change}");
         let failing = running.disk.watch().now().failing;
         assert!(failing.as_ref().is_some_and(|error| error.contains(reason)), "{change}: {failing:?}");
         assert_eq!(contents(&running.root.join("data")), before, "{change}");
@@ -119,7 +119,7 @@ async fn an_idle_node_notices_that_its_directory_was_moved_and_that_it_is_back()
     let (data, away, watch) = (running.root.join("data"), running.root.join("away"), running.disk.watch());
     fs::rename(&data, &away).unwrap();
     timeout(TIMEOUT, watch.wait_for_failing(true)).await.unwrap().unwrap();
-    assert_eq!(running.write().await, Err(Lost));
+    assert_eq!(running.write().await, Err(PersistError));
     fs::rename(&away, &data).unwrap();
     timeout(TIMEOUT, watch.wait_for_failing(false)).await.unwrap().unwrap();
     assert_eq!(running.write().await, Ok(()));

@@ -5,7 +5,7 @@ use super::message::{self, FORWARDS, Outgoing, REFUSED, TARGET};
 use super::stream::{Death, Download, tunnel};
 use super::upload::Upload;
 use super::{Attempt, Forward, ForwardError};
-use crate::ring::Sharer;
+use crate::ring::RingMember;
 use axum_core::body::Body;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{EXPECT, HeaderValue};
@@ -66,12 +66,12 @@ pub(super) struct Destination<'a> {
     /// `host:port`.
     pub(super) address: &'a str,
     /// The member at that address, unless it is a program.
-    pub(super) member: Option<&'a Sharer>,
+    pub(super) member: Option<&'a RingMember>,
     /// The value of the header `Ring-Passed`.
     pub(super) forwards: Option<u16>,
 }
 
-/// Why there is no response.
+/// The reason why an attempt got no response.
 enum Failure {
     /// The server has not received the request.
     Unsent(String),

@@ -2,8 +2,8 @@
 
 use bruit::{Driver, Handle, Local, Notification};
 use bruit_proto::{
-    Class, Context, Duration, Malformed, Origin, Outlet, PeerId, Protocol, Reader, Room, StreamId, StreamNews, Why, Wire,
-    put_bytes, put_varint,
+    Class, CloseReason, Context, Duration, Malformed, Origin, Outlet, PeerId, Protocol, Reader, Room, StreamEvent, StreamId,
+    Wire, put_bytes, put_varint,
 };
 use std::net::SocketAddr;
 
@@ -51,7 +51,7 @@ pub(crate) enum Event {
     Ponged(u64),
     /// The total number of blob bytes received so far.
     Received(usize),
-    Closed(Why),
+    Closed(CloseReason),
     Paused(Duration),
 }
 
@@ -100,8 +100,8 @@ impl Protocol for Probe {
         cx.set((), Duration::from_millis(100));
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, _: StreamId, event: StreamNews) {
-        if let StreamNews::Closed(why) = event {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, _: StreamId, event: StreamEvent) {
+        if let StreamEvent::Closed(why) = event {
             cx.notify(Event::Closed(why));
         }
     }
