@@ -290,7 +290,7 @@ async fn open_node(settings: &Settings, bind: String, name: &str, serves: Option
         .seeds(&settings.join);
     if let Some(standing) = settings.ring {
         node = node.ring(bruit::ring::Config { serves, on_crash: settings.ring_crash, ..Default::default() });
-        node = node.ring_standing(standing);
+        node = node.ring_status(standing);
     }
     if settings.membership != Membership::Partial {
         node = node.state(settings.state.clone()).kv(settings.kv.clone());

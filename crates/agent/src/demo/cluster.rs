@@ -96,7 +96,7 @@ impl Cluster {
         let node = Node::bind(slot.at.to_string()).name(&slot.name).config(self.core.clone());
         let node = node.membership(self.membership).aggregate(Arc::clone(&self.aggregate));
         let node = if self.membership == Membership::Partial { node } else { node.state(Arc::clone(&self.state)) };
-        let node = if self.ring { node.ring(Default::default()).ring_standing(Standing::Ready) } else { node };
+        let node = if self.ring { node.ring(Default::default()).ring_status(Standing::Ready) } else { node };
         let node = node.start().await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;

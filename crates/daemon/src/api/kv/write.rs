@@ -172,7 +172,7 @@ pub(in crate::api) async fn remove_prefix(
     batch = batch.limit(limit.map_or(Ok(MAX_CHANGES), page_size)?);
     let mut batch_time = DEFAULT_WAIT;
     if let Some(Ack { nodes, within }) = ack_of(ack, duration("wait", wait)?)? {
-        (batch, batch_time) = (batch.at(nodes, within), within.max(batch_time));
+        (batch, batch_time) = (batch.wait_for_acks(nodes, within), within.max(batch_time));
     }
     let (start, mut deleted) = (Instant::now(), 0);
     let problem = loop {
