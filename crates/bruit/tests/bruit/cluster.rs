@@ -230,7 +230,7 @@ async fn an_unreachable_seed_is_named() {
 async fn errors_name_the_value_and_the_remedy() {
     let a = start("a").await;
     let error = a.set_tags([("k", "v".repeat(600))]).await.unwrap_err();
-    assert!(error.to_string().contains("shorten them to 512"), "{error}");
+    assert!(error.to_string().contains("shorten them to at most 512"), "{error}");
     let error = a.event("big", [0; 10_000]).await.unwrap_err();
     assert!(error.to_string().contains("the limit is 512"), "{error}");
     let error = Node::bind(a.local_addr().to_string()).start().await.unwrap_err();

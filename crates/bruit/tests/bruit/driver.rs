@@ -115,7 +115,7 @@ async fn bind_errors_include_a_remedy() {
     assert!(error("nonsense").await.contains("expected host:port"));
     assert!(error("192.0.2.7:0").await.contains("not an address of this machine"));
     let long = Driver::bind("127.0.0.1:0").tag("k", "v".repeat(600)).run(|_| Probe::default()).await.unwrap_err();
-    assert!(long.to_string().contains("shorten them to 512"), "{long}");
+    assert!(long.to_string().contains("shorten them to at most 512"), "{long}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
