@@ -1,7 +1,7 @@
-//! Sentences that texts on gossip say, each as a claim that is run: `bruit lab article`.
+//! Common claims from articles on gossip, each checked by an experiment: `bruit lab article`.
 //!
-//! A claim is measured on the product's own protocols and held against a bound that is derived or cited where it stands; no
-//! bound was taken from what is measured here. To add one: a constant of type [`Claim`], and its name in [`CLAIMS`].
+//! Each claim is measured on bruit's own protocols and checked against a bound that is derived or cited next to it. No bound is
+//! taken from these measurements. To add a claim, define a [`Claim`] constant and list it in [`CLAIMS`].
 
 mod aggregate;
 mod antientropy;
@@ -21,7 +21,7 @@ mod tree;
 use crate::paper::Verdict;
 use serde::Serialize;
 
-/// Every claim, by subject.
+/// All claims, grouped by topic.
 pub const CLAIMS: &[Claim] = &[
     mail::LOAD,
     mail::KNOWN,
@@ -59,55 +59,55 @@ pub const CLAIMS: &[Claim] = &[
     ring::AGREE,
 ];
 
-/// How much to measure.
+/// The resources to spend on measuring a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effort {
-    /// Fewer runs and smaller clusters, in seconds of an unoptimized build; bounds are as much wider as their errors.
+    /// Whether to use fewer runs and smaller clusters, which take seconds in a debug build. Bounds widen with the larger errors.
     pub quick: bool,
-    /// Runs side by side. The figures are the same with any number.
+    /// The number of runs to execute in parallel. It does not affect the results.
     pub threads: usize,
 }
 
 impl Effort {
-    /// One of two numbers of runs, nodes or seconds.
-    fn either<N>(self, quick: N, full: N) -> N {
+    /// Returns `quick` in quick mode and `full` otherwise.
+    fn quick_or_full<N>(self, quick: N, full: N) -> N {
         if self.quick { quick } else { full }
     }
 }
 
-/// A sentence, and how it is measured.
+/// A claim and the experiment that checks it.
 #[derive(Clone, Copy, Debug)]
 pub struct Claim {
-    /// By which it is run alone.
+    /// The name that selects it in `bruit lab article`.
     pub name: &'static str,
-    /// What it is about.
+    /// The topic.
     pub about: &'static str,
-    /// The sentence.
+    /// The statement to check.
     pub claim: &'static str,
-    /// The command that shows it, with the arguments that make it.
+    /// The full command line that demonstrates the claim.
     pub command: &'static str,
     measure: fn(Effort) -> Vec<Verdict>,
 }
 
-/// A claim, and what was measured of it now.
+/// A claim with its measured results.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Row {
-    /// As in [`Claim`].
+    /// The name of the claim.
     pub row: &'static str,
-    /// See there.
+    /// The topic.
     pub about: &'static str,
-    /// See there.
+    /// The statement that was checked.
     pub claim: &'static str,
-    /// See there.
+    /// The full command line that demonstrates the claim.
     pub command: &'static str,
-    /// Each figure with its bound.
+    /// The results, each with its bounds.
     pub verdicts: Vec<Verdict>,
-    /// Whether all of them hold.
+    /// Whether there is at least one verdict and all verdicts hold.
     pub ok: bool,
 }
 
 impl Claim {
-    /// Measures it now.
+    /// Runs the experiment for this claim.
     pub fn run(&self, effort: Effort) -> Row {
         let Claim { name, about, claim, command, measure } = *self;
         let verdicts = measure(effort);
@@ -121,8 +121,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_of_which_nothing_is_measured_does_not_hold() {
-        let silent = Claim { measure: |_| Vec::new(), ..rumor::ENDS };
-        assert!(!silent.run(Effort { quick: true, threads: 1 }).ok);
+    fn claim_without_verdicts_does_not_hold() {
+        let empty = Claim { measure: |_| Vec::new(), ..rumor::ENDS };
+        assert!(!empty.run(Effort { quick: true, threads: 1 }).ok);
     }
 }

@@ -1,5 +1,6 @@
-//! Push or pull, by how much news there is (Demers et al. 1987, section 1.4): push is silent when there is none, pull asks
-//! in each cycle; where there is much each question is answered, and pull leaves fewer out for as many tellings.
+//! Compares push with pull as a function of the update rate (Demers et al. 1987, section 1.4). Without updates, push is
+//! silent while pull sends a request in every cycle. With many updates, every request is useful, and pull has a lower
+//! residue for equal traffic.
 
 use bruit_proto::Rng;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
@@ -7,12 +8,12 @@ use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Rules by which push leaves as few out as pull does by its own: residues of some 5 in 10,000.
+/// The push rules whose residue matches that of [`PULL`], about 5 in 10,000.
 pub const PUSH: Config = rules(Exchange::Push, 6);
-/// See [`PUSH`]: table 3 of 1987.
+/// The pull rules of table 3 of the paper with k=2, whose residue is about 5 in 10,000.
 pub const PULL: Config = rules(Exchange::Pull, 2);
 
-/// Pushing or pulling with feedback and a counter of `k`.
+/// Returns the rules for `exchange` with feedback and a counter of `k`.
 pub const fn rules(exchange: Exchange, k: u32) -> Config {
     Config {
         every: CYCLE,
@@ -27,56 +28,56 @@ pub const fn rules(exchange: Exchange, k: u32) -> Config {
     }
 }
 
-/// What a rate of updates costs.
+/// The cost of dissemination at one update rate.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Load {
-    /// Messages that a node hears in a cycle, of any kind.
+    /// The messages of any kind received per node per cycle.
     pub messages: f64,
-    /// The share of nodes that an update never reached, on average.
+    /// The mean fraction of nodes that an update never reached.
     pub residue: f64,
 }
 
-/// `n` nodes; in each of `span` cycles so many updates begin as `rate` says, on average, anywhere; then some more cycles until
-/// all are over.
+/// Runs `n` nodes for `span` cycles, starting an average of `rate` updates per cycle at random nodes, and then until
+/// no rumor is hot.
 ///
 /// # Panics
-/// If `config` is out of its bounds.
+/// Panics if `config` is invalid.
 pub fn load(config: &Config, n: u32, rate: f64, span: u32, seed: u64) -> Load {
     let config = Arc::new(config.clone());
-    let node = |_| Rumor::new(Arc::clone(&config), BTreeSet::new()).expect("settings in their bounds");
+    let node = |_| Rumor::new(Arc::clone(&config), BTreeSet::new()).expect("valid config");
     let mut cycles = Cycles::new(seed, Complete(n), node);
-    let mut dice = Rng::seeded(seed);
-    let mut begun = 0;
+    let mut rng = Rng::seeded(seed);
+    let mut started = 0;
     for cycle in 1..=span {
-        // A whole number that a fraction's rounding made less is meant.
+        // The epsilon keeps a product that should be an integer from being rounded down.
         let due = (rate * f64::from(cycle) + 1e-9) as u32;
-        for update in begun..due {
-            let origin = dice.below(n);
+        for update in started..due {
+            let origin = rng.below(n);
             cycles.command(origin, |rumor, cx| rumor.start(cx, update));
         }
-        begun = due;
+        started = due;
         cycles.step();
     }
-    let asked = cycles.heard();
-    // What is still hot belongs to these cycles; what is asked for after them does not.
+    let during = cycles.heard();
+    // Count the traffic of rumors that are still hot, but not the pull requests of the extra cycles.
     let mut after = 0u32;
     while cycles.protocols().any(|rumor| !rumor.is_quiet()) {
         cycles.step();
         after += 1;
     }
-    let questions = if config.exchange == Exchange::Pull { u64::from(n) * u64::from(after) } else { 0 };
-    let known: usize = cycles.protocols().map(|rumor| rumor.set().len()).sum();
-    let messages = asked + (cycles.heard() - asked).saturating_sub(questions);
+    let pull_requests = if config.exchange == Exchange::Pull { u64::from(n) * u64::from(after) } else { 0 };
+    let delivered: usize = cycles.protocols().map(|rumor| rumor.set().len()).sum();
+    let messages = during + (cycles.heard() - during).saturating_sub(pull_requests);
     Load {
         messages: messages as f64 / f64::from(n) / f64::from(span),
-        residue: if begun == 0 { 0.0 } else { 1.0 - known as f64 / f64::from(n) / f64::from(begun) },
+        residue: if started == 0 { 0.0 } else { 1.0 - delivered as f64 / f64::from(n) / f64::from(started) },
     }
 }
 
-/// Cycles in which updates begin where they are looked for.
+/// The number of cycles in which [`rate`] starts updates.
 pub const SPAN: u32 = 60;
 
-/// Updates a cycle, among all `n` nodes, from which on pull takes fewer messages than push; none below 16.
+/// Returns the cluster-wide updates per cycle above which pull needs fewer messages than push, or `None` if that exceeds 16.
 pub fn rate(n: u32, seed: u64) -> Option<f64> {
     let push_costs_more = |rate: f64| load(&PUSH, n, rate, SPAN, seed).messages > load(&PULL, n, rate, SPAN, seed).messages;
     let high = std::iter::successors(Some(1.0 / 16.0), |rate| Some(2.0 * rate)).take(9).find(|rate| push_costs_more(*rate))?;

@@ -1,11 +1,11 @@
-//! One rumor among N nodes in synchronous cycles: what the literature's tables measure.
+//! Spreads one rumor among N nodes in synchronous cycles and measures the metrics used in the literature.
 
 use bruit_kit::Set;
 use bruit_rumor::{Config, Invalid, Rumor};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 use std::sync::Arc;
 
-/// Whether one rumor is known.
+/// A set with a single possible item: it records whether a node has the rumor.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct One(bool);
 
@@ -25,121 +25,122 @@ impl Set for One {
     }
 }
 
-/// How one rumor went.
+/// The metrics of one rumor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Course {
-    /// Residue: the share of nodes that it never reached.
+pub struct Metrics {
+    /// Residue: the fraction of nodes that the rumor never reached.
     pub residue: f64,
-    /// Traffic: items told, useful or not, per node.
+    /// Traffic: the payloads sent per node, including duplicates.
     pub traffic: f64,
-    /// Cycles until it arrived, on average over the nodes it reached.
+    /// The mean number of cycles until first arrival, over the nodes reached.
     pub average: f64,
-    /// The same with every useful telling counted, also the second to one node in one cycle.
-    pub average_told: f64,
-    /// Cycles until it arrived last.
+    /// The mean delay in cycles with every useful transmission counted, including a second one to the same node
+    /// in the same cycle.
+    pub average_useful: f64,
+    /// The number of cycles until the last node was reached.
     pub last: f64,
-    /// Messages of any kind per node.
+    /// The messages of any kind per node.
     pub messages: f64,
 }
 
-/// One rumor on its way.
+/// A simulation of one spreading rumor.
 pub struct Epidemic<O: Overlay = Complete> {
     cycles: Cycles<Rumor<One>, O>,
-    known: u64,
-    hot: u64,
-    news: u64,
-    arrivals: u64,
-    tellings: u64,
+    informed: u64,
+    infective: u64,
+    useful: u64,
+    arrival_time_sum: u64,
+    useful_time_sum: u64,
     last: u64,
 }
 
 impl<O: Overlay> Epidemic<O> {
-    /// A rumor that one node has begun; which one, the seed says. Cycles are as long as the engine's, whatever `config` says.
+    /// Starts a rumor at a node chosen by `seed`. `config.every` is replaced by the length of a simulator cycle.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// Fails if `config` is invalid.
     pub fn new(config: &Config, overlay: O, seed: u64) -> Result<Self, Invalid> {
         config.check()?;
         let config = Arc::new(Config { every: CYCLE, ..config.clone() });
         let origin = (seed % u64::from(overlay.len())) as u32;
-        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("checked settings");
+        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("config was validated");
         let mut cycles = Cycles::new(seed, overlay, node);
         if config.connections.is_some() {
             cycles.shuffle();
         }
         cycles.command(origin, |rumor, cx| rumor.start(cx, ()));
-        Ok(Epidemic { cycles, known: 1, hot: 1, news: 0, arrivals: 0, tellings: 0, last: 0 })
+        Ok(Epidemic { cycles, informed: 1, infective: 1, useful: 0, arrival_time_sum: 0, useful_time_sum: 0, last: 0 })
     }
 
-    /// The nodes.
+    /// Returns the underlying simulator.
     pub fn cycles(&mut self) -> &mut Cycles<Rumor<One>, O> {
         &mut self.cycles
     }
 
-    /// How many know it.
-    pub fn known(&self) -> u64 {
-        self.known
+    /// Returns the number of nodes that have the rumor.
+    pub fn informed(&self) -> u64 {
+        self.informed
     }
 
-    /// Whether nobody passes it on any more.
+    /// Returns whether no node is infective any more.
     pub fn is_over(&self) -> bool {
-        self.hot == 0
+        self.infective == 0
     }
 
-    /// One cycle.
+    /// Runs one cycle.
     pub fn step(&mut self) {
         self.cycles.step();
         let now = self.cycles.cycle();
-        let (mut known, mut hot, mut news) = (0, 0, 0);
+        let (mut informed, mut infective, mut useful) = (0, 0, 0);
         for rumor in self.cycles.protocols() {
-            known += u64::from(rumor.set().has(()));
-            hot += u64::from(!rumor.is_quiet());
-            news += rumor.counters().news;
+            informed += u64::from(rumor.set().has(()));
+            infective += u64::from(!rumor.is_quiet());
+            useful += rumor.counters().news;
         }
-        self.arrivals += (known - self.known) * now;
-        self.tellings += (news - self.news) * now;
-        if known > self.known {
+        self.arrival_time_sum += (informed - self.informed) * now;
+        self.useful_time_sum += (useful - self.useful) * now;
+        if informed > self.informed {
             self.last = now;
         }
-        (self.known, self.hot, self.news) = (known, hot, news);
+        (self.informed, self.infective, self.useful) = (informed, infective, useful);
     }
 
-    /// How it went so far.
-    pub fn course(&self) -> Course {
+    /// Returns the metrics so far.
+    pub fn metrics(&self) -> Metrics {
         let n = self.cycles.protocols().count() as f64;
-        let told: u64 = self.cycles.protocols().map(|rumor| rumor.counters().told).sum();
-        let reached = (self.known - 1).max(1) as f64;
-        Course {
-            residue: 1.0 - self.known as f64 / n,
-            traffic: told as f64 / n,
-            average: self.arrivals as f64 / reached,
-            average_told: self.tellings as f64 / reached,
+        let sent: u64 = self.cycles.protocols().map(|rumor| rumor.counters().told).sum();
+        let reached = (self.informed - 1).max(1) as f64;
+        Metrics {
+            residue: 1.0 - self.informed as f64 / n,
+            traffic: sent as f64 / n,
+            average: self.arrival_time_sum as f64 / reached,
+            average_useful: self.useful_time_sum as f64 / reached,
             last: self.last as f64,
             messages: self.cycles.heard() as f64 / n,
         }
     }
 }
 
-/// Runs one rumor among `n` nodes that all see each other, until nobody passes it on.
+/// Spreads one rumor among `n` nodes with full membership until no node is infective.
 ///
 /// # Errors
-/// If `config` is out of its bounds.
-pub fn course(config: &Config, n: u32, seed: u64) -> Result<Course, Invalid> {
+/// Fails if `config` is invalid.
+pub fn simulate(config: &Config, n: u32, seed: u64) -> Result<Metrics, Invalid> {
     let mut epidemic = Epidemic::new(config, Complete(n), seed)?;
     while !epidemic.is_over() {
         epidemic.step();
     }
-    Ok(epidemic.course())
+    Ok(epidemic.metrics())
 }
 
-/// As [`course`], until everybody knows it, whoever still passes it on; never, if somebody is missed.
+/// Spreads one rumor among `n` nodes with full membership, and stops as soon as all nodes have it or no node is infective.
 ///
 /// # Errors
-/// See there.
-pub fn until_all_know(config: &Config, n: u32, seed: u64) -> Result<Course, Invalid> {
+/// Fails if `config` is invalid.
+pub fn simulate_until_all_informed(config: &Config, n: u32, seed: u64) -> Result<Metrics, Invalid> {
     let mut epidemic = Epidemic::new(config, Complete(n), seed)?;
-    while epidemic.known() < u64::from(n) && !epidemic.is_over() {
+    while epidemic.informed() < u64::from(n) && !epidemic.is_over() {
         epidemic.step();
     }
-    Ok(epidemic.course())
+    Ok(epidemic.metrics())
 }

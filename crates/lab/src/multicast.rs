@@ -1,8 +1,8 @@
-//! Multicast by direct mail, along a tree and by gossip on the same work: one item from one node to all others, what it costs
-//! whom, and what a failure leaves behind.
+//! Compares direct mail, tree multicast and gossip on the same workload: one item from one node to all others. Measures the load
+//! on each node and the nodes that are missed after a failure.
 //!
-//! Links take a millisecond, and a node sends eight items in each. Time in the trees and for direct mail is that of
-//! [`Solo`]; gossip runs in synchronous [`Cycles`](bruit_sim::cycles).
+//! Links have a latency of one millisecond, and a node sends eight items per millisecond. Trees and direct mail run in the
+//! virtual time of [`Solo`]. Gossip runs in synchronous [`Cycles`](bruit_sim::cycles).
 
 mod gossip;
 mod group;
@@ -12,24 +12,24 @@ mod tree;
 
 pub use gossip::gossip;
 pub use group::Group;
-pub use mail::{Mailing, flood, mail};
+pub use mail::{MailScenario, mail, overflow};
 pub use star::requests;
-pub use tree::{Planting, tree};
+pub use tree::{TreeSetup, tree};
 
 use bruit_kit::Set;
 use bruit_multicast::{Counters, Mail, Tree};
 use bruit_proto::{Change, Duration, PeerId, Protocol, Time};
 use bruit_sim::{Links, Solo};
 
-/// How long a packet takes.
+/// The latency of a link.
 pub(crate) const HOP: Duration = Duration::from_millis(1);
 
-/// Links of a constant latency that lose so many packets in a million.
+/// Returns links with constant latency and the given packet loss rate, in parts per million.
 fn links(loss_ppm: u32) -> Links {
     Links { floor_us: HOP.as_micros() as u32, spread_us: 0, loss_ppm, ..Links::default() }
 }
 
-/// Up to 64 items, named by number.
+/// A bit set of up to 64 items, identified by number.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Items(u64);
 
@@ -47,32 +47,33 @@ impl Set for Items {
         self.has(id).then_some(id)
     }
     fn insert(&mut self, item: u8) -> bool {
-        let news = !self.has(item);
+        let is_new = !self.has(item);
         self.0 |= 1 << (item % 64);
-        news
+        is_new
     }
 }
 
-/// How one item went.
+/// The result of multicasting one item.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// Nodes that are up and lack it.
-    pub without: u64,
-    /// Time until the last who got it did, up to a look earlier: a millisecond, for direct mail 1/200 of its loop if that is more.
+    /// The number of live nodes that lack the item.
+    pub missed: u64,
+    /// The time until the last delivery, rounded down to the polling interval. That interval is one millisecond or, for direct
+    /// mail, 1/200 of the send loop if that is longer.
     pub last: Duration,
-    /// Messages that its origin sent.
-    pub origin: u64,
-    /// The most items that any node sent, repairs included.
-    pub most: u64,
-    /// Items sent, repairs included, per node.
+    /// The number of messages that the origin sent.
+    pub origin_sent: u64,
+    /// The maximum number of items that one node sent, including repairs.
+    pub max_items: u64,
+    /// The items sent per node, including repairs.
     pub items: f64,
-    /// Messages without an item, per node.
+    /// The control messages (those without an item) per node.
     pub control: f64,
-    /// Messages without an item that the origin heard.
-    pub heard: u64,
+    /// The number of control messages that the origin received.
+    pub origin_received: u64,
 }
 
-/// A node of a protocol of [`bruit_multicast`].
+/// The common interface of the protocols in [`bruit_multicast`].
 trait Node: Protocol {
     fn items(&self) -> &Items;
     fn counters(&self) -> Counters;
@@ -103,64 +104,65 @@ impl Node for Tree<Items> {
     }
 }
 
-/// Nodes of one protocol, and when the item that is watched came to the last of them, up to the time between two looks earlier.
-struct Field<P: Protocol> {
+/// A simulated cluster that tracks the delivery of one item. `last` is the time of the last poll before the latest delivery.
+struct Cluster<P: Protocol> {
     solo: Solo<P, Group>,
     item: u8,
-    with: u64,
+    delivered: u64,
     last: Time,
 }
 
-impl<P: Node> Field<P> {
+impl<P: Node> Cluster<P> {
     fn new(group: Group, seed: u64, item: u8, mut make: impl FnMut(PeerId) -> P) -> Self {
         let solo = Solo::over(seed, links(0), group, 1, |i| make(PeerId(u64::from(i) + 1)));
-        Field { solo, item, with: 0, last: Time::ZERO }
+        Cluster { solo, item, delivered: 0, last: Time::ZERO }
     }
 
-    /// Loses so many packets in a million from now on.
+    /// Sets the packet loss rate, in parts per million.
     fn lose(&mut self, loss_ppm: u32) {
         self.solo.lose(loss_ppm);
     }
 
-    /// Nodes that are up and do not have it.
-    fn without(&self) -> u64 {
+    /// Returns the number of live nodes that lack the item.
+    fn missed(&self) -> u64 {
         let nodes = (0..).zip(self.solo.protocols());
         nodes.filter(|(i, node)| self.solo.is_up(*i) && !node.items().has(self.item)).count() as u64
     }
 
-    /// Runs until all that are up have it, or for `span`; looks each `look`.
-    fn run(&mut self, span: Duration, look: Duration) {
+    /// Runs until all live nodes have the item, for at most `span`. Checks progress every `poll_interval`.
+    fn run(&mut self, span: Duration, poll_interval: Duration) {
         let end = self.solo.now() + span;
         while self.solo.now() < end {
-            let looked = self.solo.now();
-            self.solo.run(look);
-            let with = self.solo.protocols().filter(|node| node.items().has(self.item)).count() as u64;
-            if with > self.with {
-                (self.with, self.last) = (with, looked);
+            let polled_at = self.solo.now();
+            self.solo.run(poll_interval);
+            let delivered = self.solo.protocols().filter(|node| node.items().has(self.item)).count() as u64;
+            if delivered > self.delivered {
+                (self.delivered, self.last) = (delivered, polled_at);
             }
-            if self.without() == 0 {
+            if self.missed() == 0 {
                 return;
             }
         }
     }
 
-    /// Runs until nobody has anything to say any more, at most for `span`.
+    /// Runs until no live node has anything left to send, for at most `span`.
     fn settle(&mut self, span: Duration) {
         let end = self.solo.now() + span;
-        let quiet = |field: &Self| (0..).zip(field.solo.protocols()).all(|(i, node)| node.is_quiet() || !field.solo.is_up(i));
+        let quiet =
+            |cluster: &Self| (0..).zip(cluster.solo.protocols()).all(|(i, node)| node.is_quiet() || !cluster.solo.is_up(i));
         while self.solo.now() < end && !quiet(self) {
             self.solo.run(HOP * 100);
         }
-        // What was said last is still under way.
+        // The last messages are still in flight.
         self.solo.run(HOP * 100);
     }
 
-    /// Switches a node off; the membership says so later, if at all.
+    /// Stops node `i` without notifying the other nodes.
     fn crash(&mut self, i: u32) {
         self.solo.set_up(i, false);
     }
 
-    /// The membership of all says that these are down.
+    /// Removes the nodes in `down` from the membership and notifies all other nodes.
     fn declare_down(&mut self, down: &[u32]) {
         let ids: Vec<_> = down.iter().map(|i| PeerId(u64::from(*i) + 1)).collect();
         ids.iter().for_each(|id| self.solo.overlay().remove(*id));
@@ -177,13 +179,13 @@ impl<P: Node> Field<P> {
         let n = all.len() as f64;
         let Counters { data, repairs, control, heard, .. } = all[origin as usize];
         Outcome {
-            without: self.without(),
+            missed: self.missed(),
             last: self.last.since(Time::ZERO),
-            origin: data + repairs + control,
-            most: all.iter().map(|one| one.data + one.repairs).max().unwrap_or(0),
-            items: all.iter().map(|one| one.data + one.repairs).sum::<u64>() as f64 / n,
-            control: all.iter().map(|one| one.control).sum::<u64>() as f64 / n,
-            heard,
+            origin_sent: data + repairs + control,
+            max_items: all.iter().map(|counters| counters.data + counters.repairs).max().unwrap_or(0),
+            items: all.iter().map(|counters| counters.data + counters.repairs).sum::<u64>() as f64 / n,
+            control: all.iter().map(|counters| counters.control).sum::<u64>() as f64 / n,
+            origin_received: heard,
         }
     }
 }

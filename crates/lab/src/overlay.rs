@@ -1,8 +1,8 @@
-//! Partial views, and what runs over them: `bruit lab run hyparview`, `plumtree` and `cyclon`.
+//! Partial membership and broadcast over it: `bruit lab run hyparview`, `plumtree` and `cyclon`.
 //!
-//! Nodes join one after the other, each through one that has, shuffle for some cycles, and then a share of them fails at once.
-//! Live nodes send items, as many as are asked for in one more cycle: so views are what they were but for what repairs them. The
-//! protocols are the product's own, in timed events; a cycle is the time between two shuffles.
+//! Nodes join in sequence, each through a node that has already joined, and shuffle for some cycles. Then a fraction of them
+//! fails at once. The survivors broadcast all items within one further cycle, so views change little except through repair.
+//! HyParView and Plumtree are bruit's own implementations, run in virtual time. A cycle is the interval between two shuffles.
 
 mod cost;
 mod cyclon;
@@ -26,62 +26,62 @@ pub use cyclon::Cyclon;
 pub use flood::Flood;
 pub use node::{Node, Sent, Spread, View};
 
-/// What a node of an overlay hears from what runs over its view.
+/// An event from the broadcast protocol that runs over a node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
-    /// An item came, by so many hops.
-    News {
-        /// Which.
+pub enum BroadcastEvent {
+    /// A new item was delivered.
+    Delivered {
+        /// The number of the item.
         item: u32,
-        /// How many.
+        /// The number of hops that it travelled.
         hop: u8,
     },
-    /// A neighbour does not answer.
+    /// A neighbour did not respond.
     Unreachable(PeerId),
 }
 
-/// What nodes run.
+/// The combination of membership and broadcast protocols to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// HyParView, and a flood over its active views.
+    /// HyParView, with flooding over the active views.
     HyParView {
-        /// The most that a node has in reserve.
+        /// The capacity of the passive view.
         passive: usize,
     },
-    /// HyParView, and Plumtree over its active views.
+    /// HyParView, with Plumtree over the active views.
     Plumtree {
-        /// The most that a node has in reserve.
+        /// The capacity of the passive view.
         passive: usize,
     },
-    /// Cyclon, and gossip to four of its view.
+    /// Cyclon, with gossip to four peers of the view.
     Cyclon,
 }
 
-/// What an overlay lives through.
+/// The parameters of an overlay run.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// What nodes run.
+    /// The protocols to run.
     pub protocol: Protocol,
-    /// How many.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Cycles before nodes fail.
+    /// The number of cycles before nodes fail.
     pub settle: u32,
-    /// The share that fails, in parts per million.
+    /// The fraction of nodes that fail, in parts per million.
     pub fail_ppm: u32,
-    /// Items that are sent afterwards.
+    /// The number of items broadcast after the failure.
     pub items: u32,
-    /// Whether one node sends them all, and not each another.
+    /// Whether a single node sends all items, instead of a random node for each.
     pub one_sender: bool,
-    /// The shortest latency and the longest, in microseconds: each two nodes have one of their own.
+    /// The minimum and maximum link latency, in microseconds. Each pair of nodes has its own latency.
     pub latency_us: [u32; 2],
-    /// Packets lost, in parts per million, from then on.
+    /// The packet loss rate after the failure, in parts per million.
     pub loss_ppm: u32,
-    /// Seed of all dice.
+    /// The seed of all RNGs.
     pub seed: u64,
 }
 
 impl Setup {
-    /// A hundred items of as many nodes, on links of half a millisecond, after ten cycles, and nobody fails.
+    /// Returns the default setup: ten cycles to settle, no failures, 0.5 ms links, and 100 items from random senders.
     pub fn new(protocol: Protocol, nodes: u32) -> Setup {
         let (items, one_sender, latency_us) = (100, false, [500, 500]);
         Setup { protocol, nodes, settle: 10, fail_ppm: 0, items, one_sender, latency_us, loss_ppm: 0, seed: 1 }
@@ -92,122 +92,124 @@ impl Setup {
         Links { floor_us, spread_us: longest - floor_us, delay: Delay::Pairs, ..Links::default() }
     }
 
-    /// How long an acknowledgement or an answer may take: four times as long as a message and its answer do.
-    fn answer(&self) -> Duration {
+    /// Returns the timeout for acknowledgements and replies: four times the longest round trip.
+    fn reply_timeout(&self) -> Duration {
         Duration::from_micros(self.latency_us[1].into()) * 8
     }
 
-    /// In which news is mostly everywhere: log2 n of the slowest hops.
-    fn span(&self) -> Duration {
+    /// Returns the time in which a broadcast usually reaches all nodes: log2 n hops over the slowest link.
+    fn broadcast_time(&self) -> Duration {
         Duration::from_micros(self.latency_us[1].into()) * self.nodes.ilog2()
     }
 }
 
-/// How an overlay came through.
+/// The results of an overlay run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Outcome {
-    /// Nodes that are up.
+    /// The number of live nodes.
     pub live: u32,
-    /// What became of each item, in the order in which they were sent.
+    /// The result for each item, in the order of sending.
     pub items: Vec<Item>,
-    /// Copies of items for each item of the later half.
+    /// The payloads sent per item, over the second half of the items.
     pub copies: f64,
-    /// Other messages for each of them, of what carries items.
+    /// The control messages of the broadcast protocol per item, over the second half of the items.
     pub control: f64,
-    /// Neighbours of a live node that live, on average.
+    /// The mean number of live neighbours of a live node.
     pub degree: f64,
-    /// Live nodes in the largest island.
+    /// The number of live nodes in the largest connected component.
     pub largest: u32,
 }
 
-/// What became of an item.
+/// The result of broadcasting one item.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Item {
-    /// The share of the live nodes that got it.
+    /// The fraction of the live nodes that received it.
     pub reached: f64,
-    /// The most hops that it came by.
+    /// The maximum number of hops that it travelled.
     pub hops: u8,
-    /// When it came to the last of them.
+    /// The time from sending to the last delivery.
     pub last: Duration,
 }
 
 impl Outcome {
-    /// The share of the live nodes that an item got to, on average.
+    /// Returns the mean fraction of the live nodes that an item reached.
     pub fn reached(&self) -> f64 {
         self.items.iter().map(|item| item.reached).sum::<f64>() / self.items.len().max(1) as f64
     }
 
-    /// The later half of the items: when what nodes do has settled.
+    /// Returns the second half of the items, which were sent after the protocols had stabilised.
     pub fn settled(&self) -> &[Item] {
         &self.items[self.items.len() / 2..]
     }
 }
 
-/// Between two shuffles.
+/// The interval between two shuffles.
 const CYCLE: Duration = Duration::from_secs(30);
-/// Between two joins, and of how many nodes one more is taken by then.
-const JOIN: Duration = Duration::from_millis(5);
-const MORE: u32 = 2_000;
-/// How long what was sent last may still be under way.
-const REST: Duration = Duration::from_secs(5);
-/// "Fanout": an active view less the one that an item came from.
+/// The interval between two batches of joins.
+const JOIN_INTERVAL: Duration = Duration::from_millis(5);
+/// A batch of joins has one node, plus one for every this many nodes that have already joined.
+const JOIN_BATCH_DIVISOR: u32 = 2_000;
+/// The time allowed for the last item to finish spreading.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
+/// The paper's fanout: the size of the active view, minus the neighbour that an item came from.
 const FANOUT: usize = 4;
 
-/// Runs an overlay.
+/// Runs the overlay experiment that `setup` describes.
 ///
 /// # Panics
-/// If it has fewer than two nodes, or a reserve is out of its bounds.
+/// Panics if there are fewer than two nodes or the passive view capacity is invalid.
 pub fn run(setup: &Setup) -> Outcome {
-    assert!(setup.nodes >= 2, "an overlay needs two nodes");
-    let answer = setup.answer();
+    assert!(setup.nodes >= 2, "an overlay needs at least two nodes");
+    let ack_timeout = setup.reply_timeout();
     match setup.protocol {
         Protocol::HyParView { passive } => {
-            let view = views(setup, passive);
-            live(setup, |record| (view(record), Flood::new(FANOUT, Some(answer))))
+            let view = view_factory(setup, passive);
+            simulate(setup, |record| (view(record), Flood::new(FANOUT, Some(ack_timeout))))
         }
         Protocol::Plumtree { passive } => {
-            let (view, config) = (views(setup, passive), Arc::new(bruit_plumtree::Config::within(setup.span())));
-            live(setup, |record| (view(record), tree(&config)))
+            let (view, config) = (view_factory(setup, passive), Arc::new(bruit_plumtree::Config::within(setup.broadcast_time())));
+            simulate(setup, |record| (view(record), tree(&config)))
         }
-        Protocol::Cyclon => live(setup, |record| (Cyclon::new(record.id(), CYCLE), Flood::new(FANOUT, None))),
+        Protocol::Cyclon => simulate(setup, |record| (Cyclon::new(record.id(), CYCLE), Flood::new(FANOUT, None))),
     }
 }
 
-/// Makes partial views with so many in reserve.
-fn views(setup: &Setup, passive: usize) -> impl Fn(Arc<Record>) -> HyParView {
-    let config = Arc::new(Config { passive, shuffle_every: CYCLE, answer: setup.answer(), ..Config::default() });
-    move |record| HyParView::new(config.clone(), record).expect("a reserve in its bounds")
+/// Returns a constructor for HyParView instances with a passive view capacity of `passive`.
+fn view_factory(setup: &Setup, passive: usize) -> impl Fn(Arc<Record>) -> HyParView {
+    let config = Arc::new(Config { passive, shuffle_every: CYCLE, answer: setup.reply_timeout(), ..Config::default() });
+    move |record| HyParView::new(config.clone(), record).expect("valid passive view capacity")
 }
 
 fn tree(config: &Arc<bruit_plumtree::Config>) -> Plumtree<BTreeSet<u32>> {
-    Plumtree::new(config.clone(), BTreeSet::new()).expect("settings in their bounds")
+    Plumtree::new(config.clone(), BTreeSet::new()).expect("valid config")
 }
 
-/// An item on its way.
+/// The progress of one broadcast.
 #[derive(Clone, Copy, Debug)]
-struct Course {
+struct Progress {
     sent: Time,
     arrivals: u32,
     hops: u8,
     last: Time,
 }
 
-/// Nodes in the order of their ids.
+/// Returns the records of `n` nodes, sorted by id.
 fn records(n: u32) -> Vec<Arc<Record>> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
-        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("a short name and one address"))
+        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("valid name and address"))
     };
     let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
     records.sort_unstable_by_key(|record| record.id());
     records
 }
 
-/// Lets time pass, on one thread or on one for each shard.
+/// A function that advances virtual time, either on one thread or on one thread per shard.
 type Run<V, S> = fn(&mut Solo<Node<V, S>>, Duration);
 
-/// Nodes that have joined one after the other, and shuffled for some cycles: in so many shards, which `run` lets live.
-fn grown<V: View, S: Spread>(
+/// Builds an overlay in `shards` shards: joins the nodes in sequence, then lets them shuffle for `setup.settle` cycles. `run`
+/// advances the time.
+fn build<V: View, S: Spread>(
     setup: &Setup,
     make: impl Fn(Arc<Record>) -> (V, S),
     (shards, run): (u32, Run<V, S>),
@@ -221,36 +223,36 @@ fn grown<V: View, S: Spread>(
     };
     let nodes = records.into_iter().map(node).collect();
     let mut solo = Solo::sharded(setup.seed, setup.links(), roster.clone(), shards, nodes);
-    let (mut dice, mut joined) = (Rng::named(setup.seed, PeerId::NONE, "contacts"), 1);
+    let (mut rng, mut joined) = (Rng::named(setup.seed, PeerId::NONE, "contacts"), 1);
     while joined < setup.nodes {
-        let next = (joined + 1 + joined / MORE).min(setup.nodes);
+        let next = (joined + 1 + joined / JOIN_BATCH_DIVISOR).min(setup.nodes);
         for i in joined..next {
-            // Through one alone they would come faster than it sends them on.
-            let contact = PeerId::contact(1 + u64::from(dice.below(joined)));
+            // Pick a random contact, because a single contact would receive joins faster than it can forward them.
+            let contact = PeerId::contact(1 + u64::from(rng.below(joined)));
             solo.command(i, |node, cx| node.join(cx, contact));
         }
         joined = next;
-        run(&mut solo, JOIN);
+        run(&mut solo, JOIN_INTERVAL);
     }
     run(&mut solo, CYCLE * setup.settle);
     (solo, roster)
 }
 
-fn live<V: View, S: Spread>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S)) -> Outcome {
-    let (mut solo, roster) = grown(setup, make, (1, Solo::run));
-    let courses: Rc<RefCell<Vec<Course>>> = Rc::default();
-    let ear = courses.clone();
-    solo.listen(move |now, _, heard| {
-        if let Heard::News { item, hop } = heard {
-            let course = &mut ear.borrow_mut()[item as usize - 1];
-            *course = Course { arrivals: course.arrivals + 1, hops: course.hops.max(hop), last: now, ..*course };
+fn simulate<V: View, S: Spread>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S)) -> Outcome {
+    let (mut solo, roster) = build(setup, make, (1, Solo::run));
+    let broadcasts: Rc<RefCell<Vec<Progress>>> = Rc::default();
+    let sink = broadcasts.clone();
+    solo.listen(move |now, _, event| {
+        if let BroadcastEvent::Delivered { item, hop } = event {
+            let progress = &mut sink.borrow_mut()[item as usize - 1];
+            *progress = Progress { arrivals: progress.arrivals + 1, hops: progress.hops.max(hop), last: now, ..*progress };
         }
     });
-    let mut dice = Rng::named(setup.seed, PeerId::NONE, "failures");
+    let mut rng = Rng::named(setup.seed, PeerId::NONE, "failures");
     let mut up: Vec<u32> = (0..setup.nodes).collect();
     let fail = (u64::from(setup.nodes) * u64::from(setup.fail_ppm) / 1_000_000) as usize;
     for _ in 0..fail.min(up.len() - 1) {
-        let gone = up.swap_remove(dice.below(up.len() as u32) as usize);
+        let gone = up.swap_remove(rng.below(up.len() as u32) as usize);
         solo.set_up(gone, false);
     }
     if setup.loss_ppm > 0 {
@@ -260,62 +262,62 @@ fn live<V: View, S: Spread>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S))
         let each = up.iter().map(|i| solo.protocol(*i).spread.sent());
         each.fold((0, 0), |sum, sent| (sum.0 + sent.items, sum.1 + sent.control))
     };
-    let (mut from, mut before) = (up[dice.below(up.len() as u32) as usize], (0, 0));
+    let (mut from, mut before) = (up[rng.below(up.len() as u32) as usize], (0, 0));
     for item in 1..=setup.items {
         if item == setup.items / 2 + 1 {
             before = sent(&solo);
         }
         if !setup.one_sender {
-            from = up[dice.below(up.len() as u32) as usize];
+            from = up[rng.below(up.len() as u32) as usize];
         }
-        courses.borrow_mut().push(Course { sent: solo.now(), arrivals: 1, hops: 0, last: solo.now() });
+        broadcasts.borrow_mut().push(Progress { sent: solo.now(), arrivals: 1, hops: 0, last: solo.now() });
         solo.command(from, |node, cx| node.publish(cx, item));
         solo.run(CYCLE / setup.items);
     }
-    solo.run(REST);
+    solo.run(DRAIN_TIME);
     let live = up.len() as f64;
     let place = |id: PeerId| roster.place(id).map(|place| place as u32).filter(|place| solo.is_up(*place));
-    let near = |i: u32| {
+    let neighbours = |i: u32| {
         let view = &solo.protocol(i).view;
         (0..view.len()).filter_map(|k| place(view.get(k))).collect::<Vec<u32>>()
     };
     let (after, later) = (sent(&solo), f64::from(setup.items - setup.items / 2));
-    let item = |course: &Course| Item {
-        reached: f64::from(course.arrivals) / live,
-        hops: course.hops,
-        last: course.last.since(course.sent),
+    let item = |progress: &Progress| Item {
+        reached: f64::from(progress.arrivals) / live,
+        hops: progress.hops,
+        last: progress.last.since(progress.sent),
     };
-    let items = courses.borrow().iter().map(item).collect();
+    let items = broadcasts.borrow().iter().map(item).collect();
     Outcome {
         live: up.len() as u32,
         items,
         copies: (after.0 - before.0) as f64 / later,
         control: (after.1 - before.1) as f64 / later,
-        degree: up.iter().map(|i| near(*i).len()).sum::<usize>() as f64 / live,
-        largest: largest(&up, near),
+        degree: up.iter().map(|i| neighbours(*i).len()).sum::<usize>() as f64 / live,
+        largest: largest_component(&up, neighbours),
     }
 }
 
-/// How many of these the largest island has; links count whichever end knows of them.
-fn largest(up: &[u32], near: impl Fn(u32) -> Vec<u32>) -> u32 {
-    // Union by halving paths (van Leeuwen, van der Weide 1977).
-    let mut above: BTreeMap<u32, u32> = up.iter().map(|i| (*i, *i)).collect();
-    let top = |above: &mut BTreeMap<u32, u32>, mut i: u32| {
-        while above[&i] != i {
-            let next = above[&above[&i]];
-            above.insert(i, next);
+/// Returns the size of the largest connected component among the nodes in `up`. A link counts if either end has it in its view.
+fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u32 {
+    // Union-find with path halving (van Leeuwen, van der Weide 1977).
+    let mut parent: BTreeMap<u32, u32> = up.iter().map(|i| (*i, *i)).collect();
+    let find = |parent: &mut BTreeMap<u32, u32>, mut i: u32| {
+        while parent[&i] != i {
+            let next = parent[&parent[&i]];
+            parent.insert(i, next);
             i = next;
         }
         i
     };
     for i in up {
-        for other in near(*i) {
-            let (a, b) = (top(&mut above, *i), top(&mut above, other));
-            above.insert(a, b);
+        for other in neighbours(*i) {
+            let (a, b) = (find(&mut parent, *i), find(&mut parent, other));
+            parent.insert(a, b);
         }
     }
     let mut sizes: BTreeMap<u32, u32> = BTreeMap::new();
-    up.iter().for_each(|i| *sizes.entry(top(&mut above, *i)).or_default() += 1);
+    up.iter().for_each(|i| *sizes.entry(find(&mut parent, *i)).or_default() += 1);
     sizes.into_values().max().unwrap_or(0)
 }
 

@@ -1,4 +1,4 @@
-//! What was published, run again: `bruit lab paper`.
+//! Reproductions of published results: `bruit lab paper`.
 
 pub mod averaging;
 pub mod beat_demers;

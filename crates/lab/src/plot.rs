@@ -1,6 +1,6 @@
-//! Plots: figures as SVG, which a browser draws in its reader's colours, and as characters on a terminal.
+//! Renders plots as SVG, which follows the viewer's light or dark colour scheme, and as text for a terminal.
 //!
-//! The same figures give the same bytes on any machine.
+//! The same data produces the same bytes on every machine.
 
 mod axis;
 mod canvas;
@@ -18,15 +18,15 @@ pub use figure::figure;
 pub use picture::Picture;
 pub use rows::Row;
 
-/// Curves over two axes.
+/// A set of curves with two axes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plot {
-    /// What is shown, in some words.
+    /// A short title.
     pub title: String,
-    /// From left to right.
+    /// The horizontal axis.
     pub x: Axis,
-    /// From below.
+    /// The vertical axis.
     pub y: Axis,
-    /// In the order of the legend; later ones are drawn over earlier ones.
+    /// The curves, in legend order. Later curves are drawn over earlier ones.
     pub curves: Vec<Curve>,
 }

@@ -1,7 +1,7 @@
-//! How a value spreads by the exchange alone, round by round: `bruit lab run state`.
+//! Traces how a value spreads through endpoint state exchanges alone, round by round: `bruit lab run state`.
 //!
-//! Dynamo's round (DeCandia et al. 2007, section 4.8.1): each second each node reconciles with a random peer. The
-//! protocol is [`State`]'s own, alone in a world ([`Solo`]).
+//! This uses Dynamo's round (DeCandia et al. 2007, section 4.8.1): every second, each node reconciles with a random peer. The
+//! nodes run only the [`State`] protocol, in a [`Solo`] simulation.
 
 use crate::bench::state::{BORN, id, knows_all, node, until};
 use bruit_sim::Solo;
@@ -12,54 +12,55 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often it is looked whether all have joined.
-const LOOK: Duration = Duration::from_millis(100);
-/// Rounds until a value that is not known to all never will be: log2 of 1,000 nodes are ten.
-const PATIENCE: u32 = 60;
+/// The interval between checks of whether all nodes have joined.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The round limit of a run. For comparison, 1,000 nodes need about log2(1,000) = 10 rounds.
+const MAX_ROUNDS: u32 = 60;
 
-/// What to watch.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Nodes, at least 2.
+    /// The number of nodes, at least 2.
     pub nodes: u32,
-    /// Live peers that each talks to in a round: 1, 2 or 3.
+    /// The number of live peers that each node contacts per round: 1, 2 or 3.
     pub peers: u32,
-    /// Seed of all dice.
+    /// The seed of all RNGs.
     pub seed: u64,
 }
 
-/// One second.
+/// The record of one round, which lasts a second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Seen {
-    /// Which, from 1.
+    /// The number of the round, starting at 1.
     pub round: u32,
-    /// How many nodes know the value at its end.
+    /// The number of nodes that have the value at the end of the round.
     pub know: u32,
-    /// Who talked to whom, in order.
+    /// The exchanges of the round as (initiator, peer), in chronological order.
     pub picks: Vec<(u32, u32)>,
 }
 
-/// Node 0 says something once all know each other; round by round until all know it. None if they never knew each other.
+/// Forms a cluster, sets a value on node 0 and records each round until all nodes have it. Returns `None` if the
+/// cluster fails to form.
 pub fn run(options: Options) -> Option<Vec<Seen>> {
     let round = Round { live: options.peers, ..Round::DYNAMO };
     let config = Arc::new(Config { round, spread: false, trace: false, ..Config::phi() });
     let hosts = (0..options.nodes).map(|i| node(id(i), &config, BORN)).collect();
     let mut solo = Solo::<State>::new(options.seed, hosts);
-    until(&mut solo, LOOK, |solo| solo.protocols().all(|state| knows_all(state, options.nodes)))?;
+    until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| knows_all(state, options.nodes)))?;
     let picks = Rc::new(RefCell::new(Vec::new()));
-    let heard = picks.clone();
+    let recorded = picks.clone();
     solo.tap(move |from, to, message| {
-        // Digests of many nodes are several messages to one peer.
-        if matches!(message, Message::Syn(_)) && heard.borrow().last() != Some(&(from, to)) {
-            heard.borrow_mut().push((from, to));
+        // In a large cluster the digests span several messages to the same peer. Count those as one exchange.
+        if matches!(message, Message::Syn(_)) && recorded.borrow().last() != Some(&(from, to)) {
+            recorded.borrow_mut().push((from, to));
         }
     });
     solo.command(0, |state, cx| state.set(cx, "said", "1")).ok()?;
-    let mut seen: Vec<Seen> = Vec::new();
-    while seen.len() < PATIENCE as usize && seen.last().is_none_or(|last| last.know < options.nodes) {
+    let mut rounds: Vec<Seen> = Vec::new();
+    while rounds.len() < MAX_ROUNDS as usize && rounds.last().is_none_or(|last| last.know < options.nodes) {
         solo.run(config.every);
         let know = solo.protocols().filter(|state| state.get(id(0), "said").is_some()).count();
-        seen.push(Seen { round: seen.len() as u32 + 1, know: know as u32, picks: picks.take() });
+        rounds.push(Seen { round: rounds.len() as u32 + 1, know: know as u32, picks: picks.take() });
     }
-    Some(seen)
+    Some(rounds)
 }

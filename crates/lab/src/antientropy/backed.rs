@@ -1,7 +1,7 @@
-//! Rumors or direct mail for speed, anti-entropy behind them for certainty (Demers et al. 1987, sections 1.2 and 1.5): what
-//! anti-entropy finds becomes a rumor again.
+//! Rumor mongering or direct mail for speed, backed by anti-entropy for reliability (Demers et al. 1987, sections 1.2 and 1.5).
+//! An item that anti-entropy repairs can be redistributed as a rumor.
 
-use crate::antientropy::{Items, Name, Node, Nothing};
+use crate::antientropy::{EmptyValue, Items, Name, Node};
 use bruit_antientropy::{self as antientropy, AntiEntropy, Config, Entry, Retention};
 use bruit_kit::Set;
 use bruit_multicast::{Mail, mail};
@@ -9,24 +9,24 @@ use bruit_proto::{Context, PeerId, Protocol, Rng, Wiring, compose};
 use bruit_rumor::{self as rumor, Rumor};
 use std::sync::Arc;
 
-/// What is spread.
-pub type Item = Entry<Name<0>, Nothing>;
-/// Its version.
+/// An item to disseminate.
+pub type Item = Entry<Name<0>, EmptyValue>;
+/// The version that identifies an item.
 pub type Id = <Items as Set>::Id;
 
-/// What tells an item soon, and may miss a node.
+/// A dissemination protocol that is fast but may miss nodes.
 pub trait Fast: Protocol {
-    /// Begins to tell an item.
+    /// Starts disseminating `item`.
     fn start(&mut self, cx: &mut Context<'_, Self>, item: Item);
-    /// Has an item from now on, and tells it to nobody.
-    fn keep(&mut self, item: Item);
-    /// The item that an event brings, if it brings one.
-    fn news(event: Self::Event) -> Option<Item>;
-    /// Whether it still tells an item.
+    /// Stores `item` without disseminating it.
+    fn store(&mut self, item: Item);
+    /// Returns the newly received item that `event` reports, if any.
+    fn received_item(event: Self::Event) -> Option<Item>;
+    /// Returns whether this node is still disseminating the item `id`.
     fn tells(&self, id: Id) -> bool;
-    /// Whether a message tells an item.
+    /// Returns whether `message` carries an item.
     fn is_telling(message: &Self::Message) -> bool;
-    /// How often it told items so far, useful or not.
+    /// Returns the number of items sent so far, including duplicates.
     fn told(&self) -> u64;
 }
 
@@ -34,10 +34,10 @@ impl Fast for Rumor<Items> {
     fn start(&mut self, cx: &mut Context<'_, Self>, item: Item) {
         Rumor::start(self, cx, item);
     }
-    fn keep(&mut self, item: Item) {
+    fn store(&mut self, item: Item) {
         self.set_mut().insert(item);
     }
-    fn news(event: rumor::Event<Id, Item>) -> Option<Item> {
+    fn received_item(event: rumor::Event<Id, Item>) -> Option<Item> {
         if let rumor::Event::News { item, .. } = event { Some(item) } else { None }
     }
     fn tells(&self, id: Id) -> bool {
@@ -55,10 +55,10 @@ impl Fast for Mail<Items> {
     fn start(&mut self, cx: &mut Context<'_, Self>, item: Item) {
         self.send(cx, item);
     }
-    fn keep(&mut self, item: Item) {
+    fn store(&mut self, item: Item) {
         self.set_mut().insert(item);
     }
-    fn news(mail::Event::News { item, .. }: mail::Event<Item>) -> Option<Item> {
+    fn received_item(mail::Event::News { item, .. }: mail::Event<Item>) -> Option<Item> {
         Some(item)
     }
     fn tells(&self, id: Id) -> bool {
@@ -72,77 +72,77 @@ impl Fast for Mail<Items> {
     }
 }
 
-/// A fast part backed by anti-entropy, each with data of its own that the composition keeps the same.
+/// A fast protocol backed by anti-entropy. Each part has its own copy of the data, and this composition keeps them in sync.
 #[derive(Debug)]
 pub struct Backed<F: Fast> {
     fast: F,
     backup: Node,
-    /// Whether the fast part tells what anti-entropy finds.
+    /// Whether the fast protocol disseminates the items that anti-entropy repairs.
     redistributes: bool,
     found: u64,
-    dice: (Rng, Rng),
+    rngs: (Rng, Rng),
     wiring: Wiring<Said<F::Event>>,
 }
 
 compose! {
     impl [F: Fast] Backed<F>, tells Item, says [Fast = F], seats at, fills [];
-    //                   lent by      stands in   its dice   its peers   tags   lane
-    /// The fast part.
-    Fast: <Fast = F> = in_fast,     [fast],     [dice.0],  [outer],    [],    0;
-    /// The back-up.
-    Backup: Node     = in_backup,   [backup],   [dice.1],  [outer],    [],    1;
+    //                   accessor     field       RNG        peers       tags   key prefix
+    /// The fast protocol.
+    Fast: <Fast = F> = in_fast,     [fast],     [rngs.0],  [outer],    [],    0;
+    /// The anti-entropy backup.
+    Backup: Node     = in_backup,   [backup],   [rngs.1],  [outer],    [],    1;
 }
 
 impl<F: Fast> Backed<F> {
-    /// A node that has nothing; `seed` gives the dice of both parts.
+    /// Creates an empty node. `seed` seeds the RNGs of both parts.
     ///
     /// # Panics
-    /// If `config` is out of its bounds.
+    /// Panics if `config` is invalid.
     pub fn new(me: PeerId, seed: u64, fast: F, config: Arc<Config>, redistributes: bool) -> Self {
-        let backup = AntiEntropy::new(config, Items::new(me, Retention::default())).expect("settings in their bounds");
-        let dice = (Rng::named(seed, me, "fast"), Rng::named(seed, me, "antientropy"));
-        Backed { fast, backup, redistributes, found: 0, dice, wiring: Wiring::default() }
+        let backup = AntiEntropy::new(config, Items::new(me, Retention::default())).expect("valid config");
+        let rngs = (Rng::named(seed, me, "fast"), Rng::named(seed, me, "antientropy"));
+        Backed { fast, backup, redistributes, found: 0, rngs, wiring: Wiring::default() }
     }
 
-    /// Writes an item, and begins to tell it.
+    /// Stores `item` and starts disseminating it.
     pub fn write(&mut self, cx: &mut Context<'_, Self>, item: Item) {
         self.backup.ledger_mut().insert(item.clone());
         self.in_fast(cx, |fast, cx| fast.start(cx, item));
         self.drain(cx);
     }
 
-    /// Has an item, and says nothing of it: as after a restart before it was told.
-    pub fn keep(&mut self, item: Item) {
+    /// Stores `item` without disseminating it, as if the node had restarted before sending it.
+    pub fn store(&mut self, item: Item) {
         self.backup.ledger_mut().insert(item.clone());
-        self.fast.keep(item);
+        self.fast.store(item);
     }
 
-    /// Whether it has this version.
+    /// Returns whether this node has the version `id`.
     pub fn has(&self, id: Id) -> bool {
         self.backup.ledger().has(id)
     }
 
-    /// Whether its fast part still tells this version.
+    /// Returns whether the fast protocol is still disseminating the version `id`.
     pub fn tells(&self, id: Id) -> bool {
         self.fast.tells(id)
     }
 
-    /// How often it told or gave items so far, useful or not.
+    /// Returns the number of items that both parts have sent so far, including duplicates.
     pub fn told(&self) -> u64 {
         self.fast.told() + self.backup.counters().given
     }
 
-    /// Items that its fast part had missed and anti-entropy found.
+    /// Returns the number of items that the fast protocol missed and anti-entropy repaired.
     pub fn found(&self) -> u64 {
         self.found
     }
 
-    /// What one of them learned the other one has, too.
+    /// Processes the pending events of both parts, copying each item that one part received to the other.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(said) = self.wiring.next_said() {
-            match said {
+        while let Some(output) = self.wiring.next_said() {
+            match output {
                 Said::Fast(event) => {
-                    if let Some(item) = F::news(event) {
+                    if let Some(item) = F::received_item(event) {
                         self.backup.ledger_mut().insert(item);
                     }
                 }
@@ -150,7 +150,7 @@ impl<F: Fast> Backed<F> {
                     self.found += 1;
                     match self.redistributes {
                         true => self.in_fast(cx, |fast, cx| fast.start(cx, item)),
-                        false => self.fast.keep(item),
+                        false => self.fast.store(item),
                     }
                 }
                 Said::Backup(antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete) => {}
@@ -167,36 +167,36 @@ mod tests {
     use bruit_rumor::Stop;
     use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 
-    /// A rumor by push with a counter of `k`, backed each so many cycles.
+    /// Creates a node that pushes rumors with a counter of `k` and runs anti-entropy every `sync_every` cycles.
     fn node(me: PeerId, k: u32, sync_every: u32, redistributes: bool) -> Backed<Rumor<Items>> {
         let config = rumor::Config { every: CYCLE, stop: Stop::Counter { feedback: true, k }, ..rumor::Config::default() };
-        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default())).expect("settings in their bounds");
+        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default())).expect("valid config");
         let backup = Config { every: CYCLE * sync_every, ..Config::default() };
         Backed::new(me, 1, rumor, Arc::new(backup), redistributes)
     }
 
-    /// Section 1.5: what anti-entropy finds spreads at the rumor's pace if it becomes one again.
+    /// Section 1.5: with redistribution, an item that anti-entropy finds spreads at the speed of a rumor.
     #[test]
-    fn a_rumor_that_never_was_begins_where_anti_entropy_finds_it() {
+    fn redistribution_speeds_up_an_item_found_by_anti_entropy() {
         const NODES: u32 = 300;
         let run = |seed: u64, redistributes| {
             let mut cycles = Cycles::new(seed, Complete(NODES), |i| node(PeerId(u64::from(i) + 1), 3, 30, redistributes));
             let new: Item = item(1, 1);
-            cycles.command(seed as u32, |node, _| node.keep(new.clone()));
+            cycles.command(seed as u32, |node, _| node.store(new.clone()));
             while !cycles.protocols().all(|node| node.has(new.version)) {
                 cycles.step();
             }
             (cycles.cycle(), cycles.protocols().map(Backed::found).sum::<u64>())
         };
         for seed in 0..10 {
-            let (once, again) = (run(seed, false), run(seed, true));
-            assert_eq!(once.1, u64::from(NODES) - 1, "nobody is told");
-            assert!(again.0 < once.0 && again.1 < once.1 / 2, "{once:?} {again:?}");
+            let (plain, redistributed) = (run(seed, false), run(seed, true));
+            assert_eq!(plain.1, u64::from(NODES) - 1, "without redistribution, only anti-entropy delivers the item");
+            assert!(redistributed.0 < plain.0 && redistributed.1 < plain.1 / 2, "{plain:?} {redistributed:?}");
         }
     }
 
     #[test]
-    fn it_passes_the_laws_of_compositions() {
+    fn passes_composition_conformance_tests() {
         let subject = Subject {
             ids: (1..=4).map(PeerId).collect(),
             make: &|site| node(PeerId(site.into()), 1, 1, true),

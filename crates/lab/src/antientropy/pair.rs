@@ -1,110 +1,110 @@
-//! Two nodes that reconcile once: bytes, messages, round trips.
+//! The cost of a single reconciliation between two nodes: bytes, messages and round trips.
 
-use crate::antientropy::{Name, Nothing, item};
+use crate::antientropy::{EmptyValue, Name, item};
 use bruit_antientropy::{AntiEntropy, Config, Database, Message, Retention};
 use bruit_kit::{Ledger, Order, Set, Span};
 use bruit_proto::{Duration, PeerId, Rng, Wire};
 use bruit_sim::cycles::{Complete, Cycles};
 use std::sync::Arc;
 
-/// Longer than any run: nobody begins of itself.
+/// An interval longer than any run, so that no node starts a reconciliation on its timer.
 const NEVER: Duration = Duration::from_secs(1 << 40);
-/// Cycles until they reconcile, in which their clocks run.
+/// The number of cycles that run before the reconciliation, to advance the clocks.
 const CYCLES: u64 = 100;
-/// What the clocks of both show then, in milliseconds; what is answered is answered a cycle later.
-const NOW: u64 = 1000 * CYCLES;
-/// Stamps lie in front of this millisecond, but for those of what is young.
-const OLD: u64 = NOW / 2;
-/// Stamps of what is young begin here: also a cycle later it is as young as [`WITHIN`] says.
-const YOUNG: u64 = OLD + 10_000;
+/// The clock of both nodes when the reconciliation starts, in milliseconds. Replies are sent one cycle later.
+const NOW_MS: u64 = 1000 * CYCLES;
+/// The upper limit of the timestamps of all items except recent ones, in milliseconds.
+const OLD_END_MS: u64 = NOW_MS / 2;
+/// The first timestamp of recent items, in milliseconds. They are still within [`RECENT_WINDOW`] one cycle later.
+const RECENT_START_MS: u64 = OLD_END_MS + 10_000;
 
-/// Where in time that which differs was written.
+/// The age of the differing items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Age {
-    /// Anywhere among all items.
+    /// Their timestamps are spread among those of the common items.
     Any,
-    /// After all of them.
-    Young,
+    /// They are newer than all common items.
+    Recent,
 }
 
-/// What to reconcile.
+/// The parameters of a reconciliation.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// Items that both hold.
+    /// The number of items that both nodes hold.
     pub items: u64,
-    /// Items that one of them lacks, in turn.
+    /// The number of items that only one node holds. They alternate between the two nodes.
     pub differ: u64,
-    /// When these were written.
+    /// The age of the differing items.
     pub age: Age,
-    /// Seed of where they lie.
+    /// The seed for the timestamps of the differing items.
     pub seed: u64,
-    /// Whether items that are given count, too, or only what it takes to find them.
-    pub given: bool,
+    /// Whether the cost includes the transfer of the items, or only the messages that find the difference.
+    pub count_items: bool,
 }
 
-/// What it took.
+/// The cost of a reconciliation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cost {
-    /// Bytes of all messages that count, without envelopes.
+    /// The bytes of all counted messages, excluding packet envelopes.
     pub bytes: u64,
-    /// Messages.
+    /// The number of messages.
     pub messages: u64,
-    /// From the first word to the last that counts.
+    /// The round trips from the first message to the last counted one.
     pub round_trips: f64,
-    /// Whether both hold the same then.
+    /// Whether both nodes hold the same items afterwards.
     pub equal: bool,
-    /// Of the items that both held, how many were written after the first that differs.
+    /// The number of common items that are newer than the oldest differing item.
     pub newer: u64,
 }
 
-/// How old what is young may be: for [`Compare::Recent`](bruit_antientropy::Compare::Recent).
-pub const WITHIN: Duration = Duration::from_millis(NOW - OLD);
+/// The maximum age of a recent item, for [`Compare::Recent`](bruit_antientropy::Compare::Recent).
+pub const RECENT_WINDOW: Duration = Duration::from_millis(NOW_MS - OLD_END_MS);
 
-/// What both hold, to be copied: with keys of `8 + MORE` bytes.
-pub fn common<const MORE: usize>(items: u64) -> Database<Name<MORE>, Nothing> {
-    let mut held = Database::new(PeerId(1), Retention { sketch: true, ..Retention::default() });
-    (0..items).for_each(|i| assert!(held.insert(item(i, stamp(items, i)))));
-    held
+/// Builds the database of common items that both nodes start from, with keys of `8 + PADDING` bytes.
+pub fn common<const PADDING: usize>(items: u64) -> Database<Name<PADDING>, EmptyValue> {
+    let mut database = Database::new(PeerId(1), Retention { sketch: true, ..Retention::default() });
+    (0..items).for_each(|i| assert!(database.insert(item(i, timestamp(items, i)))));
+    database
 }
 
-/// Stamps of common items are even, and spread over the time before what is young.
-fn stamp(items: u64, i: u64) -> u64 {
-    let step = (OLD << 16) / items / 2;
+/// Returns the timestamp of common item `i`. These timestamps are even numbers, spread uniformly up to [`OLD_END_MS`].
+fn timestamp(items: u64, i: u64) -> u64 {
+    let step = (OLD_END_MS << 16) / items / 2;
     2 * step * i + 2
 }
 
-/// The size of a message, if it says what differs: no item, and not that a side of a stream has no more to say.
-fn finding<K: Wire, Item: Wire>(message: &Message<K, Item>) -> usize {
+/// Returns the size of `message` if it serves to find the difference, or zero if it carries items or ends one side of a stream.
+fn discovery_size<K: Wire, Item: Wire>(message: &Message<K, Item>) -> usize {
     match message {
         Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Over(_) => 0,
         message => message.size(),
     }
 }
 
-/// Reconciles two copies of `common` that differ as `setup` says, once, begun by the first. What differs lies among the keys
-/// above the common ones, at odd stamps.
+/// Reconciles two copies of `common` that differ as described by `setup`, once, initiated by the first node. The differing items
+/// have odd timestamps and keys above those of the common items.
 ///
 /// # Panics
-/// If `config` is out of its bounds.
-pub fn reconcile<const MORE: usize>(config: &Config, common: &Database<Name<MORE>, Nothing>, setup: Setup) -> Cost {
-    let mut dice = Rng::seeded(setup.seed);
+/// Panics if `config` is invalid.
+pub fn reconcile<const PADDING: usize>(config: &Config, common: &Database<Name<PADDING>, EmptyValue>, setup: Setup) -> Cost {
+    let mut rng = Rng::seeded(setup.seed);
     let mut sides = [common.clone(), common.clone()];
     let mut first = u64::MAX;
     for k in 0..setup.differ {
         let at = match setup.age {
-            Age::Any => stamp(setup.items, u64::from(dice.below(setup.items as u32))) + 1,
-            Age::Young => (YOUNG << 16) + 2 * k + 1,
+            Age::Any => timestamp(setup.items, u64::from(rng.below(setup.items as u32))) + 1,
+            Age::Recent => (RECENT_START_MS << 16) + 2 * k + 1,
         };
         first = first.min(at);
-        assert!(sides[(k % 2) as usize].insert(item(setup.items + k, at)), "a name of its own");
+        assert!(sides[(k % 2) as usize].insert(item(setup.items + k, at)), "differing item must have an unused key");
     }
     let newer = common.versions(Order::Time, Span::ALL).rev().take_while(|version| version.at.0 > first).count() as u64;
     let config = Arc::new(Config { every: NEVER, ..config.clone() });
     let mut sides = sides.into_iter();
-    let make = |_| AntiEntropy::new(Arc::clone(&config), sides.next().expect("two of them")).expect("settings in their bounds");
+    let make = |_| AntiEntropy::new(Arc::clone(&config), sides.next().expect("one database per node")).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(2), make);
     (0..CYCLES).for_each(|_| cycles.step());
-    cycles.weigh_by(if setup.given { Message::size } else { finding });
+    cycles.weigh_by(if setup.count_items { Message::size } else { discovery_size });
     cycles.command(0, |node, cx| node.begin(cx, PeerId(2)));
     cycles.step();
     let sums: Vec<_> = cycles.protocols().map(|node| node.ledger().sum(Order::Place, Span::ALL)).collect();

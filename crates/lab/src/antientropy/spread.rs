@@ -1,60 +1,60 @@
-//! One item among many nodes by anti-entropy: it reaches all, and the asking goes on.
+//! Spreads one item through a cluster by anti-entropy. The item reaches every node, and the exchanges continue afterwards.
 
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Config, Invalid};
 use bruit_kit::Set;
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// Nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Items that all hold from the start.
+    /// The number of items that all nodes hold initially.
     pub items: u64,
-    /// Messages lost, in a million.
+    /// The message loss rate, in parts per million.
     pub loss_ppm: u32,
-    /// How many cycles to look on after all hold it.
+    /// The number of cycles to measure after all nodes have the item.
     pub after: u32,
-    /// Seed of all dice.
+    /// The seed of all RNGs.
     pub seed: u64,
 }
 
-/// How it went.
+/// The results of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Course {
-    /// The share of nodes that never got it.
+pub struct Metrics {
+    /// The fraction of nodes that never received the item.
     pub residue: f64,
-    /// Cycles until the last one did.
+    /// The number of cycles until the last node received the item.
     pub last: u64,
-    /// Bytes that a node said until then, on average.
+    /// The mean bytes sent per node until convergence.
     pub bytes: f64,
-    /// Messages that a node hears in each cycle after that, on average.
+    /// The mean messages received per node per cycle after convergence.
     pub idle_messages: f64,
-    /// Bytes that a node says in each cycle after that, on average.
+    /// The mean bytes sent per node per cycle after convergence.
     pub idle_bytes: f64,
 }
 
-/// Cycles until what has not reached all never will: a hundred times the logarithm of any number of nodes here.
-const PATIENCE: u64 = 2_000;
+/// The cycle limit of a run: a hundred times the logarithm of the largest cluster size used.
+const MAX_CYCLES: u64 = 2_000;
 
-/// One node, that of the seed, writes an item; cycles until all hold it, and some more.
+/// Writes an item on a node chosen by the seed, runs until all nodes have it, and then runs `setup.after` more cycles.
 ///
 /// # Errors
-/// If `config` is out of its bounds.
-pub fn run(config: &Config, setup: Setup) -> Result<Course, Invalid> {
+/// Fails if `config` is invalid.
+pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
     let mut cycles = nodes(config, setup.nodes, setup.items, setup.seed)?;
     cycles.weigh();
     cycles.lose(setup.loss_ppm);
     let origin = (setup.seed % u64::from(setup.nodes)) as u32;
     let (new, n) = (setup.items, f64::from(setup.nodes));
     cycles.command(origin, |node, _| node.ledger_mut().insert(item(new, new + 1)));
-    while holders(&cycles, new) < setup.nodes && cycles.cycle() < PATIENCE {
+    while holders(&cycles, new) < setup.nodes && cycles.cycle() < MAX_CYCLES {
         cycles.step();
     }
     let (last, spread) = (cycles.cycle(), cycles.tally());
     (0..setup.after).for_each(|_| cycles.step());
     let idle = f64::from(setup.after.max(1)) * n;
-    Ok(Course {
+    Ok(Metrics {
         residue: 1.0 - f64::from(holders(&cycles, new)) / n,
         last,
         bytes: spread.bytes as f64 / n,

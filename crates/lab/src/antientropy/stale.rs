@@ -1,5 +1,5 @@
-//! Nodes come and go, and who knows of it late talks to those that are gone: anti-entropy in each cycle for ever, a rumor for
-//! as long as it is hot.
+//! The traffic that stale membership wastes under churn. Anti-entropy contacts departed nodes in every cycle indefinitely,
+//! whereas a rumor does so only while it is hot.
 
 use crate::antientropy::{item, nodes};
 use crate::epidemic::One;
@@ -10,97 +10,97 @@ use bruit_rumor::{self as rumor, Rumor};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay, Tally};
 use std::sync::Arc;
 
-/// What to run.
+/// The parameters of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Setup {
-    /// Nodes, gone ones included: all are in everybody's table.
+    /// The number of nodes, including departed ones. Every node has all others in its peer table.
     pub nodes: u32,
-    /// Items that all hold from the start.
+    /// The number of items that all nodes hold initially.
     pub items: u64,
-    /// Nodes that are gone, in a million.
+    /// The fraction of nodes that have departed, in parts per million.
     pub gone_ppm: u32,
-    /// The share of nodes, in a million, that go in each cycle, and of the gone that come back in their stead.
+    /// The fraction of nodes that depart in each cycle, in parts per million. A departed node returns for each of them.
     pub churn_ppm: u32,
-    /// For how many cycles to look.
+    /// The number of cycles to run.
     pub cycles: u32,
-    /// Seed of all dice.
+    /// The seed of all RNGs.
     pub seed: u64,
 }
 
-/// What stale knowledge cost.
+/// The traffic wasted because of stale membership.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Waste {
-    /// Messages to nodes that were gone, per node and cycle.
+    /// The messages sent to departed nodes, per node per cycle.
     pub messages: f64,
-    /// Their bytes, per node and cycle.
+    /// The bytes sent to departed nodes, per node per cycle.
     pub bytes: f64,
-    /// Of all bytes that were said the share that went to nodes that were gone.
+    /// The fraction of all bytes that were sent to departed nodes.
     pub share: f64,
-    /// Nodes that are there at the end and do not have the item, as a share of those that are there.
+    /// The fraction of the live nodes that lack the item at the end.
     pub residue: f64,
 }
 
-/// One item by anti-entropy.
+/// Spreads one item by anti-entropy under churn.
 ///
 /// # Panics
-/// If `config` is out of its bounds.
+/// Panics if `config` is invalid.
 pub fn antientropy(config: &Config, setup: Setup) -> Waste {
-    let mut cycles = nodes(config, setup.nodes, setup.items, setup.seed).expect("settings in their bounds");
+    let mut cycles = nodes(config, setup.nodes, setup.items, setup.seed).expect("valid config");
     cycles.weigh();
     let new = setup.items;
     cycles.command(0, |node, _| node.ledger_mut().insert(item(new, new + 1)));
-    let there = churn(&mut cycles, setup);
+    let up = churn(&mut cycles, setup);
     let has = cycles.protocols().map(|node| node.ledger().len() as u64 == new + 1);
-    waste(setup, &there, has, cycles.tally())
+    waste(setup, &up, has, cycles.tally())
 }
 
-/// The same as a rumor; the items that all hold are none of its business.
+/// Spreads one item as a rumor under churn. The initial items do not affect a rumor, so `setup.items` is ignored.
 ///
 /// # Panics
-/// If `config` is out of its bounds.
+/// Panics if `config` is invalid.
 pub fn rumor(config: &rumor::Config, setup: Setup) -> Waste {
     let config = Arc::new(rumor::Config { every: CYCLE, ..config.clone() });
-    let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("settings in their bounds");
+    let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(setup.nodes), node);
-    // One is known by whether it is: a byte for the tag, and for a telling its hop.
+    // `One` has no encoding, so model the sizes: a byte for the tag, a version if the message names the item, a byte for the hop.
     cycles.weigh_by(|message| match message {
-        rumor::Message::Tell(..) => NAMED + 1,
+        rumor::Message::Tell(..) => ID_MESSAGE_BYTES + 1,
         rumor::Message::Ask | rumor::Message::Call | rumor::Message::Accept | rumor::Message::Busy => 1,
-        _ => NAMED,
+        _ => ID_MESSAGE_BYTES,
     });
     cycles.command(0, |node, cx| node.start(cx, ()));
-    let there = churn(&mut cycles, setup);
+    let up = churn(&mut cycles, setup);
     let has = cycles.protocols().map(|node| node.set().has(()));
-    waste(setup, &there, has, cycles.tally())
+    waste(setup, &up, has, cycles.tally())
 }
 
-/// A tag and a version of 17 bytes, as anti-entropy names it.
-const NAMED: usize = 18;
+/// The size of a message that names an item: a tag and a version of 17 bytes, as in anti-entropy.
+const ID_MESSAGE_BYTES: usize = 18;
 
-/// Cycles in which nodes go and come; who is there at the end.
+/// Runs the cycles with churn and returns, for each node, whether it is up at the end.
 fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Vec<bool> {
-    let mut dice = Rng::seeded(setup.seed);
-    // The first node, which begins, stays.
-    let mut there: Vec<bool> = (0..setup.nodes).map(|i| i == 0 || !dice.chance(setup.gone_ppm)).collect();
-    (0..setup.nodes).for_each(|i| cycles.set_up(i, there[i as usize]));
+    let mut rng = Rng::seeded(setup.seed);
+    // The first node is the origin and never departs.
+    let mut up: Vec<bool> = (0..setup.nodes).map(|i| i == 0 || !rng.chance(setup.gone_ppm)).collect();
+    (0..setup.nodes).for_each(|i| cycles.set_up(i, up[i as usize]));
     for _ in 0..setup.cycles {
         cycles.step();
-        for i in (1..setup.nodes).filter(|_| dice.chance(setup.churn_ppm)).collect::<Vec<_>>() {
-            let back = (1..setup.nodes).find(|other| !there[*other as usize] && *other != i);
-            if let Some(back) = back.filter(|_| there[i as usize]) {
-                (there[i as usize], there[back as usize]) = (false, true);
+        for i in (1..setup.nodes).filter(|_| rng.chance(setup.churn_ppm)).collect::<Vec<_>>() {
+            let returning = (1..setup.nodes).find(|other| !up[*other as usize] && *other != i);
+            if let Some(returning) = returning.filter(|_| up[i as usize]) {
+                (up[i as usize], up[returning as usize]) = (false, true);
                 cycles.set_up(i, false);
-                cycles.set_up(back, true);
+                cycles.set_up(returning, true);
             }
         }
     }
-    there
+    up
 }
 
-fn waste(setup: Setup, there: &[bool], has: impl Iterator<Item = bool>, tally: Tally) -> Waste {
+fn waste(setup: Setup, up: &[bool], has: impl Iterator<Item = bool>, tally: Tally) -> Waste {
     let per = f64::from(setup.nodes) * f64::from(setup.cycles);
-    let lacking = there.iter().zip(has).filter(|(there, has)| **there && !has).count();
-    let live = there.iter().filter(|there| **there).count();
+    let lacking = up.iter().zip(has).filter(|(up, has)| **up && !has).count();
+    let live = up.iter().filter(|up| **up).count();
     Waste {
         messages: tally.wasted as f64 / per,
         bytes: tally.wasted_bytes as f64 / per,

@@ -12,64 +12,69 @@ use std::time::Duration;
 pub(super) const ALL: Claim = Claim {
     name: "events-reach-all",
     about: "events",
-    claim: "an event reaches every node although a fifth of all packets is lost",
+    claim: "an event reaches every node despite 20 % packet loss",
     command: "bruit bench cluster --virtual --nodes 64 --loss 20 --trials 50",
     measure: |effort| {
         let options = Options {
-            nodes: effort.either(24, 64),
-            trials: effort.either(2, 50),
+            nodes: effort.quick_or_full(24, 64),
+            trials: effort.quick_or_full(2, 50),
             loss_ppm: 200_000,
             threads: effort.threads,
             ..Options::default()
         };
         let figures = measure(&options, |_| ());
-        // A trial without its figure is one in which it never came.
+        // A missing value means that the event never arrived.
         let missed = figures.event_missed.max.unwrap_or(f64::INFINITY);
         let never = f64::from(u8::from(figures.event_all_ms.max.is_none()));
         let Options { nodes, trials, .. } = options;
         vec![
-            Verdict::range(format!("{trials} events, {nodes} nodes: nodes that one missed, at most"), missed, 0.0, 0.0),
-            Verdict::range("events of which some node never heard within 30 s, or none", never, 0.0, 0.0),
+            Verdict::range(format!("{trials} events, {nodes} nodes: maximum nodes missed by one event"), missed, 0.0, 0.0),
+            Verdict::range("1 if no event reached all nodes within 30 s, else 0", never, 0.0, 0.0),
         ]
     },
 };
 
-/// The datagrams to the group that one event takes on a link of `n` nodes, who has it a link's latency later, and how many
-/// copies were sent to one node each in the second after it.
-fn said_to_group(n: u32) -> (u64, u64, u64) {
+/// Sends one event on a link of `n` nodes. Returns the number of multicast datagrams, the number of nodes that have the event one
+/// link latency later, and the number of unicast copies sent in the following second.
+fn multicast_event(n: u32) -> (u64, u64, u64) {
     let links = Links { spread_us: 0, ..Links::default() };
     let mut world = cluster(n, 1, links, CoreConfig::default(), None);
     world.set_segments(1);
-    let mut world = formed(world).expect("it forms");
+    let mut world = formed(world).expect("cluster forms");
     world.run(Duration::from_secs(5));
     let counters = |i: u32, world: &World<Full>| world.protocol(i).events().counters();
-    world.command(0, |full, cx| full.event(cx, "article", b"", Filter::all())).expect("a short event");
+    world.command(0, |full, cx| full.event(cx, "article", b"", Filter::all())).expect("event is within the size limit");
     world.run(Duration::from_millis(1));
-    let have = (0..n).filter(|i| counters(*i, &world).news > 0).count() as u64;
+    let reached = (0..n).filter(|i| counters(*i, &world).news > 0).count() as u64;
     world.run(Duration::from_secs(1));
     let copies = (0..n).map(|i| counters(i, &world)).map(|c| c.relayed + c.piggybacked + c.pushed).sum();
-    let said = (0..n).filter_map(|i| world.node(i).group()).map(|group| group.sent).sum();
-    (said, have, copies)
+    let datagrams = (0..n).filter_map(|i| world.node(i).group()).map(|group| group.sent).sum();
+    (datagrams, reached, copies)
 }
 
-/// Who heard it by the group passes no copies on: what is left are the origin's own: four at once, and more if its limit of
-/// 2 ceil(log10(n + 1)) is higher.
+/// A node that receives an event by multicast does not relay it. The only unicast copies are the origin's: four at once, or more
+/// if its transmit limit of 2 ceil(log10(n + 1)) is higher.
 pub(super) const GROUP: Claim = Claim {
     name: "events-group",
     about: "events",
-    claim: "where the network multicasts, an event leaves its origin once for all on the link, not once for each",
+    claim: "with IP multicast, the origin sends an event once for the whole link instead of once per node",
     command: "bruit lab article events-group",
     measure: |effort| {
-        let sizes: &[u32] = effort.either(&[8, 32], &[8, 32, 128]);
-        let of = |n: &u32| {
-            let (said, have, copies) = said_to_group(*n);
+        let sizes: &[u32] = effort.quick_or_full(&[8, 32], &[8, 32, 128]);
+        let verdicts = |n: &u32| {
+            let (datagrams, reached, copies) = multicast_event(*n);
             let limit = f64::from(transmit_limit(2, *n).max(4));
             [
-                Verdict::range(format!("{n} nodes: datagrams to the group"), said as f64, 1.0, 1.0),
-                Verdict::range(format!("{n} nodes: who has it one latency later"), have as f64, (*n).into(), (*n).into()),
-                Verdict::range(format!("{n} nodes: copies to one node each, of all nodes"), copies as f64, 0.0, limit),
+                Verdict::range(format!("{n} nodes: multicast datagrams"), datagrams as f64, 1.0, 1.0),
+                Verdict::range(
+                    format!("{n} nodes: nodes reached after one link latency"),
+                    reached as f64,
+                    (*n).into(),
+                    (*n).into(),
+                ),
+                Verdict::range(format!("{n} nodes: unicast copies sent by all nodes"), copies as f64, 0.0, limit),
             ]
         };
-        sizes.iter().flat_map(of).collect()
+        sizes.iter().flat_map(verdicts).collect()
     },
 };

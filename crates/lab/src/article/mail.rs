@@ -1,10 +1,10 @@
 use super::Claim;
-use crate::multicast::{Mailing, flood, mail};
+use crate::multicast::{MailScenario, mail, overflow};
 use crate::paper::Verdict;
 
-/// A verdict on a number of nodes or messages that must be this one.
-fn exactly(claim: String, seen: u64, due: u64) -> Verdict {
-    Verdict::range(claim, seen as f64, due as f64, due as f64)
+/// Checks that a count of nodes or messages equals `expected`.
+fn exactly(claim: String, measured: u64, expected: u64) -> Verdict {
+    Verdict::range(claim, measured as f64, expected as f64, expected as f64)
 }
 
 pub(super) const LOAD: Claim = Claim {
@@ -15,46 +15,52 @@ pub(super) const LOAD: Claim = Claim {
     measure: |effort| {
         let sizes = [10, 100, 1000, 10_000];
         let verdicts = |n: &u32| {
-            let seen = mail(*n, Mailing::Whole, 1).0;
-            // Eight leave in a millisecond, and one is on its way; it is looked each, or 200 times.
-            let due = f64::from((n - 1).div_ceil(8)) / 1e3;
+            let measured = mail(*n, MailScenario::NoFailure, 1).0;
+            // The sender sends eight items per millisecond, and the link adds one millisecond. Progress is polled every
+            // millisecond, or 200 times in total if that is less often.
+            let expected = f64::from((n - 1).div_ceil(8)) / 1e3;
             [
-                exactly(format!("{n} nodes: messages of the sender"), seen.origin, u64::from(*n) - 1),
-                Verdict::range(format!("{n} nodes: seconds to all"), seen.last.as_secs_f64(), due * 0.994 - 1e-3, due),
+                exactly(format!("{n} nodes: messages sent by the sender"), measured.origin_sent, u64::from(*n) - 1),
+                Verdict::range(
+                    format!("{n} nodes: time to reach all nodes, s"),
+                    measured.last.as_secs_f64(),
+                    expected * 0.994 - 1e-3,
+                    expected,
+                ),
             ]
         };
-        sizes[..effort.either(3, 4)].iter().flat_map(verdicts).collect()
+        sizes[..effort.quick_or_full(3, 4)].iter().flat_map(verdicts).collect()
     },
 };
 
 pub(super) const KNOWN: Claim = Claim {
     name: "mail-known",
     about: "direct mail",
-    claim: "the sender must know all: whom it does not know is never served",
+    claim: "the sender needs full membership: a node that is missing from its list is never reached",
     command: "bruit lab paper multicast",
     measure: |effort| {
-        let n = effort.either(200, 10_000);
-        let (seen, unknown) = mail(n, Mailing::Known(900_000), 1);
-        vec![exactly(format!("{n} nodes, the sender knows 90 %: without for ever"), seen.without, unknown.max(1))]
+        let n = effort.quick_or_full(200, 10_000);
+        let (measured, unknown) = mail(n, MailScenario::PartialView(900_000), 1);
+        vec![exactly(format!("{n} nodes, the sender knows 90 %: nodes never reached"), measured.missed, unknown.max(1))]
     },
 };
 
 pub(super) const LOSES: Claim = Claim {
     name: "mail-loses",
     about: "direct mail",
-    claim: "it loses what comes while a node is away or a queue is full (Demers et al. 1987, 1.2)",
+    claim: "direct mail loses items that are sent while a node is offline or a queue is full (Demers et al. 1987, 1.2)",
     command: "bruit lab paper multicast",
     measure: |effort| {
         const ITEMS: u8 = 40;
         const QUEUE: usize = 16;
-        let n = effort.either(200, 10_000);
-        let (seen, away) = mail(n, Mailing::Away(100_000), 1);
-        let (dropped, nobodys) = flood(n.min(1000), ITEMS, QUEUE, 1);
-        let due = u64::from(ITEMS) - QUEUE as u64;
+        let n = effort.quick_or_full(200, 10_000);
+        let (measured, offline) = mail(n, MailScenario::Offline(100_000), 1);
+        let (dropped, undelivered) = overflow(n.min(1000), ITEMS, QUEUE, 1);
+        let expected = u64::from(ITEMS) - QUEUE as u64;
         vec![
-            exactly(format!("{n} nodes, a tenth away: without for ever"), seen.without, away.max(1)),
-            exactly(format!("{ITEMS} items at once, a queue of {QUEUE}: items dropped"), dropped, due),
-            exactly(format!("{ITEMS} items at once, a queue of {QUEUE}: items that came to nobody"), nobodys, due),
+            exactly(format!("{n} nodes, 10 % offline: nodes never reached"), measured.missed, offline.max(1)),
+            exactly(format!("{ITEMS} items at once, queue of {QUEUE}: items dropped"), dropped, expected),
+            exactly(format!("{ITEMS} items at once, queue of {QUEUE}: items that reached no node"), undelivered, expected),
         ]
     },
 };
@@ -62,11 +68,11 @@ pub(super) const LOSES: Claim = Claim {
 pub(super) const CRASH: Claim = Claim {
     name: "root-crash",
     about: "centralized multicast",
-    claim: "a crash of the root in its send loop leaves some without, for ever",
+    claim: "if the root crashes in its send loop, some nodes never receive the item",
     command: "bruit lab paper multicast",
     measure: |effort| {
-        let n = effort.either(200, 10_000);
-        let (seen, unserved) = mail(n, Mailing::Crash, 1);
-        vec![exactly(format!("{n} nodes, the root crashes half way: without for ever"), seen.without, unserved.max(1))]
+        let n = effort.quick_or_full(200, 10_000);
+        let (measured, unserved) = mail(n, MailScenario::Crash, 1);
+        vec![exactly(format!("{n} nodes, the root crashes halfway: nodes never reached"), measured.missed, unserved.max(1))]
     },
 };

@@ -1,5 +1,5 @@
 use super::Claim;
-use super::rumor::USEFUL;
+use super::rumor::E_OVER_E_MINUS_1;
 use super::swim::joined;
 use crate::cluster::id;
 use crate::paper::{Mean, Verdict};
@@ -8,26 +8,26 @@ use bruit_sim::{Links, World};
 use bruit_stacks::{Event, Full, FullEvent};
 use std::time::Duration;
 
-/// Packets lost on each link.
+/// The packet loss rate of every link.
 const LOSS: f64 = 0.2;
 const LOSS_PPM: u32 = 200_000;
-/// Helpers of an indirect ping, as the defaults have it.
+/// The default number of helpers for an indirect ping.
 const HELPERS: f64 = 3.0;
-const PATIENCE: Duration = Duration::from_secs(60);
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a cluster under loss costs, how often it is wrong, and how soon right.
+/// The load, mistake rate and detection time of a cluster under packet loss.
 #[derive(Clone, Copy, Debug, Default)]
 struct Measured {
-    /// Packets that a member sends in a second.
+    /// Packets sent per member per second.
     load: f64,
-    /// Probes of a living member that failed, for each member and second.
+    /// Failed probes of live members, per member per second.
     mistakes: f64,
-    /// Seconds from a crash until somebody suspects it.
+    /// Seconds from a crash to its first suspicion.
     detection: f64,
 }
 
-/// Nobody crashes for `quiet`; then one after the other does.
-fn watch(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
+/// Measures load and mistakes for `quiet` without failures, then times `crashes` consecutive crashes.
+fn measure(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
     let mut world = joined(n)?;
     world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
     world.run(Duration::from_secs(10));
@@ -41,54 +41,57 @@ fn watch(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
     for victim in n - crashes..n {
         world.told();
         world.kill(victim);
-        let suspects = |told: &FullEvent| matches!(told, FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim));
-        let took = world.run_until(PATIENCE, |w| w.told().iter().any(|told| suspects(&told.event)))?;
+        let suspects = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim));
+        let took = world.run_until(DETECTION_TIMEOUT, |w| w.told().iter().any(|entry| suspects(&entry.event)))?;
         detection.add(took.as_secs_f64());
         world.run(Duration::from_secs(10));
     }
     Some(Measured { load, mistakes, detection: detection.mean() })
 }
 
-/// What SWIM without suspicion sends over the least: e/(e-1) periods until the first ping; in each a ping and its ack and, if
-/// that fails, four messages by each helper; a mistake is one direct and all indirect ways failing.
-fn analysis() -> f64 {
-    let way = |messages: i32| 1.0 - libm::pow(1.0 - LOSS, f64::from(messages));
-    let load = 2.0 + 4.0 * HELPERS * way(2);
-    let mistake = way(2) * libm::pow(way(4), HELPERS);
+/// Returns the analytical load of SWIM without suspicion, relative to the lower bound.
+///
+/// The first ping comes after e/(e-1) periods. Each period has a ping and its ack and, if those fail, four messages per helper. A
+/// mistake occurs when the direct path and all indirect paths fail.
+fn analytical_ratio() -> f64 {
+    let path_failure = |messages: i32| 1.0 - libm::pow(1.0 - LOSS, f64::from(messages));
+    let load = 2.0 + 4.0 * HELPERS * path_failure(2);
+    let mistake = path_failure(2) * libm::pow(path_failure(4), HELPERS);
     let mistakes = 1.0 - libm::exp(-mistake);
-    over_least(Measured { load, mistakes, detection: USEFUL })
+    load_ratio(Measured { load, mistakes, detection: E_OVER_E_MINUS_1 })
 }
 
-/// Gupta, Chandra, Goldszmidt 2001: who is to be heard within T, but for a probability of PM in T, at a loss of p sends m
-/// messages in T with p^m at most PM.
-fn over_least(seen: Measured) -> f64 {
-    let least = libm::log(seen.mistakes * seen.detection) / libm::log(LOSS);
-    seen.load * seen.detection / least
+/// Returns the load relative to the lower bound of Gupta, Chandra, Goldszmidt 2001. For a detection time T, a mistake probability
+/// PM per T and a loss rate p, a member must send m messages per T such that p^m is at most PM.
+fn load_ratio(measured: Measured) -> f64 {
+    let lower_bound = libm::log(measured.mistakes * measured.detection) / libm::log(LOSS);
+    measured.load * measured.detection / lower_bound
 }
 
 pub(super) const OPTIMUM: Claim = Claim {
     name: "swim-optimum",
     about: "SWIM",
-    claim: "load is within a constant of the least at any size: p^m <= PM (Gupta, Chandra, Goldszmidt 2001)",
+    claim: "at any cluster size, the load is within a constant factor of the lower bound p^m <= PM (Gupta, Chandra, \
+            Goldszmidt 2001)",
     command: "bruit lab article swim-optimum",
     measure: |effort| {
-        let quiet = Duration::from_secs(effort.either(120, 1200));
-        let crashes = effort.either(4, 16);
-        let sizes: &[u32] = effort.either(&[16, 48], &[32, 64, 128, 256]);
-        let run = |i: u64| watch(sizes[i as usize], quiet, crashes);
-        let seen = each(0..sizes.len() as u64, effort.threads, run, |_, _| true);
-        let verdict = |(i, seen): (u64, Option<Measured>)| {
-            let ratio = seen.map_or(f64::NAN, over_least);
-            let of = seen.unwrap_or_default();
+        let quiet = Duration::from_secs(effort.quick_or_full(120, 1200));
+        let crashes = effort.quick_or_full(4, 16);
+        let sizes: &[u32] = effort.quick_or_full(&[16, 48], &[32, 64, 128, 256]);
+        let run = |i: u64| measure(sizes[i as usize], quiet, crashes);
+        let measured = each(0..sizes.len() as u64, effort.threads, run, |_, _| true);
+        let verdict = |(i, measured): (u64, Option<Measured>)| {
+            let ratio = measured.map_or(f64::NAN, load_ratio);
+            let values = measured.unwrap_or_default();
             let claim = format!(
-                "{} members, 20 % lost: load over the least ({:.1} packets/s, {:.1} s, PM {:.4})",
+                "{} members, 20 % loss: load / lower bound ({:.1} packets/s, {:.1} s, PM {:.4})",
                 sizes[i as usize],
-                of.load,
-                of.detection,
-                of.mistakes * of.detection
+                values.load,
+                values.detection,
+                values.mistakes * values.detection
             );
-            Verdict::range(claim, ratio, 1.0, analysis())
+            Verdict::range(claim, ratio, 1.0, analytical_ratio())
         };
-        seen.into_iter().map(verdict).collect()
+        measured.into_iter().map(verdict).collect()
     },
 };

@@ -1,7 +1,7 @@
 use super::Claim;
 use crate::cluster::{cluster, form, id, join};
 use crate::paper::Verdict;
-use crate::paper::ring::MOVED;
+use crate::paper::ring::MAX_MOVED;
 use bruit_proto::{Change, PeerId};
 use bruit_ring::{Ring, SLOTS};
 use bruit_sim::Links;
@@ -9,43 +9,44 @@ use bruit_stacks::{CoreConfig, Event, FullEvent};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Members that crash, and as many others that come, all at once.
+/// The number of members that crash. The same number of new members join at the same time.
 const CHANGES: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Who came and who went, as one member heard it.
-type Heard = Vec<(PeerId, bool)>;
+/// The membership changes in the order in which one member observed them, as (peer, is up).
+type Changes = Vec<(PeerId, bool)>;
 
-/// What each of n members that stay hears of the changes, until it has heard of all. None if somebody has not in a minute.
-fn heard(n: u32) -> Option<Vec<Heard>> {
+/// Applies the changes to a cluster of `n` members and returns the order in which each remaining member observed them. Returns
+/// `None` if a member has not observed all of them within a minute.
+fn observe_changes(n: u32) -> Option<Vec<Changes>> {
     let mut world = cluster(n + CHANGES, 1, Links::default(), CoreConfig::default(), None);
-    form(&mut world, n, PATIENCE)?;
+    form(&mut world, n, TIMEOUT)?;
     world.told();
     for i in 0..CHANGES {
         world.kill(i);
         world.start(n + i);
         join(&mut world, n + i, &[CHANGES + i]);
     }
-    let mut heard = vec![Heard::new(); (n + CHANGES) as usize];
-    world.run_until(PATIENCE, |world| {
-        for told in world.told() {
-            if let FullEvent::Core(Event::Member { peer, change: change @ (Change::Up | Change::Down) }) = told.event {
-                heard[told.node as usize].push((peer, change == Change::Up));
+    let mut changes = vec![Changes::new(); (n + CHANGES) as usize];
+    world.run_until(TIMEOUT, |world| {
+        for entry in world.told() {
+            if let FullEvent::Core(Event::Member { peer, change: change @ (Change::Up | Change::Down) }) = entry.event {
+                changes[entry.node as usize].push((peer, change == Change::Up));
             }
         }
-        heard[CHANGES as usize..n as usize].iter().all(|heard| heard.len() as u32 == 2 * CHANGES)
+        changes[CHANGES as usize..n as usize].iter().all(|changes| changes.len() as u32 == 2 * CHANGES)
     })?;
-    Some(heard[CHANGES as usize..n as usize].to_vec())
+    Some(changes[CHANGES as usize..n as usize].to_vec())
 }
 
 fn ring(members: impl IntoIterator<Item = PeerId>) -> Ring {
     Ring::new(members.into_iter().map(|member| (member, ""))).expect("fewer members than slots")
 }
 
-/// The ring of somebody who knew the first n, and then heard this.
-fn after(n: u32, heard: &Heard) -> Ring {
+/// Returns the ring of a member that started with the first `n` members and then observed `changes`.
+fn ring_after(n: u32, changes: &Changes) -> Ring {
     let mut members: BTreeSet<PeerId> = (0..n).map(id).collect();
-    for (peer, is_up) in heard {
+    for (peer, is_up) in changes {
         if *is_up {
             members.insert(*peer)
         } else {
@@ -55,27 +56,28 @@ fn after(n: u32, heard: &Heard) -> Ring {
     ring(members)
 }
 
-/// Ringpop's page has it that members share one view by gossip, and that few keys move when a cluster is resized; Riak's that any
-/// node finds the owner of a key in its own ring.
+/// Ringpop's documentation states that members share one view through gossip, and that few keys move when a cluster is resized.
+/// Riak's states that any node can find the owner of a key in its local ring.
 pub(super) const AGREE: Claim = Claim {
     name: "ring-agrees",
     about: "hash ring",
-    claim: "who knows the same members agrees whose a key is and asks nobody; one more moves its share of the keys (Ringpop, Riak)",
+    claim: "nodes with the same membership agree on key owners without messages; a join moves only its share of \
+            keys (Ringpop, Riak)",
     command: "bruit lab article ring-agrees",
     measure: |effort| {
-        let n = effort.either(24, 64);
-        let heard = heard(n).unwrap_or_default();
-        let orders = heard.iter().collect::<BTreeSet<_>>().len();
-        let rings = heard.iter().map(|heard| after(n, heard).hash()).collect::<BTreeSet<_>>().len();
+        let n = effort.quick_or_full(24, 64);
+        let changes = observe_changes(n).unwrap_or_default();
+        let orders = changes.iter().collect::<BTreeSet<_>>().len();
+        let rings = changes.iter().map(|changes| ring_after(n, changes).hash()).collect::<BTreeSet<_>>().len();
         let before = ring((0..n).map(id));
         let moved = |other: u32| before.moves(&ring((0..n).chain([n + other]).map(id)), 1).count() as f64 / f64::from(SLOTS);
         let others = 16;
         let moved = (0..others).map(moved).sum::<f64>() / f64::from(others) * f64::from(n + 1);
-        let row = |claim: &str, seen, low, high| Verdict::range(format!("{n} members: {claim}"), seen, low, high);
+        let row = |claim: &str, measured, low, high| Verdict::range(format!("{n} members: {claim}"), measured, low, high);
         vec![
-            row("orders in which they hear that 8 crash and 8 come", orders as f64, 2.0, f64::from(n - CHANGES)),
-            row("different rings that they have then", rings as f64, 1.0, 1.0),
-            row("keys that move when another comes, over its share", moved, 0.0, MOVED),
+            row("distinct orders in which they observe 8 crashes and 8 joins", orders as f64, 2.0, f64::from(n - CHANGES)),
+            row("distinct rings afterwards", rings as f64, 1.0, 1.0),
+            row("keys moved by a join / fair share", moved, 0.0, MAX_MOVED),
         ]
     },
 };

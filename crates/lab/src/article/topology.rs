@@ -1,5 +1,5 @@
 use super::Claim;
-use crate::paper::demers_spatial::{Routed, routed};
+use crate::paper::demers_spatial::{SubnetResult, run_subnets};
 use crate::paper::{Mean, Verdict};
 use bruit_sim::cycles::{Complete, Subnets};
 use bruit_sim::runner::each;
@@ -7,31 +7,32 @@ use bruit_sim::runner::each;
 pub(super) const SUBNETS: Claim = Claim {
     name: "subnets",
     about: "topology",
-    claim: "partners in the own subnet with probability 1 - 1/n make router load constant, and a spread at most twice as long",
+    claim: "picking a partner in the local subnet with probability 1 - 1/n makes router load constant and at \
+            most doubles latency",
     command: "bruit lab paper demers-spatial",
     measure: |effort| {
-        let sizes: &[u32] = effort.either(&[8, 16], &[8, 16, 32]);
-        let runs = effort.either(20, 100);
+        let sizes: &[u32] = effort.quick_or_full(&[8, 16], &[8, 16, 32]);
+        let runs = effort.quick_or_full(20, 100);
         let verdicts = |size: &u32| {
             let nets = Subnets { n: size * size, size: *size };
-            let mean = |of: fn(&Routed) -> f64, runs: &[(u64, Routed)]| {
+            let mean = |metric: fn(&SubnetResult) -> f64, runs: &[(u64, SubnetResult)]| {
                 let mut mean = Mean::default();
-                runs.iter().for_each(|(_, run)| mean.add(of(run)));
+                runs.iter().for_each(|(_, run)| mean.add(metric(run)));
                 mean.mean()
             };
-            let by_subnet = each(0..runs, effort.threads, |seed| routed(nets, nets, seed), |_, _| true);
-            let uniform = each(0..runs, effort.threads, |seed| routed(Complete(nets.n), nets, seed), |_, _| true);
-            let last = |runs: &[(u64, Routed)]| mean(|run| run.last as f64, runs);
+            let by_subnet = each(0..runs, effort.threads, |seed| run_subnets(nets, nets, seed), |_, _| true);
+            let uniform = each(0..runs, effort.threads, |seed| run_subnets(Complete(nets.n), nets, seed), |_, _| true);
+            let last = |runs: &[(u64, SubnetResult)]| mean(|run| run.last as f64, runs);
             [
-                // Of each of its nodes one contact in n, and as many from elsewhere.
+                // One in n contacts of the subnet's n nodes leaves it, and as many contacts enter it.
                 Verdict::near(
-                    format!("{size} subnets of {size}: contacts through a router in a cycle"),
+                    format!("{size} subnets of {size}: contacts per router per cycle"),
                     mean(|run| run.load, &by_subnet),
                     2.0,
                     0.1,
                 ),
                 Verdict::range(
-                    format!("{size} subnets of {size}: cycles until all know, over those of a uniform choice"),
+                    format!("{size} subnets of {size}: cycles to reach all nodes, relative to uniform selection"),
                     last(&by_subnet) / last(&uniform),
                     1.0,
                     2.0,

@@ -1,33 +1,34 @@
 use super::Claim;
-use crate::multicast::{Outcome, Planting, tree};
+use crate::multicast::{Outcome, TreeSetup, tree};
 use crate::paper::Verdict;
 use bruit_multicast::Repair;
 
-/// Children of a node.
+/// The maximum number of children of a tree node.
 const FAN_OUT: u32 = 4;
-/// Packets lost where some are, in a million.
-const LOSS: u32 = 50_000;
+/// The packet loss rate of the runs with loss, in parts per million.
+const LOSS_PPM: u32 = 50_000;
 
-fn planted(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> (Outcome, u64, u64) {
-    tree(n, Planting { fan_out: FAN_OUT, repair, loss_ppm, fails, told: fails }, 1)
+fn run_tree(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> (Outcome, u64, u64) {
+    tree(n, TreeSetup { fan_out: FAN_OUT, repair, loss_ppm, fails, declared_down: fails }, 1)
 }
 
 pub(super) const LATENCY: Claim = Claim {
     name: "tree-latency",
     about: "tree multicast",
-    claim: "latency is logarithmic: latency / log2 n is the same, whatever n",
+    claim: "latency is logarithmic: latency / log2 n is constant in n",
     command: "bruit lab paper multicast",
     measure: |effort| {
         let sizes = [10, 100, 1000, 10_000, 100_000];
-        let each = |n: &u32| planted(*n, Repair::None, 0, false).0.last.as_secs_f64() * 1e3 / libm::log2(f64::from(*n));
-        let seen: Vec<f64> = sizes[..effort.either(3, 5)].iter().map(each).collect();
-        let (least, most) = seen.iter().fold((f64::INFINITY, 0.0f64), |(least, most), x| (least.min(*x), most.max(*x)));
-        let claim = format!("milliseconds to all over log2 n, n from 10 to {}: greatest over least", sizes[seen.len() - 1]);
-        // A whole hop more or less of a few.
+        let ratio = |n: &u32| run_tree(*n, Repair::None, 0, false).0.last.as_secs_f64() * 1e3 / libm::log2(f64::from(*n));
+        let measured: Vec<f64> = sizes[..effort.quick_or_full(3, 5)].iter().map(ratio).collect();
+        let (min, max) = measured.iter().fold((f64::INFINITY, 0.0f64), |(min, max), x| (min.min(*x), max.max(*x)));
+        let claim =
+            format!("time to reach all nodes / log2 n, for n from 10 to {}: maximum / minimum", sizes[measured.len() - 1]);
+        // A tree has only a few levels, so one hop more or less changes the ratio considerably.
         vec![
-            Verdict::range(claim, most / least, 1.0, 1.5),
-            // Each of its levels takes a millisecond, and no tree of this fan-out has fewer than log4 of 3n/4.
-            Verdict::range("the greatest, in ms", most, 1.0 / libm::log2(f64::from(FAN_OUT)), 1.0),
+            Verdict::range(claim, max / min, 1.0, 1.5),
+            // Each level takes one millisecond, and a tree with this fan-out has at least log4(3n/4) levels.
+            Verdict::range("time to reach all nodes / log2 n: maximum, ms", max, 1.0 / libm::log2(f64::from(FAN_OUT)), 1.0),
         ]
     },
 };
@@ -38,16 +39,16 @@ pub(super) const CUT: Claim = Claim {
     claim: "a failed inner node cuts off its subtree until ACK or NAK repairs it",
     command: "bruit lab paper multicast",
     measure: |effort| {
-        let n = effort.either(300, 10_000);
+        let n = effort.quick_or_full(300, 10_000);
         let verdicts = |(repair, name): (Repair, &str)| {
-            let (outcome, below, before) = planted(n, repair, 0, true);
-            let exactly = |claim: &str, seen: u64, due: u64| {
-                Verdict::range(format!("{n} nodes, {name}: {claim}"), seen as f64, due as f64, due as f64)
+            let (outcome, descendants, cut_off) = run_tree(n, repair, 0, true);
+            let exactly = |claim: &str, measured: u64, expected: u64| {
+                Verdict::range(format!("{n} nodes, {name}: {claim}"), measured as f64, expected as f64, expected as f64)
             };
-            let in_the_end = if repair == Repair::None { below } else { 0 };
+            let expected_missed = if repair == Repair::None { descendants } else { 0 };
             [
-                exactly("cut off, of as many as are below it", before, below.max(1)),
-                exactly("without in the end", outcome.without, in_the_end),
+                exactly("nodes cut off, expected to be its subtree", cut_off, descendants.max(1)),
+                exactly("nodes missed in the end", outcome.missed, expected_missed),
             ]
         };
         [(Repair::None, "no repair"), (Repair::ACK, "ACK"), (Repair::NAK, "NAK")].into_iter().flat_map(verdicts).collect()
@@ -57,21 +58,22 @@ pub(super) const CUT: Claim = Claim {
 pub(super) const CONTROL: Claim = Claim {
     name: "tree-control",
     about: "tree multicast",
-    claim: "repair costs control messages: an acknowledgement of each node, or as many session messages as find the last loss",
+    claim: "repair costs control messages: one acknowledgement per node, or enough session messages to detect loss \
+            of the last item",
     command: "bruit lab paper multicast",
     measure: |effort| {
-        let n = effort.either(300, 10_000);
+        let n = effort.quick_or_full(300, 10_000);
         let Repair::Nak { sessions, .. } = Repair::NAK else { return Vec::new() };
-        let control = |repair| planted(n, repair, LOSS, false).0;
+        let control = |repair| run_tree(n, repair, LOSS_PPM, false).0;
         let (ack, nak) = (control(Repair::ACK), control(Repair::NAK));
-        let row = |claim: &str, seen, low, high| Verdict::range(format!("{n} nodes, 5 % lost, {claim}"), seen, low, high);
-        // A question and an answer more for each of the one in ten whose item or acknowledgement was lost, some of them twice.
+        let row = |claim: &str, measured, low, high| Verdict::range(format!("{n} nodes, 5 % loss, {claim}"), measured, low, high);
+        // For one node in ten the item or its acknowledgement is lost, which costs one more request and reply, sometimes two.
         vec![
-            row("ACK: control messages a node", ack.control, 0.9, 1.5),
-            // All of a node's but those that were lost above it, at most a request and its copies for each item that was lost.
-            row("NAK: control messages a node", nak.control, f64::from(sessions) / 2.0, f64::from(sessions + FAN_OUT)),
-            row("ACK: without", ack.without as f64, 0.0, 0.0),
-            row("NAK: without", nak.without as f64, 0.0, 0.0),
+            row("ACK: control messages per node", ack.control, 0.9, 1.5),
+            // A node's session messages minus those lost upstream, plus at most one request and its copies per lost item.
+            row("NAK: control messages per node", nak.control, f64::from(sessions) / 2.0, f64::from(sessions + FAN_OUT)),
+            row("ACK: nodes missed", ack.missed as f64, 0.0, 0.0),
+            row("NAK: nodes missed", nak.missed as f64, 0.0, 0.0),
         ]
     },
 };

@@ -5,42 +5,43 @@ use bruit_proto::{PeerId, Rng};
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::cycles::{CYCLE, Complete};
 
-/// One rumor among `n`, pushed and then pulled, with packets lost. After its first cycle its origin crashes, and with it so
-/// many in a million of the others, drawn by the seed.
+/// Spreads one rumor among `n` nodes by push-then-pull, with packet loss. If `crash_ppm` is not zero, the origin crashes after
+/// the first cycle, together with a random `crash_ppm` parts per million of the other nodes.
 ///
-/// Time is in cycles of the engine; `origin` and `most` are items told, `control` all other messages.
+/// In the outcome, time is a whole number of cycles, `origin_sent` and `max_items` count payloads, and `control`
+/// counts all other messages.
 pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
-    // Who asks is not answered if either packet is lost or the other is down, once in four times at most: of n nodes fewer than
-    // one in 64 then gives up too early.
+    // A pull goes unanswered if either packet is lost or the peer is down, at most one time in four. With this counter, the
+    // expected number of nodes that give up too early is below 1/64.
     let stop = Stop::Counter { feedback: true, k: 3 + n.ilog2().div_ceil(2) };
     let exchange = Exchange::PushThenPull { copies: 4, hops: 2 };
     let config = Config { exchange, stop, minimize: true, ..Config::default() };
-    let mut epidemic = Epidemic::new(&config, Complete(n), seed).expect("settings in their bounds");
+    let mut epidemic = Epidemic::new(&config, Complete(n), seed).expect("valid config");
     let origin = (seed % u64::from(n)) as u32;
     epidemic.cycles().lose(loss_ppm);
     epidemic.step();
-    let mut dice = Rng::named(seed, PeerId::NONE, "crashes");
-    let down: Vec<bool> = (0..n).map(|i| crash_ppm > 0 && (i == origin || dice.chance(crash_ppm))).collect();
+    let mut rng = Rng::named(seed, PeerId::NONE, "crashes");
+    let down: Vec<bool> = (0..n).map(|i| crash_ppm > 0 && (i == origin || rng.chance(crash_ppm))).collect();
     (0..n).zip(&down).filter(|(_, down)| **down).for_each(|(i, _)| epidemic.cycles().set_up(i, false));
-    let without = |epidemic: &mut Epidemic| {
+    let missed = |epidemic: &mut Epidemic| {
         let nodes = epidemic.cycles().protocols().zip(&down);
         nodes.filter(|(rumor, down)| !**down && !rumor.set().has(())).count() as u64
     };
-    // Whoever is down keeps its rumor hot for ever, and who pulls goes on asking: what is watched is the rest.
-    let (mut cycles, mut left) = (1, without(&mut epidemic));
-    while left > 0 && cycles < 100 {
+    // A crashed node's rumor stays hot forever and pull requests never stop, so run until all live nodes have the rumor instead.
+    let (mut cycles, mut remaining) = (1, missed(&mut epidemic));
+    while remaining > 0 && cycles < 100 {
         epidemic.step();
-        (cycles, left) = (cycles + 1, without(&mut epidemic));
+        (cycles, remaining) = (cycles + 1, missed(&mut epidemic));
     }
-    let told: Vec<u64> = epidemic.cycles().protocols().map(|rumor| rumor.counters().told).collect();
-    let (items, heard) = (told.iter().sum::<u64>() as f64, epidemic.cycles().heard() as f64);
+    let sent: Vec<u64> = epidemic.cycles().protocols().map(|rumor| rumor.counters().told).collect();
+    let (items, received) = (sent.iter().sum::<u64>() as f64, epidemic.cycles().heard() as f64);
     Outcome {
-        without: left,
+        missed: remaining,
         last: CYCLE * cycles,
-        origin: told[origin as usize],
-        most: told.iter().copied().max().unwrap_or(0),
+        origin_sent: sent[origin as usize],
+        max_items: sent.iter().copied().max().unwrap_or(0),
         items: items / f64::from(n),
-        control: (heard - items).max(0.0) / f64::from(n),
-        heard: 0,
+        control: (received - items).max(0.0) / f64::from(n),
+        origin_received: 0,
     }
 }

@@ -1,49 +1,49 @@
 use bruit_proto::{Except, PeerId, Peers, Rng, Sorted, Upto};
 use bruit_sim::cycles::Overlay;
 
-/// N nodes that know each other, but for those that are down; one of them may know fewer.
+/// An overlay of `n` nodes in which each node's peers are all nodes that are not down. One node may have a partial view.
 #[derive(Clone, Debug)]
 pub struct Group {
     n: u32,
     down: Vec<PeerId>,
-    /// Who knows only some, and whom, in order.
-    short: Option<(u32, Vec<PeerId>)>,
+    /// The node with a partial view, and its peers in ascending order.
+    partial: Option<(u32, Vec<PeerId>)>,
 }
 
 impl Group {
-    /// `n` nodes, all of which know all.
+    /// Creates a group of `n` nodes with full membership.
     pub fn new(n: u32) -> Group {
-        Group { n, down: Vec::new(), short: None }
+        Group { n, down: Vec::new(), partial: None }
     }
 
-    /// One node knows only these others, which are in order.
+    /// Restricts the view of node `i` to `known`, which must be sorted.
     pub fn knowing(mut self, i: u32, known: Vec<PeerId>) -> Group {
-        self.short = Some((i, known));
+        self.partial = Some((i, known));
         self
     }
 
-    /// Of `n` nodes the others than `i`, each with a chance of so many in a million, in order.
-    pub fn drawn(n: u32, i: u32, ppm: u32, dice: &mut Rng) -> Vec<PeerId> {
+    /// Returns a sorted random subset of the `n` nodes other than `i`. Each is included with probability `ppm` parts per million.
+    pub fn drawn(n: u32, i: u32, ppm: u32, rng: &mut Rng) -> Vec<PeerId> {
         let others = (0..n).filter(|other| *other != i).map(|other| PeerId(u64::from(other) + 1));
-        others.filter(|_| dice.chance(ppm)).collect()
+        others.filter(|_| rng.chance(ppm)).collect()
     }
 
     pub(super) fn remove(&mut self, peer: PeerId) {
         if let Err(at) = self.down.binary_search(&peer) {
             self.down.insert(at, peer);
         }
-        if let Some((_, known)) = &mut self.short {
+        if let Some((_, known)) = &mut self.partial {
             known.retain(|known| *known != peer);
         }
     }
 }
 
-/// What one of a [`Group`] sees.
+/// The peer table of one node in a [`Group`].
 #[derive(Clone, Copy, Debug)]
 pub enum View<'a> {
-    /// All that are not down.
+    /// All nodes that are not down.
     All(Except<'a>),
-    /// Some.
+    /// A partial view.
     Some(Sorted<'a>),
 }
 
@@ -81,8 +81,8 @@ impl Overlay for Group {
         self.n
     }
     fn view(&self, i: u32) -> View<'_> {
-        match &self.short {
-            Some((short, known)) if *short == i => View::Some(Sorted(known)),
+        match &self.partial {
+            Some((partial, known)) if *partial == i => View::Some(Sorted(known)),
             _ => View::All(Except { all: Upto { n: self.n, me: PeerId(u64::from(i) + 1) }, gone: &self.down }),
         }
     }

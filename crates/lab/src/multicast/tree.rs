@@ -1,65 +1,65 @@
-use super::{Field, Group, HOP, Items, Outcome};
+use super::{Cluster, Group, HOP, Items, Outcome};
 use bruit_multicast::tree::Config;
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Duration, PeerId};
 use bruit_sim::cycles::Overlay;
 use std::sync::Arc;
 
-/// A tree, and what happens to it.
+/// A multicast tree and the failures that it is subjected to.
 #[derive(Clone, Copy, Debug)]
-pub struct Planting {
-    /// The most children of a node.
+pub struct TreeSetup {
+    /// The maximum number of children of a node.
     pub fan_out: u32,
-    /// Who repairs.
+    /// The repair strategy.
     pub repair: Repair,
-    /// Packets lost, in a million.
+    /// The packet loss rate, in parts per million.
     pub loss_ppm: u32,
-    /// Whether an inner node fails before the item is sent: the child of the origin with the most below it.
+    /// Whether an inner node fails before the item is sent. That node is the origin's child with the largest subtree.
     pub fails: bool,
-    /// Whether the membership says so, after a second.
-    pub told: bool,
+    /// Whether the failed node is declared down after one second.
+    pub declared_down: bool,
 }
 
-/// One item along the tree below node 0 among `n`. How many the failed node cuts off by the shape of the tree, comes second;
-/// how many lacked it a second after, when the membership knew of nothing, third.
-pub fn tree(n: u32, Planting { fan_out, repair, loss_ppm, fails, told }: Planting, seed: u64) -> (Outcome, u64, u64) {
+/// Multicasts one item along the tree rooted at node 0 in a cluster of `n` nodes. Returns the outcome, the number of descendants
+/// of the failed node, and the number of nodes that lacked the item after one second, before any membership change.
+pub fn tree(n: u32, TreeSetup { fan_out, repair, loss_ppm, fails, declared_down }: TreeSetup, seed: u64) -> (Outcome, u64, u64) {
     let config = Arc::new(Config { fan_out, repair, ..Config::new(Build::Computed(Root::Origin)) });
-    let node = |me| Tree::new(me, Arc::clone(&config), Items::default()).expect("settings in their bounds");
-    let mut field = Field::new(Group::new(n), seed, 0, node);
-    field.lose(loss_ppm);
-    let (mut inner, mut below) = (None, 0);
+    let node = |me| Tree::new(me, Arc::clone(&config), Items::default()).expect("valid config");
+    let mut cluster = Cluster::new(Group::new(n), seed, 0, node);
+    cluster.lose(loss_ppm);
+    let (mut inner, mut descendants) = (None, 0);
     if fails {
-        let children = children(&mut field, 0);
-        let sizes: Vec<(u64, u32)> = children.into_iter().map(|child| (subtree(&mut field, child), child)).collect();
+        let children = children(&mut cluster, 0);
+        let sizes: Vec<(u64, u32)> = children.into_iter().map(|child| (subtree(&mut cluster, child), child)).collect();
         let (size, child) = sizes.into_iter().max().expect("the origin has children");
-        (inner, below) = (Some(child), size - 1);
-        field.crash(child);
+        (inner, descendants) = (Some(child), size - 1);
+        cluster.crash(child);
     }
-    field.solo.command(0, |tree, cx| tree.publish(cx, 0));
-    field.run(Duration::from_secs(1), HOP);
-    let without = field.without();
-    if let Some(inner) = inner.filter(|_| told) {
-        field.declare_down(&[inner]);
+    cluster.solo.command(0, |tree, cx| tree.publish(cx, 0));
+    cluster.run(Duration::from_secs(1), HOP);
+    let missed = cluster.missed();
+    if let Some(inner) = inner.filter(|_| declared_down) {
+        cluster.declare_down(&[inner]);
     }
     if repair != Repair::None {
-        field.run(Duration::from_secs(60), HOP);
+        cluster.run(Duration::from_secs(60), HOP);
     }
-    field.settle(Duration::from_secs(60));
-    (field.outcome(0), below, without)
+    cluster.settle(Duration::from_secs(60));
+    (cluster.outcome(0), descendants, missed)
 }
 
-fn children(field: &mut Field<Tree<Items>>, i: u32) -> Vec<u32> {
-    let view = field.solo.overlay().clone();
-    let of = field.solo.protocol(i).children(&view.view(i), PeerId(1));
-    of.into_iter().map(|id| id.0 as u32 - 1).collect()
+fn children(cluster: &mut Cluster<Tree<Items>>, i: u32) -> Vec<u32> {
+    let view = cluster.solo.overlay().clone();
+    let children = cluster.solo.protocol(i).children(&view.view(i), PeerId(1));
+    children.into_iter().map(|id| id.0 as u32 - 1).collect()
 }
 
-/// How many are below a node, itself included.
-fn subtree(field: &mut Field<Tree<Items>>, top: u32) -> u64 {
-    let (mut size, mut at) = (0, vec![top]);
-    while let Some(i) = at.pop() {
+/// Returns the size of the subtree rooted at `root`, including `root`.
+fn subtree(cluster: &mut Cluster<Tree<Items>>, root: u32) -> u64 {
+    let (mut size, mut stack) = (0, vec![root]);
+    while let Some(i) = stack.pop() {
         size += 1;
-        at.extend(children(field, i));
+        stack.extend(children(cluster, i));
     }
     size
 }

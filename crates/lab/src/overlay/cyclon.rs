@@ -2,71 +2,72 @@ use super::View;
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Protocol};
 
 /// Cyclon, after Voulgaris, Gavidia, van Steen 2005, "CYCLON: inexpensive membership management for unstructured P2P overlays":
-/// what HyParView is held against. One view, whose links one end knows; nobody watches them.
+/// the baseline that HyParView is compared with. It has a single view of one-way links, which are not monitored for failures.
 #[derive(Debug)]
 pub struct Cyclon {
     me: PeerId,
-    /// From shuffle to shuffle; it makes none, if none.
+    /// The interval between shuffles, or `None` if the node does not shuffle.
     every: Option<Duration>,
-    /// Each with its age, in cycles.
+    /// The neighbours, each with its age in cycles.
     view: Vec<Entry>,
-    /// What the last shuffle sent, until it is answered.
+    /// The peers sent in the last shuffle, kept until the reply arrives.
     sent: Vec<PeerId>,
 }
 
 type Entry = (PeerId, u32);
 
-/// Entries that a shuffle sends.
-const SHUFFLE: usize = 14;
-/// Hops of a join.
-const WALK: u8 = 5;
+/// The number of entries that a shuffle sends.
+const SHUFFLE_LEN: usize = 14;
+/// The length of the random walks of a join, in hops.
+const WALK_LEN: u8 = 5;
 
-/// What it says.
+/// A Cyclon message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// I am new here.
+    /// A request to join the overlay.
     Join,
-    /// This node is new; it has so many hops to go.
+    /// A random walk for a joining node, with the number of remaining hops.
     Walk(PeerId, u8),
-    /// In the place of you I knew this one.
+    /// An entry for the joining node's view, usually the one that it displaced at the end of a walk.
     Give(Entry),
-    /// Some of my view.
+    /// A shuffle request with a sample of the sender's view.
     Shuffle(Vec<Entry>),
-    /// Some of mine for them.
-    Answer(Vec<Entry>),
+    /// A shuffle reply with a sample of the responder's view.
+    ShuffleReply(Vec<Entry>),
 }
 
 type Cx<'a, 'b> = &'a mut Context<'b, Cyclon>;
 
 impl Cyclon {
-    /// Neighbours that a node knows: as many as HyParView's two views together in the comparison of 2007.
+    /// The capacity of the view. It equals HyParView's two views combined, as in the 2007 comparison.
     pub const VIEW: usize = 35;
 
-    /// A node that knows nobody, with cycles of this length.
+    /// Creates a node with an empty view that shuffles at the interval `every`.
     pub fn new(me: PeerId, every: Duration) -> Cyclon {
         Cyclon { me, every: Some(every), view: Vec::new(), sent: Vec::new() }
     }
 
-    /// A node that shuffles no more, and knows the first of these others: as many as it may, and at most `there`.
-    pub(crate) fn settled(me: PeerId, there: u32, others: impl Iterator<Item = PeerId>) -> Cyclon {
+    /// Creates a node that never shuffles, and fills its view with the first peers of `others`, at most `max_peers` of them.
+    pub(crate) fn settled(me: PeerId, max_peers: u32, others: impl Iterator<Item = PeerId>) -> Cyclon {
         let mut node = Cyclon { me, every: None, view: Vec::new(), sent: Vec::new() };
-        let most = Cyclon::VIEW.min(there as usize);
+        let max_len = Cyclon::VIEW.min(max_peers as usize);
         for peer in others {
-            node.take(vec![(peer, 0)], &[]);
-            if node.view.len() == most {
+            node.merge(vec![(peer, 0)], &[]);
+            if node.view.len() == max_len {
                 break;
             }
         }
         node
     }
 
-    fn some(&self, cx: Cx<'_, '_>, most: usize) -> Vec<Entry> {
+    fn sample(&self, cx: Cx<'_, '_>, max_len: usize) -> Vec<Entry> {
         let mut all = self.view.clone();
-        (0..most).map_while(|_| (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize))).collect()
+        (0..max_len).map_while(|_| (!all.is_empty()).then(|| all.swap_remove(cx.rng.below(all.len() as u32) as usize))).collect()
     }
 
-    /// "Firstly using empty cache slots (if any), and secondly replacing entries among the ones originally sent."
-    fn take(&mut self, entries: Vec<Entry>, sent: &[PeerId]) {
+    /// Merges `entries` into the view as the paper describes: "Firstly using empty cache slots (if any), and secondly replacing
+    /// entries among the ones originally sent."
+    fn merge(&mut self, entries: Vec<Entry>, sent: &[PeerId]) {
         let mut sent = sent.iter();
         for entry in entries {
             if entry.0 == self.me || self.contains(entry.0) {
@@ -74,18 +75,19 @@ impl Cyclon {
             }
             if self.view.len() < Cyclon::VIEW {
                 self.view.push(entry);
-            } else if let Some(i) = sent.by_ref().find_map(|id| self.view.iter().position(|held| held.0 == *id)) {
+            } else if let Some(i) = sent.by_ref().find_map(|id| self.view.iter().position(|existing| existing.0 == *id)) {
                 self.view[i] = entry;
             }
         }
     }
 
-    /// A joiner takes the place of a random neighbour at the end of each walk, and is given that one: all degrees stay.
-    fn on_walk(&mut self, cx: Cx<'_, '_>, joiner: PeerId, left: u8) {
-        if left > 0
+    /// Forwards or ends a walk. At its end, the joiner replaces a random neighbour and receives that entry, which
+    /// preserves degrees.
+    fn on_walk(&mut self, cx: Cx<'_, '_>, joiner: PeerId, hops_left: u8) {
+        if hops_left > 0
             && let Some(next) = self.one(cx.rng, &|peer| peer == joiner)
         {
-            return cx.send(next, Message::Walk(joiner, left - 1));
+            return cx.send(next, Message::Walk(joiner, hops_left - 1));
         }
         if joiner == self.me || self.contains(joiner) {
             return;
@@ -116,34 +118,37 @@ impl Protocol for Cyclon {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
             Message::Join => {
-                let joiner = from.peer.expect("all have ids here");
-                (0..Cyclon::VIEW).for_each(|_| self.on_walk(cx, joiner, WALK));
+                let joiner = from.peer.expect("every simulated sender has an id");
+                (0..Cyclon::VIEW).for_each(|_| self.on_walk(cx, joiner, WALK_LEN));
             }
-            Message::Walk(joiner, left) => self.on_walk(cx, joiner, left),
-            Message::Give(entry) => self.take(vec![entry], &[]),
+            Message::Walk(joiner, hops_left) => self.on_walk(cx, joiner, hops_left),
+            Message::Give(entry) => self.merge(vec![entry], &[]),
             Message::Shuffle(entries) => {
-                let mine = self.some(cx, SHUFFLE);
+                let mine = self.sample(cx, SHUFFLE_LEN);
                 let sent: Vec<PeerId> = mine.iter().map(|entry| entry.0).collect();
-                cx.reply(from.path, Message::Answer(mine));
-                self.take(entries, &sent);
+                cx.reply(from.path, Message::ShuffleReply(mine));
+                self.merge(entries, &sent);
             }
-            Message::Answer(entries) => {
+            Message::ShuffleReply(entries) => {
                 let sent = std::mem::take(&mut self.sent);
-                self.take(entries, &sent);
+                self.merge(entries, &sent);
             }
         }
     }
 
-    /// A shuffle with the eldest, which is forgotten by it: so who is dead is known for as many cycles as there are neighbours.
+    /// Shuffles with the oldest neighbour and removes it from the view. A dead peer therefore stays in a view for as many cycles
+    /// as the view has entries.
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
-        self.every.into_iter().for_each(|every| cx.set((), every));
+        if let Some(every) = self.every {
+            cx.set((), every);
+        }
         self.view.iter_mut().for_each(|entry| entry.1 += 1);
-        let Some(eldest) = (0..self.view.len()).max_by_key(|i| self.view[*i].1) else { return };
-        let (to, _) = self.view.swap_remove(eldest);
-        let mut some = self.some(cx, SHUFFLE - 1);
-        self.sent = some.iter().map(|entry| entry.0).collect();
-        some.push((self.me, 0));
-        cx.send(to, Message::Shuffle(some));
+        let Some(oldest) = (0..self.view.len()).max_by_key(|i| self.view[*i].1) else { return };
+        let (to, _) = self.view.swap_remove(oldest);
+        let mut sample = self.sample(cx, SHUFFLE_LEN - 1);
+        self.sent = sample.iter().map(|entry| entry.0).collect();
+        sample.push((self.me, 0));
+        cx.send(to, Message::Shuffle(sample));
     }
 }
 

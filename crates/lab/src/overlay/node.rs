@@ -1,16 +1,16 @@
-use super::Heard;
+use super::BroadcastEvent;
 use bruit_hyparview::{self as hyparview, HyParView};
 use bruit_plumtree::{self as plumtree, Plumtree};
 use bruit_proto::{Change, Context, PeerId, Peers, Protocol, Rng, Wiring, compose};
 use std::collections::BTreeSet;
 
-/// A membership in which a node knows some others: the table of peers for what runs over it.
+/// A partial membership protocol, which serves as the peer table of the broadcast protocol.
 pub trait View: Protocol + Peers {
-    /// Joins through somebody.
+    /// Joins the overlay through `contact`.
     fn join(&mut self, cx: &mut Context<'_, Self>, contact: PeerId);
-    /// What an event says of a neighbour.
+    /// Returns the neighbour change that `event` reports, if any.
     fn change(event: Self::Event) -> Option<(PeerId, Change)>;
-    /// A neighbour does not answer.
+    /// Reports that the neighbour `peer` did not respond.
     fn unreachable(&mut self, cx: &mut Context<'_, Self>, peer: PeerId);
 }
 
@@ -26,22 +26,22 @@ impl View for HyParView {
     }
 }
 
-/// What carries numbered items from neighbour to neighbour.
+/// A protocol that broadcasts numbered items from neighbour to neighbour.
 pub trait Spread: Protocol {
-    /// Sends an item on its way.
+    /// Starts broadcasting `item`.
     fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32);
-    /// What an event says.
-    fn heard(event: Self::Event) -> Heard;
-    /// What it has sent.
+    /// Converts an event of this protocol to a [`BroadcastEvent`].
+    fn map_event(event: Self::Event) -> BroadcastEvent;
+    /// Returns the counts of sent messages.
     fn sent(&self) -> Sent;
 }
 
-/// Messages of a node.
+/// The numbers of messages that a node has sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// With an item.
+    /// Messages that carry an item.
     pub items: u64,
-    /// Without.
+    /// Control messages.
     pub control: u64,
 }
 
@@ -49,8 +49,8 @@ impl Spread for Plumtree<BTreeSet<u32>> {
     fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32) {
         Plumtree::publish(self, cx, item);
     }
-    fn heard(plumtree::Event::News { item, hop, .. }: plumtree::Event<u32>) -> Heard {
-        Heard::News { item, hop }
+    fn map_event(plumtree::Event::News { item, hop, .. }: plumtree::Event<u32>) -> BroadcastEvent {
+        BroadcastEvent::Delivered { item, hop }
     }
     fn sent(&self) -> Sent {
         let counters = self.counters();
@@ -58,53 +58,53 @@ impl Spread for Plumtree<BTreeSet<u32>> {
     }
 }
 
-/// A node of an overlay: a partial view, and what runs over it.
+/// An overlay node: a partial view and the broadcast protocol that runs over it.
 #[derive(Debug)]
 pub struct Node<V: View, S: Spread> {
     pub(super) view: V,
     pub(crate) spread: S,
-    dice: (Rng, Rng),
+    rngs: (Rng, Rng),
     wiring: Wiring<Said<V::Event, S::Event>>,
 }
 
 compose! {
-    impl [V: View, S: Spread] Node<V, S>, tells Heard, says [Links = V, Items = S], seats at, fills [];
-    //                    lent by      stands in   its dice   its peers   tags   lane
-    /// The view.
-    Links: <Links = V> = in_view,     [view],     [dice.0],  [outer],    [],    0;
-    /// What runs over it.
-    Items: <Items = S> = in_spread,   [spread],   [dice.1],  [view],     [],    1;
+    impl [V: View, S: Spread] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S], seats at, fills [];
+    //                    accessor     field       RNG        peers       tags   key prefix
+    /// The partial view.
+    Links: <Links = V> = in_view,     [view],     [rngs.0],  [outer],    [],    0;
+    /// The broadcast protocol.
+    Items: <Items = S> = in_spread,   [spread],   [rngs.1],  [view],     [],    1;
 }
 
 impl<V: View, S: Spread> Node<V, S> {
-    /// The node `me`; `seed` gives the dice of both parts.
+    /// Creates the node `me`. `seed` seeds the RNGs of both parts.
     pub fn new(me: PeerId, seed: u64, view: V, spread: S) -> Self {
-        Node { view, spread, dice: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")), wiring: Wiring::default() }
+        Node { view, spread, rngs: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")), wiring: Wiring::default() }
     }
 
-    /// As [`View::join`].
+    /// Joins the overlay through `contact`.
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
         self.in_view(cx, |view, cx| view.join(cx, contact));
         self.drain(cx);
     }
 
-    /// As [`Spread::publish`].
+    /// Starts broadcasting `item`.
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32) {
         self.in_spread(cx, |spread, cx| spread.publish(cx, item));
         self.drain(cx);
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(said) = self.wiring.next_said() {
-            match said {
+        while let Some(output) = self.wiring.next_said() {
+            match output {
                 Said::Links(event) => {
                     if let Some((peer, change)) = V::change(event) {
                         self.in_spread(cx, |spread, cx| spread.on_peer(cx, peer, change));
                     }
                 }
-                Said::Items(event) => match S::heard(event) {
-                    Heard::Unreachable(peer) => self.in_view(cx, |view, cx| view.unreachable(cx, peer)),
-                    news => cx.notify(news),
+                Said::Items(event) => match S::map_event(event) {
+                    BroadcastEvent::Unreachable(peer) => self.in_view(cx, |view, cx| view.unreachable(cx, peer)),
+                    delivered => cx.notify(delivered),
                 },
             }
         }

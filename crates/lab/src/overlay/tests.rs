@@ -3,28 +3,28 @@ use bruit_proto::Peers;
 use bruit_proto::laws::Subject;
 
 fn hyparview(record: &Arc<Record>) -> HyParView {
-    HyParView::new(Arc::default(), record.clone()).expect("the usual settings")
+    HyParView::new(Arc::default(), record.clone()).expect("default config is valid")
 }
 
 #[test]
-fn a_thousand_that_join_at_once_through_one_contact_are_one_island() {
+fn thousand_simultaneous_joins_through_one_contact_form_a_connected_overlay() {
     let records = records(1_000);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
     let mut solo = Solo::of(1, Links::default(), roster.clone(), records.iter().map(hyparview).collect());
     (1..1_000).for_each(|i| solo.command(i, |node, cx| node.join(cx, &[PeerId::contact(1)])));
     solo.run(Duration::from_secs(30));
-    let near = |i: u32| {
+    let neighbours = |i: u32| {
         let node = solo.protocol(i);
         (0..node.len()).filter_map(|k| roster.place(node.get(k))).map(|place| place as u32).collect::<Vec<u32>>()
     };
-    assert_eq!(largest(&(0..1_000).collect::<Vec<u32>>(), near), 1_000);
-    assert!((0..1_000).map(|i| near(i).len()).sum::<usize>() > 4_700);
+    assert_eq!(largest_component(&(0..1_000).collect::<Vec<u32>>(), neighbours), 1_000);
+    assert!((0..1_000).map(|i| neighbours(i).len()).sum::<usize>() > 4_700);
     let sizes: Vec<u32> = solo.protocols().map(HyParView::size).collect();
     assert!(sizes.iter().all(|size| *size == sizes[0]) && (400..2_500).contains(&sizes[0]), "{}", sizes[0]);
 }
 
 #[test]
-fn a_node_passes_the_laws_of_compositions() {
+fn node_passes_composition_conformance_tests() {
     let records = records(5);
     let ids: Vec<PeerId> = records.iter().map(|record| record.id()).collect();
     let subject = Subject {

@@ -1,4 +1,5 @@
-//! Gossip averaging: which share of the variance a cycle leaves, by who exchanges with whom, and what loss does to the sum.
+//! Gossip averaging: the variance reduction per cycle for each pair selection strategy, and the effect of message
+//! loss on the sum.
 
 use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Look, Plot};
@@ -6,95 +7,98 @@ use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, Method};
 use bruit_proto::{PeerId, Rng, Sorted};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 
-/// How many nodes, and how near a share must be to the published one.
+/// The cluster size and the tolerance of the experiment.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// Nodes whose variance is followed; a tenth of them where messages are lost.
+    /// The number of nodes in the variance runs. The runs with message loss use a tenth of them.
     pub nodes: u32,
-    /// Of a share of the variance.
-    pub within: f64,
+    /// The absolute tolerance of the variance reduction factor.
+    pub tolerance: f64,
 }
 
 impl Size {
-    /// As it was published.
-    pub const FULL: Size = Size { nodes: 100_000, within: 0.003 };
-    /// A tenth of the nodes, so the error is the square root of ten times as large.
-    pub const QUICK: Size = Size { nodes: 10_000, within: 0.0095 };
+    /// The size used in the paper.
+    pub const FULL: Size = Size { nodes: 100_000, tolerance: 0.003 };
+    /// A tenth of the nodes, so the error is sqrt(10) times as large.
+    pub const QUICK: Size = Size { nodes: 10_000, tolerance: 0.0095 };
 }
 
-/// Cycles in which the variance is followed.
+/// The number of cycles over which the variance is tracked.
 const CYCLES: u32 = 10;
-/// Messages lost, in parts per million.
+/// The message loss rate, in parts per million.
 const LOSS_PPM: u32 = 200_000;
-/// Cycles with loss until the sum is looked at, and until the error is.
-const SOON: u32 = 20;
-const LATE: u32 = 200;
-/// Runs of one paper.
+/// The cycle at which the runs with loss check the sum.
+const SUM_CHECK_CYCLE: u32 = 20;
+/// The cycle at which the runs with loss check the error.
+const ERROR_CHECK_CYCLE: u32 = 200;
+/// The number of runs that [`paper`] performs.
 pub const RUNS: u64 = 6;
 
-/// Which pairs exchange in a cycle of push-pull averaging: as many as there are nodes. A node that takes part in f exchanges
-/// leaves 2^-f of its variance (Jelasity, Montresor, Babaoglu 2005).
+/// The pair selection strategy of push-pull averaging. A cycle has as many exchanges as there are nodes. A node that takes part
+/// in f exchanges keeps 2^-f of its variance (Jelasity, Montresor, Babaoglu 2005).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pairs {
-    /// Each node, in random order, and a random other: f is 1 and a Poisson number of mean 1.
-    EachAndAny,
-    /// Any two: a Poisson number of mean 2.
-    AnyTwo,
-    /// Those of two random perfect matchings: 2. Of an even number of nodes.
-    Matched,
+    /// Each node, in random order, picks a random peer: f is 1 plus a Poisson variable with mean 1.
+    Distributed,
+    /// Both nodes are picked at random: f is a Poisson variable with mean 2.
+    Random,
+    /// The pairs of two random perfect matchings: f is 2. Requires an even number of nodes.
+    PerfectMatching,
 }
 
 impl Pairs {
-    /// The paper's name for it.
+    /// Returns a description of the strategy, with the name that the paper uses.
     fn name(self) -> &'static str {
         match self {
-            Pairs::EachAndAny => "each node in turn and a random other (GETPAIR_DISTR)",
-            Pairs::AnyTwo => "as many random pairs (GETPAIR_RAND)",
-            Pairs::Matched => "two perfect matchings (GETPAIR_PM)",
+            Pairs::Distributed => "each node picks a random peer (GETPAIR_DISTR)",
+            Pairs::Random => "n random pairs (GETPAIR_RAND)",
+            Pairs::PerfectMatching => "two perfect matchings (GETPAIR_PM)",
         }
     }
 
-    /// The share of the variance that a cycle leaves: the mean of 2^-f.
+    /// Returns the published fraction of the variance that remains after one cycle: the mean of 2^-f.
     pub(crate) fn published(self) -> f64 {
         match self {
-            Pairs::EachAndAny => libm::exp(-0.5) / 2.0,
-            Pairs::AnyTwo => libm::exp(-1.0),
-            Pairs::Matched => 0.25,
+            Pairs::Distributed => libm::exp(-0.5) / 2.0,
+            Pairs::Random => libm::exp(-1.0),
+            Pairs::PerfectMatching => 0.25,
         }
     }
 
-    /// The variance among so many nodes at first and after each cycle.
+    /// Returns the variance among `n` nodes, initially and after each cycle.
     pub(crate) fn variances(self, n: u32, seed: u64) -> Vec<f64> {
-        let off = |node: &Averaging<Exchange>, average: f64| node.estimate() - average;
+        let deviation = |node: &Averaging<Exchange>, average: f64| node.estimate() - average;
         match self {
-            Pairs::EachAndAny => follow(Complete(n), seed, off, |nodes, _| {
+            Pairs::Distributed => track_variance(Complete(n), seed, deviation, |nodes, _| {
                 nodes.shuffle();
                 nodes.in_turn();
                 nodes.step();
             }),
-            Pairs::AnyTwo => follow(Complete(n), seed, off, |nodes, dice| (0..n).for_each(|_| exchange(nodes, dice.below(n)))),
-            Pairs::Matched => follow(Matching::of(n), seed, off, |nodes, dice| {
+            Pairs::Random => {
+                track_variance(Complete(n), seed, deviation, |nodes, rng| (0..n).for_each(|_| exchange(nodes, rng.below(n))))
+            }
+            Pairs::PerfectMatching => track_variance(Matching::new(n), seed, deviation, |nodes, rng| {
                 for _ in 0..2 {
-                    nodes.overlay().draw(dice).into_iter().for_each(|node| exchange(nodes, node));
+                    nodes.overlay().draw(rng).into_iter().for_each(|node| exchange(nodes, node));
                 }
             }),
         }
     }
 }
 
-/// Each sees one other.
+/// An overlay in which each node has exactly one peer.
 struct Matching(Vec<PeerId>);
 
 impl Matching {
-    fn of(n: u32) -> Matching {
+    fn new(n: u32) -> Matching {
         Matching((1..=n).rev().map(|id| PeerId(id.into())).collect())
     }
 
-    /// Another one, drawn at random; one node of each pair.
-    fn draw(&mut self, dice: &mut Rng) -> Vec<u32> {
+    /// Replaces the matching with a random one and returns one node of each pair.
+    fn draw(&mut self, rng: &mut Rng) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.len()).collect();
-        // Fisher and Yates.
-        (1..order.len()).rev().for_each(|at| order.swap(at, dice.below(at as u32 + 1) as usize));
+        // Fisher-Yates shuffle.
+        (1..order.len()).rev().for_each(|at| order.swap(at, rng.below(at as u32 + 1) as usize));
         let pairs = order.chunks_exact(2).map(|pair| {
             for [one, other] in [[pair[0], pair[1]], [pair[1], pair[0]]] {
                 self.0[one as usize] = PeerId(u64::from(other) + 1);
@@ -116,60 +120,62 @@ impl Overlay for Matching {
     }
 }
 
-/// A contact beside those of the cycles, and its answer.
+/// Makes node `i` start an exchange outside the regular cycles, and delivers the request and the reply.
 fn exchange<O: Overlay>(nodes: &mut Cycles<Averaging<Exchange>, O>, i: u32) {
     nodes.command(i, |node, cx| node.contact(cx));
     nodes.settle();
 }
 
-/// Nodes with values from 0 to 1, and their average.
+/// Creates nodes with random values between 0 and 1, and returns them with their average.
 fn nodes<M: Method, O: Overlay>(overlay: O, seed: u64) -> (Cycles<Averaging<M>, O>, f64) {
-    let mut dice = Rng::named(seed, PeerId::NONE, "value");
-    let node = |_| Averaging::new(CYCLE, f64::from(dice.below(u32::MAX)) / f64::from(u32::MAX)).expect("a value in its bounds");
+    let mut rng = Rng::named(seed, PeerId::NONE, "value");
+    let node = |_| Averaging::new(CYCLE, f64::from(rng.below(u32::MAX)) / f64::from(u32::MAX)).expect("value is in range");
     let nodes = Cycles::new(seed, overlay, node);
     let average = mean(&nodes, Averaging::value);
     (nodes, average)
 }
 
-fn mean<M: Method, O: Overlay>(nodes: &Cycles<Averaging<M>, O>, of: impl Fn(&Averaging<M>) -> f64) -> f64 {
-    let (sum, count) = nodes.protocols().fold((0.0, 0_u32), |(sum, count), node| (sum + of(node), count + 1));
+fn mean<M: Method, O: Overlay>(nodes: &Cycles<Averaging<M>, O>, metric: impl Fn(&Averaging<M>) -> f64) -> f64 {
+    let (sum, count) = nodes.protocols().fold((0.0, 0_u32), |(sum, count), node| (sum + metric(node), count + 1));
     sum / f64::from(count)
 }
 
-/// The mean square of how far nodes are `off` the average, at first and after each `cycle`.
-fn follow<M: Method, O: Overlay>(
+/// Returns the mean square of the nodes' `deviation` from the average, initially and after each call of `cycle`.
+fn track_variance<M: Method, O: Overlay>(
     overlay: O,
     seed: u64,
-    off: impl Fn(&Averaging<M>, f64) -> f64,
+    deviation: impl Fn(&Averaging<M>, f64) -> f64,
     mut cycle: impl FnMut(&mut Cycles<Averaging<M>, O>, &mut Rng),
 ) -> Vec<f64> {
-    let ((mut nodes, average), mut dice) = (nodes(overlay, seed), Rng::named(seed, PeerId::NONE, "pairs"));
-    let square = |nodes: &Cycles<Averaging<M>, O>| mean(nodes, |node| off(node, average) * off(node, average));
+    let ((mut nodes, average), mut rng) = (nodes(overlay, seed), Rng::named(seed, PeerId::NONE, "pairs"));
+    let square = |nodes: &Cycles<Averaging<M>, O>| mean(nodes, |node| deviation(node, average) * deviation(node, average));
     let mut squares = vec![square(&nodes)];
     for _ in 0..CYCLES {
-        cycle(&mut nodes, &mut dice);
+        cycle(&mut nodes, &mut rng);
         squares.push(square(&nodes));
     }
     squares
 }
 
-/// The share that each cycle left, if all left the same.
-pub(crate) fn left(squares: &[f64]) -> f64 {
+/// Returns the geometric mean of the fraction of the variance that remains after one cycle.
+pub(crate) fn variance_factor(squares: &[f64]) -> f64 {
     let cycles = (squares.len() - 1) as f64;
     libm::exp(libm::log(squares[squares.len() - 1] / squares[0]) / cycles)
 }
 
-/// How nodes stand that average while a fifth of all messages is lost.
+/// The state of the averaging nodes after one cycle with 20 % message loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Lossy {
-    /// What they have, as a share of the sum of their values.
+pub(crate) struct LossState {
+    /// The total that the nodes hold, as a fraction of the sum of their initial values.
     pub(crate) sum: f64,
-    /// How far their estimates are off, as a share of the average: the root of the mean square.
+    /// The root-mean-square error of the estimates, relative to the true average.
     pub(crate) error: f64,
 }
 
-/// After each of so many cycles, by what a node `has` of the sum. Exchanges follow each other if `in_turn`; else all send at once.
-pub(crate) fn lossy<M: Method>(n: u32, cycles: u32, in_turn: bool, has: fn(&Averaging<M>) -> f64) -> Vec<Lossy> {
+/// Runs `cycles` cycles with message loss and returns the state after each. `mass` returns a node's part of the sum.
+///
+/// If `in_turn` is set, exchanges run sequentially. Otherwise all nodes send at once.
+pub(crate) fn run_with_loss<M: Method>(n: u32, cycles: u32, in_turn: bool, mass: fn(&Averaging<M>) -> f64) -> Vec<LossState> {
     let (mut nodes, average) = nodes(Complete(n), 1);
     nodes.lose(LOSS_PPM);
     if in_turn {
@@ -177,53 +183,63 @@ pub(crate) fn lossy<M: Method>(n: u32, cycles: u32, in_turn: bool, has: fn(&Aver
     }
     let after = |_| {
         nodes.step();
-        let off = |node: &Averaging<M>| node.estimate() / average - 1.0;
-        Lossy { sum: mean(&nodes, has) / average, error: mean(&nodes, |node| off(node) * off(node)).sqrt() }
+        let deviation = |node: &Averaging<M>| node.estimate() / average - 1.0;
+        LossState { sum: mean(&nodes, mass) / average, error: mean(&nodes, |node| deviation(node) * deviation(node)).sqrt() }
     };
     (0..cycles).map(after).collect()
 }
 
-/// The shares of variance, then what loss does; `done` hears of each run.
+/// Measures the variance reduction factors, then the effect of message loss. Calls `done` after each run.
 pub fn paper(size: Size, done: &mut dyn FnMut()) -> Paper {
     let source = "Kempe, Dobra, Gehrke 2003; Jelasity, Montresor, Babaoglu 2005; Jesus, Baquero, Almeida 2009: gossip averaging";
     let mut paper = Paper { source, ..Paper::default() };
     let mut curves = Vec::new();
-    let mut tell = |claim: String, squares: &[f64], published: f64, hue: usize| {
-        paper.verdicts.push(Verdict::range(claim, left(squares), published - size.within, published + size.within));
+    let mut record = |claim: String, squares: &[f64], published: f64, hue: usize| {
+        paper.verdicts.push(Verdict::range(
+            claim,
+            variance_factor(squares),
+            published - size.tolerance,
+            published + size.tolerance,
+        ));
         let points = (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
-        curves.push(Curve::new(format!("{published:.3} a cycle"), Look::Seen, hue, points));
+        curves.push(Curve::new(format!("{published:.3} per cycle"), Look::Seen, hue, points));
         done();
     };
-    for (pairs, hue) in [Pairs::EachAndAny, Pairs::AnyTwo, Pairs::Matched].into_iter().zip(0..) {
-        let claim = format!("variance left by a cycle of push-pull: {}", pairs.name());
-        tell(claim, &pairs.variances(size.nodes, 1), pairs.published(), hue);
+    for (pairs, hue) in [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..) {
+        let claim = format!("variance factor per cycle, push-pull: {}", pairs.name());
+        record(claim, &pairs.variances(size.nodes, 1), pairs.published(), hue);
     }
-    // Of each node's share a half stays and a half goes to somebody at random: two quarters of its square.
-    let off = |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
-    let squares = follow(Complete(size.nodes), 1, off, |nodes, _| nodes.step());
-    tell("the same of push-sum, of sums less their weights' share".into(), &squares, 0.5, 3);
-    let (x, y) = (Axis::linear("cycles"), Axis::log10("variance, as a share of the first"));
+    // A node keeps half of its share and sends half to a random peer, which leaves two quarters of its square.
+    let deviation = |node: &Averaging<Mass>, average: f64| node.method().sum - node.method().weight * average;
+    let squares = track_variance(Complete(size.nodes), 1, deviation, |nodes, _| nodes.step());
+    record("variance factor per cycle, push-sum (of sum - weight x average)".into(), &squares, 0.5, 3);
+    let (x, y) = (Axis::linear("cycles"), Axis::log10("variance relative to the initial variance"));
     paper.plots.push(Plot { title: "Variance of estimates".into(), x, y, curves });
 
-    let at = |course: &[Lossy], cycles: u32| course[cycles as usize - 1];
-    let sums = lossy::<Mass>(size.nodes / 10, LATE, false, |node| node.method().sum);
+    let at = |states: &[LossState], cycles: u32| states[cycles as usize - 1];
+    let sums = run_with_loss::<Mass>(size.nodes / 10, ERROR_CHECK_CYCLE, false, |node| node.method().sum);
     done();
-    let flows = lossy::<Flows>(size.nodes / 10, LATE, true, Averaging::estimate);
+    let flows = run_with_loss::<Flows>(size.nodes / 10, ERROR_CHECK_CYCLE, true, Averaging::estimate);
     done();
-    let (sum, flow) = (at(&sums, LATE), at(&flows, LATE));
-    // A fifth of the half that a node sends.
-    let kept = (0..SOON).fold(1.0, |kept, _| kept * 0.9);
-    let row = |claim: &str, seen, low, high| Verdict::range(format!("20 % lost, {claim}"), seen, low, high);
-    let slack = 0.05 * size.within / Size::FULL.within;
+    let (sum, flow) = (at(&sums, ERROR_CHECK_CYCLE), at(&flows, ERROR_CHECK_CYCLE));
+    // Each cycle loses a fifth of the half that a node sends.
+    let kept = (0..SUM_CHECK_CYCLE).fold(1.0, |kept, _| kept * 0.9);
+    let row = |claim: &str, measured, low, high| Verdict::range(format!("20 % loss, {claim}"), measured, low, high);
+    let slack = 0.05 * size.tolerance / Size::FULL.tolerance;
     paper.verdicts.extend([
-        row("push-sum: share of the sum left after 20 cycles", at(&sums, SOON).sum, kept * (1.0 - slack), kept * (1.0 + slack)),
-        row("push-sum: error after 200 cycles over that after 100", sum.error / at(&sums, LATE / 2).error, 0.99, 1.01),
-        row("flow updating: share of the sum left after 200 cycles", flow.sum, 0.9999, 1.0001),
-        row("flow updating: error after 200 cycles over push-sum's", flow.error / sum.error, 0.0, 0.01),
+        row(
+            "push-sum: fraction of the sum left after 20 cycles",
+            at(&sums, SUM_CHECK_CYCLE).sum,
+            kept * (1.0 - slack),
+            kept * (1.0 + slack),
+        ),
+        row("push-sum: error after 200 cycles / error after 100", sum.error / at(&sums, ERROR_CHECK_CYCLE / 2).error, 0.99, 1.01),
+        row("flow updating: fraction of the sum left after 200 cycles", flow.sum, 0.9999, 1.0001),
+        row("flow updating: error after 200 cycles / error of push-sum", flow.error / sum.error, 0.0, 0.01),
     ]);
-    let percent = |lossy: Lossy| lossy.error * 100.0;
+    let percent = |state: LossState| state.error * 100.0;
     paper.notes.push(format!(
-        "20 % lost: estimates are off by {:.4} % after 200 cycles of push-sum, and by {:.1e} % after those of flow updating",
+        "20 % loss: after 200 cycles, estimates are off by {:.4} % with push-sum and by {:.1e} % with flow updating",
         percent(sum),
         percent(flow)
     ));
@@ -235,10 +251,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_matching_pairs_each_with_one_other() {
-        let (mut matching, mut dice) = (Matching::of(10), Rng::seeded(1));
+    fn matching_gives_each_node_one_partner() {
+        let (mut matching, mut rng) = (Matching::new(10), Rng::seeded(1));
         for _ in 0..20 {
-            let first = matching.draw(&mut dice);
+            let first = matching.draw(&mut rng);
             let partner = |i: u32| matching.0[i as usize].0 as u32 - 1;
             assert!(first.len() == 5 && (0..10).all(|i| partner(i) != i && partner(partner(i)) == i), "{:?}", matching.0);
         }

@@ -1,34 +1,44 @@
-//! Sooner than Lifeguard, and no more often in vain: our failure detector on the same slow members and the same crashes.
+//! Improves on Lifeguard: with the same slow members and the same crashes, bruit's failure detector is faster and has no more
+//! false positives.
 
 use super::lifeguard::{Detector, Size, crashes, lifeguard, sweep};
 use super::{Paper, Verdict};
 use bruit_swim::{Config, Profile};
 
-/// How many runs that takes.
+/// Returns the number of runs that [`paper`] performs.
 pub fn runs(size: &Size) -> u64 {
     size.cells(3) + size.crashes
 }
 
-/// Lifeguard and ours on a grid, then crashes of ours; `done` hears of each run.
+/// Runs Lifeguard and bruit's detector on the grid of slow members, then times bruit's crash detection. Calls
+/// `done` after each run.
 pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
     let config = Config::of(Profile::Lan);
-    let ours = |notices| Detector { config: config.clone(), notices };
-    let tallies = sweep(&[lifeguard(), ours(true), ours(false)], size, threads, done);
-    let [lifeguard, seen, deaf] = [0, 1, 2].map(|i| tallies[i]);
+    let detector = |detects_pauses| Detector { config: config.clone(), detects_pauses };
+    let tallies = sweep(&[lifeguard(), detector(true), detector(false)], size, threads, done);
+    let [lifeguard, notified, unnotified] = [0, 1, 2].map(|i| tallies[i]);
     let [first, all] = crashes(&config, size.crashes, threads, done);
-    let most = |claim: &str, seen: u64, most: u64| Verdict::range(claim, seen as f64, 0.0, most as f64);
+    let at_most = |claim: &str, count: u64, max: u64| Verdict::range(claim, count as f64, 0.0, max as f64);
     Paper {
-        source: "beside Dadgar, Phillips, Currey 2017, Lifeguard with alpha 5, beta 6: 128 members, some slow for 120 s",
+        source: "compared with Dadgar, Phillips, Currey 2017, Lifeguard with alpha 5, beta 6: 128 members, some slow for 120 s",
         verdicts: vec![
-            Verdict::range("s from a crash until one member knows, median; Lifeguard 12.25", first, 0.0, 4.0),
-            Verdict::range("and until all do, more", all - first, 0.0, 0.6),
-            most("healthy members held for dead, at most Lifeguard's", seen.false_positives, lifeguard.false_positives),
-            most("by healthy members, at most Lifeguard's", seen.by_healthy, lifeguard.by_healthy),
+            Verdict::range("median time from crash to first detection, s (Lifeguard: 12.25)", first, 0.0, 4.0),
+            Verdict::range("further time until all members detect it, s", all - first, 0.0, 0.6),
+            at_most(
+                "healthy members declared dead, bounded by Lifeguard's count",
+                notified.false_positives,
+                lifeguard.false_positives,
+            ),
+            at_most(
+                "of these, declared by healthy members, bounded by Lifeguard's count",
+                notified.by_healthy,
+                lifeguard.by_healthy,
+            ),
         ],
         notes: vec![
             lifeguard.note("Lifeguard"),
-            seen.note("ours, told of its pauses as our nodes are"),
-            deaf.note("ours, not told of them"),
+            notified.note("bruit, notified of its own pauses as real nodes are"),
+            unnotified.note("bruit, not notified of its own pauses"),
         ],
         ..Paper::default()
     }

@@ -1,27 +1,27 @@
-//! The exchange that Cassandra's architecture wiki walks through, beside what it prints.
+//! Replays the example exchange from Cassandra's architecture wiki and compares it with the published messages.
 
 use super::{Paper, Verdict};
 use bruit_state::wiki::{PUBLISHED, name, run};
 
-/// What each published line is.
-const LINES: [&str; 3] = [
-    "SYN of 10.0.0.1: what it knows, node:generation:version",
-    "ACK of 10.0.0.2: what it wants | what it has that is newer",
-    "ACK2 of 10.0.0.1, by the rule: what was wanted, above the version that was asked",
+/// The description of each published message.
+const LABELS: [&str; 3] = [
+    "SYN from 10.0.0.1: its digests, node:generation:version",
+    "ACK from 10.0.0.2: requested digests | newer state",
+    "ACK2 from 10.0.0.1, by the protocol's rule: the requested state above the requested version",
 ];
 
-/// Both nodes are built, and exchange what they know.
+/// Builds both nodes and runs one exchange between them.
 pub fn paper() -> Paper {
-    let seen = run().lines(&name);
-    let verdicts = LINES.into_iter().zip(seen).zip(PUBLISHED);
+    let measured = run().lines(&name);
+    let verdicts = LABELS.into_iter().zip(measured).zip(PUBLISHED);
     Paper {
         source: "Cassandra wiki, ArchitectureGossip",
-        verdicts: verdicts.map(|((claim, seen), published)| Verdict::words(claim, seen, published)).collect(),
+        verdicts: verdicts.map(|((claim, measured), published)| Verdict::words(claim, measured, published)).collect(),
         notes: vec![
-            "the bound of the ACK2 is the rule's, not the wiki's string: the published one also resends values of 10.0.0.1 that \
-             nobody asked for, and misprints a heartbeat; ours says only what is above the asked version"
+            "the expected ACK2 follows the protocol's rule, not the wiki's text: the published message also resends values of \
+             10.0.0.1 that were not requested, and misprints a heartbeat. bruit sends only state above the requested version"
                 .into(),
-            "values of 10.0.0.3 and 10.0.0.4 are not published, so that their heartbeats are all that they have here".into(),
+            "the wiki gives no values for 10.0.0.3 and 10.0.0.4, so here they have only heartbeats".into(),
         ],
         ..Paper::default()
     }

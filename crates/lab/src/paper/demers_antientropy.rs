@@ -1,4 +1,4 @@
-//! Demers et al. 1987, section 1.3: how fast the last few are found, by push, pull and both.
+//! Demers et al. 1987, section 1.3: how fast push, pull and push-pull anti-entropy reach the last sites.
 
 use super::mean::Mean;
 use super::{Paper, Verdict};
@@ -7,21 +7,22 @@ use bruit_antientropy::{Config, Exchange};
 use bruit_kit::Set;
 use bruit_sim::runner::each;
 
-/// Sites: the paper's formulas are of many.
+/// The number of sites. The paper's formulas assume that it is large.
 const SITES: u32 = 1000;
-/// Runs of each line.
+/// The number of runs per row.
 pub const RUNS: u64 = 100;
-/// From how many in a thousand that lack it, a cycle is looked at.
+/// The initial conditions: the number of sites that lack the item when the measured cycle starts.
 const LACKING: [u32; 3] = [300, 100, 30];
 
-const WAYS: [(&str, Exchange); 3] = [
+const MODES: [(&str, Exchange); 3] = [
     ("pull: p^2", Exchange::Pull),
     ("push: p (1 - 1/n)^(n (1 - p))", Exchange::Push),
     ("push-pull: p^2 (1 - 1/n)^(n (1 - p))", Exchange::PushPull),
 ];
 
-/// The share that lacks it after a cycle that begins with `p`; the table of peers is without oneself.
-fn after(exchange: Exchange, p: f64) -> f64 {
+/// Returns the expected fraction of sites that lack the item after a cycle that starts with fraction `p`. A site
+/// never picks itself.
+fn expected_residue(exchange: Exchange, p: f64) -> f64 {
     let n = f64::from(SITES);
     let pulled = p * (n * p - 1.0) / (n - 1.0);
     let missed = libm::exp(n * (1.0 - p) * libm::log1p(-1.0 / (n - 1.0)));
@@ -32,10 +33,10 @@ fn after(exchange: Exchange, p: f64) -> f64 {
     }
 }
 
-/// The share that lacks an item after one cycle, if `lacking` of the sites did.
-fn cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
+/// Runs one cycle in which `lacking` sites initially lack an item, and returns the fraction that still lack it.
+fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
     let config = Config { exchange, ..Config::default() };
-    let mut cycles = nodes(&config, SITES, 0, seed).expect("settings in their bounds");
+    let mut cycles = nodes(&config, SITES, 0, seed).expect("valid config");
     for i in lacking..SITES {
         assert!(cycles.command(i, |node, _| node.ledger_mut().insert(item(1, 1))));
     }
@@ -43,27 +44,27 @@ fn cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
     1.0 - f64::from(holders(&cycles, 1)) / f64::from(SITES)
 }
 
-/// Each way from each residue; `done` hears of each run.
+/// Runs each exchange mode `count` times from each initial condition. Calls `done` after each run.
 pub fn paper(count: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let source = "Demers et al. 1987, section 1.3: the share p of 1,000 sites that lack an item, after one cycle of anti-entropy";
+    let source = "Demers et al. 1987, section 1.3: fraction p of 1,000 sites that lack an item after one cycle of anti-entropy";
     let mut paper = Paper { source, ..Paper::default() };
-    for ((name, exchange), lacking) in WAYS.into_iter().flat_map(|way| LACKING.map(|lacking| (way, lacking))) {
-        let mut seen = Mean::default();
+    for ((name, exchange), lacking) in MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking))) {
+        let mut measured = Mean::default();
         for (_, share) in each(
             0..count,
             threads,
-            |seed| cycle(exchange, lacking, seed),
+            |seed| residue_after_cycle(exchange, lacking, seed),
             |_, _| {
                 done();
                 true
             },
         ) {
-            seen.add(share);
+            measured.add(share);
         }
         let p = f64::from(lacking) / f64::from(SITES);
-        let (expected, slack) = (after(exchange, p), 4.0 * seen.error());
+        let (expected, slack) = (expected_residue(exchange, p), 4.0 * measured.error());
         let claim = format!("{name}, from p={p}");
-        paper.verdicts.push(Verdict::range(claim, seen.mean(), expected - slack, expected + slack));
+        paper.verdicts.push(Verdict::range(claim, measured.mean(), expected - slack, expected + slack));
     }
     paper
         .notes
@@ -71,9 +72,9 @@ pub fn paper(count: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
     paper
 }
 
-/// How many runs [`paper`] takes.
+/// Returns the number of runs that [`paper`] performs.
 pub fn runs(count: u64) -> u64 {
-    count * (WAYS.len() * LACKING.len()) as u64
+    count * (MODES.len() * LACKING.len()) as u64
 }
 
 #[cfg(test)]
@@ -81,10 +82,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_few_go_as_the_recurrences_say() {
+    fn residue_follows_the_recurrences() {
         let paper = paper(6, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
-        // Pull from few is far better than push: the paper's point.
-        assert!(after(Exchange::Pull, 0.03) < after(Exchange::Push, 0.03) / 10.0);
+        // The paper's point: when few sites lack the item, pull is far better than push.
+        assert!(expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0);
     }
 }

@@ -1,6 +1,6 @@
-//! What SWIM sends over the least that any failure detector must: Gupta, Chandra, Goldszmidt 2001.
+//! Gupta, Chandra, Goldszmidt 2001: SWIM's message load relative to the lower bound for any failure detector.
 
-use super::swim_false_positives::{fails, probing};
+use super::swim_false_positives::{failure_probability, probe_only_config};
 use super::{Paper, Verdict};
 use crate::members::solo;
 use bruit_sim::Solo;
@@ -9,16 +9,16 @@ use bruit_swim::Swim;
 use std::time::Duration;
 
 const PERIOD: Duration = Duration::from_secs(1);
-/// Of a group, at most.
-const PERIODS: u32 = 100;
-/// Members that SWIM runs among.
+/// The maximum number of protocol periods for which a group is measured.
+const MAX_PERIODS: u32 = 100;
+/// The group sizes.
 pub const SIZES: [u32; 3] = [100, 1_000, 10_000];
-/// Probes of each group.
+/// The number of probes measured per group size.
 pub const PROBES: u32 = 1_000_000;
-/// How far off a load may be.
-const WITHIN: f64 = 0.03;
+/// The relative tolerance of the load.
+const TOLERANCE: f64 = 0.03;
 
-/// What is asked for: the share of packets lost, and the most mistakes of a probe. With it the published least.
+/// A requirement (the packet loss rate p and the maximum mistake probability PM of a probe) with its published lower bound.
 struct Row {
     loss: f64,
     mistakes: f64,
@@ -33,45 +33,47 @@ const ROWS: [Row; 4] = [
 ];
 
 impl Row {
-    /// Messages that a member sends within the time of a detection, at least: `p^m` is at most PM.
-    fn least(&self) -> f64 {
+    /// Returns the lower bound on the messages that a member sends within one detection time: the m for which `p^m` equals PM.
+    fn lower_bound(&self) -> f64 {
         libm::log(self.mistakes) / libm::log(self.loss)
     }
 
-    /// The fewest helpers with which a probe errs seldom enough.
+    /// Returns the smallest number of indirect probe helpers that keeps the mistake probability within PM.
     fn helpers(&self) -> u32 {
-        (0..u32::MAX).find(|k| fails(1.0 - self.loss, *k) <= self.mistakes).expect("each helper errs less than always")
+        (0..u32::MAX)
+            .find(|k| failure_probability(1.0 - self.loss, *k) <= self.mistakes)
+            .expect("each helper lowers the mistake probability")
     }
 
-    /// Messages of a member in a period: a ping and its ack, and where one of them is lost each helper's four; of each only
-    /// what comes is answered.
+    /// Returns the expected messages per member per period: a ping and its ack and, if either is lost, four messages per helper.
+    /// Each message is sent only if the previous one arrived.
     fn load(&self) -> f64 {
         let q = 1.0 - self.loss;
         1.0 + q + (1.0 - q * q) * f64::from(self.helpers()) * (1.0 + q + q * q + q * q * q)
     }
 
-    /// A load over the least, where a detection takes e/(e-1) periods.
-    fn over_least(&self, load: f64) -> f64 {
+    /// Returns `load` relative to the lower bound, given that a detection takes e/(e-1) periods.
+    fn load_ratio(&self, load: f64) -> f64 {
         let e = libm::exp(1.0);
-        load * e / (e - 1.0) / self.least()
+        load * e / (e - 1.0) / self.lower_bound()
     }
 }
 
-/// What a quiet group did, for each member and period.
+/// The rates measured in a group without failures, per member per period.
 struct Measured {
     /// Messages sent.
     load: f64,
-    /// Probes that failed though nobody had.
+    /// Failed probes of healthy members.
     mistakes: f64,
 }
 
-/// So many probes, in groups that each live for so short a time that nobody is declared dead by mistake.
-fn watch(row: &Row, n: u32, probes: u32) -> Measured {
-    let periods = (probes / n).min(PERIODS);
+/// Measures `probes` probes in groups of `n` members. Each group runs so briefly that no member is wrongly declared dead.
+fn measure(row: &Row, n: u32, probes: u32) -> Measured {
+    let periods = (probes / n).min(MAX_PERIODS);
     let groups = probes / n / periods;
     let (mut sent, mut failed) = (0, 0);
     for seed in 0..groups {
-        let mut solo = solo(n, seed.into(), probing(row.helpers()));
+        let mut solo = solo(n, seed.into(), probe_only_config(row.helpers()));
         solo.lose((row.loss * 1e6 + 0.5) as u32);
         solo.run(2 * PERIOD);
         solo.weigh();
@@ -81,59 +83,65 @@ fn watch(row: &Row, n: u32, probes: u32) -> Measured {
         sent += solo.weight().packets;
         failed += mistakes(&solo) - before;
     }
-    let each = f64::from(groups) * f64::from(n) * f64::from(periods);
-    Measured { load: sent as f64 / each, mistakes: failed as f64 / each }
+    let member_periods = f64::from(groups) * f64::from(n) * f64::from(periods);
+    Measured { load: sent as f64 / member_periods, mistakes: failed as f64 / member_periods }
 }
 
-/// How many runs the table takes.
+/// Returns the number of runs that [`paper`] performs.
 #[must_use]
 pub fn runs(sizes: &[u32]) -> u64 {
     (ROWS.len() * sizes.len()) as u64
 }
 
-/// Each row among groups of these sizes, in so many probes; `done` hears of each run.
+/// Measures `probes` probes for each requirement and each group size. Calls `done` after each run.
 pub fn paper(sizes: &[u32], probes: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let one = |i: u64| {
+    let run = |i: u64| {
         let n = sizes[i as usize % sizes.len()];
-        watch(&ROWS[i as usize / sizes.len()], n, probes)
+        measure(&ROWS[i as usize / sizes.len()], n, probes)
     };
-    let seen: Vec<Measured> = each(0..runs(sizes), threads, one, |_, _| {
+    let measured: Vec<Measured> = each(0..runs(sizes), threads, run, |_, _| {
         done();
         true
     })
     .into_iter()
-    .map(|(_, seen)| seen)
+    .map(|(_, measured)| measured)
     .collect();
     let source =
-        "Gupta, Chandra, Goldszmidt 2001: who is to be heard in time but for a probability PM sends m messages, p^m <= PM";
-    let verdicts = ROWS.iter().zip(seen.chunks(sizes.len()));
+        "Gupta, Chandra, Goldszmidt 2001: a member needs m messages per detection time for a mistake probability PM, p^m <= PM";
+    let verdicts = ROWS.iter().zip(measured.chunks(sizes.len()));
     Paper {
         source,
-        verdicts: verdicts.flat_map(|(row, seen)| verdicts_of(row, sizes, seen, probes)).collect(),
+        verdicts: verdicts.flat_map(|(row, measured)| verdicts_of(row, sizes, measured, probes)).collect(),
         notes: NOTES.map(Into::into).to_vec(),
         ..Paper::default()
     }
 }
 
-fn verdicts_of(row: &Row, sizes: &[u32], seen: &[Measured], probes: u32) -> Vec<Verdict> {
+fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> Vec<Verdict> {
     let name = format!("p={:.0} % PM={:.0e}", 100.0 * row.loss, row.mistakes);
     let mut verdicts =
-        vec![Verdict::near(format!("{name}: the least, messages of a member"), row.least(), row.published, WITHIN)];
-    for (n, seen) in sizes.iter().zip(seen) {
-        let of = format!("{name}: {n} members, {} helpers", row.helpers());
-        let claim = format!("{of}: load over the least, {:.2} messages a period", seen.load);
-        verdicts.push(Verdict::near(claim, row.over_least(seen.load), row.over_least(row.load()), WITHIN));
+        vec![Verdict::near(format!("{name}: lower bound, messages per member"), row.lower_bound(), row.published, TOLERANCE)];
+    for (n, measured) in sizes.iter().zip(measured) {
+        let label = format!("{name}: {n} members, {} helpers", row.helpers());
+        let claim = format!("{label}: load / lower bound, at {:.2} messages per period", measured.load);
+        verdicts.push(Verdict::near(claim, row.load_ratio(measured.load), row.load_ratio(row.load()), TOLERANCE));
         let slack = 4.0 * (row.mistakes / f64::from(probes)).sqrt();
-        verdicts.push(Verdict::range(format!("{of}: probes that err, of {probes}"), seen.mistakes, 0.0, row.mistakes + slack));
+        verdicts.push(Verdict::range(
+            format!("{label}: mistake rate in {probes} probes"),
+            measured.mistakes,
+            0.0,
+            row.mistakes + slack,
+        ));
     }
     verdicts
 }
 
 const NOTES: [&str; 2] = [
-    "SWIM as published, with the fewest helpers whose probe errs no oftener than PM; a detection takes e/(e-1) periods. The bounds \
-     are around 1 + q + (1-q^2) k (1+q+q^2+q^3) messages a period for packets that arrive with probability q",
-    "the least counts messages that are always sent. Helpers are asked only where a direct ping fails, so the load that is \
-     expected may be below it; the worst is 2 + 4k a period",
+    "SWIM as published, with the fewest helpers that keep a probe's mistake probability within PM; a detection takes \
+     e/(e-1) periods. Bounds are centred on 1 + q + (1-q^2) k (1+q+q^2+q^3) messages per period, for packets that arrive \
+     with probability q",
+    "the lower bound assumes that all m messages are always sent. SWIM uses helpers only after a direct ping fails, so its \
+     expected load can be below the bound; its worst case is 2 + 4k messages per period",
 ];
 
 #[cfg(test)]
@@ -141,9 +149,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fewer_helpers_err_too_often() {
+    fn helper_count_is_the_minimum_that_meets_the_target() {
         let row = &ROWS[0];
         assert_eq!(row.helpers(), 3);
-        assert!(fails(0.95, 2) > row.mistakes && fails(0.95, 3) <= row.mistakes);
+        assert!(failure_probability(0.95, 2) > row.mistakes && failure_probability(0.95, 3) <= row.mistakes);
     }
 }

@@ -1,4 +1,4 @@
-//! Slow members and whom they accuse: Dadgar, Phillips, Currey 2017, Lifeguard, section V.
+//! Dadgar, Phillips, Currey 2017, Lifeguard, section V: false positives caused by slow members.
 
 use super::{Paper, Verdict};
 use crate::members::solo;
@@ -13,12 +13,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 const MEMBERS: u32 = 128;
-/// Nobody is slow before this.
-const CALM: Duration = Duration::from_secs(5);
-/// How long some are.
-const SLOW: Duration = Duration::from_secs(120);
+/// The time before any member becomes slow.
+const WARMUP: Duration = Duration::from_secs(5);
+/// The length of the phase in which some members are slow.
+const SLOW_PHASE: Duration = Duration::from_secs(120);
 
-/// One cell of the grid: so many members block for so long, again and again, and run in between.
+/// One cell of the parameter grid: `members` members repeatedly block for `block` and then run for `open`.
 #[derive(Clone, Copy, Debug)]
 struct Slowness {
     members: u32,
@@ -26,24 +26,26 @@ struct Slowness {
     open: Duration,
 }
 
-/// How much is run.
+/// The size of the experiment.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
     members: &'static [u32],
-    /// Milliseconds that they block, and in between.
+    /// The durations for which slow members block, in milliseconds.
     blocks: &'static [u64],
+    /// The durations for which slow members run between blocks, in milliseconds.
     opens: &'static [u64],
-    /// Crashes of each detector.
+    /// The number of crashes timed per detector.
     pub(super) crashes: u64,
-    /// By how much more than the paper's the bounds allow.
+    /// The amount added to each side of the bounds of the full experiment.
     slack: f64,
 }
 
 impl Size {
-    /// The grid where it tells detectors apart: none of them errs in blocks shorter than its suspicions.
+    /// The part of the grid in which the detectors differ. None has false positives with blocks shorter than its
+    /// suspicion timeout.
     pub const FULL: Size =
         Size { members: &[1, 4, 8, 16, 32], blocks: &[16_384, 32_768], opens: &[1, 256], crashes: 40, slack: 0.0 };
-    /// One cell of it.
+    /// A single cell of the full grid.
     pub const QUICK: Size = Size { members: &[8], blocks: &[16_384], opens: &[256], crashes: 8, slack: 0.25 };
 
     fn grid(&self) -> Vec<Slowness> {
@@ -57,30 +59,30 @@ impl Size {
         grid
     }
 
-    /// How many runs so many detectors take on the grid.
+    /// Returns the number of runs needed to cover the grid with `detectors` detectors.
     pub(super) fn cells(&self, detectors: u64) -> u64 {
         detectors * (self.members.len() * self.blocks.len() * self.opens.len()) as u64
     }
 
-    /// How many runs the paper takes.
+    /// Returns the number of runs that [`paper`] performs.
     pub fn runs(&self) -> u64 {
         self.cells(VARIANTS.len() as u64) + 2 * self.crashes
     }
 }
 
-/// A failure detector, and whether its process tells it of pauses, as our nodes do.
+/// A failure detector's configuration, and whether it is notified when its own process was paused, as in a bruit node.
 #[derive(Clone, Debug)]
 pub(super) struct Detector {
     pub(super) config: Config,
-    pub(super) notices: bool,
+    pub(super) detects_pauses: bool,
 }
 
-/// What a failure detector made of the grid.
+/// The totals of one failure detector over the grid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
-    /// Healthy members held for dead, by anybody.
+    /// The number of times that any member declared a healthy member dead.
     pub(super) false_positives: u64,
-    /// By healthy members.
+    /// The false positives that were declared by healthy members.
     pub(super) by_healthy: u64,
     /// Packets sent.
     pub(super) packets: u64,
@@ -105,7 +107,7 @@ impl Tally {
     }
 }
 
-/// Which parts of Lifeguard there are.
+/// The set of Lifeguard components that are enabled.
 struct Variant {
     name: &'static str,
     probe: bool,
@@ -122,7 +124,7 @@ const VARIANTS: [Variant; 5] = [
 ];
 
 impl Variant {
-    /// With the paper's settings: alpha 5, beta 6, three confirmations.
+    /// Returns a detector with the paper's settings: alpha 5, beta 6, three confirmations.
     fn detector(&self) -> Detector {
         let config = Config {
             suspicion_tenths: 50,
@@ -131,43 +133,43 @@ impl Variant {
             buddy: self.buddy,
             ..Config::memberlist(Profile::Lan)
         };
-        Detector { config, notices: false }
+        Detector { config, detects_pauses: false }
     }
 }
 
-/// All of Lifeguard, as published.
+/// Returns a detector with all Lifeguard components, as published.
 pub(super) fn lifeguard() -> Detector {
     VARIANTS[4].detector()
 }
 
-/// Members that are slow for a while.
-fn cell(detector: &Detector, of: Slowness, seed: u64) -> Tally {
+/// Runs one cell of the grid.
+fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     let mut solo = solo(MEMBERS, seed, detector.config.clone());
-    let healthy: BTreeSet<PeerId> = solo.protocols().skip(of.members as usize).map(|swim| swim.me().id()).collect();
-    let (nodes, from, noticed) = (of.members, Time::ZERO + CALM, detector.notices);
-    solo.stall(Stalls { nodes, from, block: of.block, open: of.open, noticed });
+    let healthy: BTreeSet<PeerId> = solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
+    let (nodes, from, noticed) = (slowness.members, Time::ZERO + WARMUP, detector.detects_pauses);
+    solo.stall(Stalls { nodes, from, block: slowness.block, open: slowness.open, noticed });
     solo.weigh();
     let tally = Rc::new(RefCell::new(Tally::default()));
-    let ear = tally.clone();
+    let sink = tally.clone();
     solo.listen(move |_, by, event| {
         if let Event::Peer { peer, change: Change::Down } = event
             && healthy.contains(&peer)
         {
-            let mut tally = ear.borrow_mut();
+            let mut tally = sink.borrow_mut();
             tally.false_positives += 1;
             tally.by_healthy += u64::from(by >= nodes);
         }
     });
-    solo.run(CALM + SLOW);
+    solo.run(WARMUP + SLOW_PHASE);
     let packets = solo.weight().packets;
     Tally { packets, ..*tally.borrow() }
 }
 
-/// What each of these makes of the grid, under the same seeds; `done` hears of each cell.
+/// Runs each detector over the grid with the same seeds and returns its totals. Calls `done` after each cell.
 pub(super) fn sweep(detectors: &[Detector], size: &Size, threads: usize, done: &mut dyn FnMut()) -> Vec<Tally> {
     let grid = size.grid();
     let cells = grid.len();
-    let run = |i: u64| cell(&detectors[i as usize / cells], grid[i as usize % cells], 1 + i % cells as u64);
+    let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], 1 + i % cells as u64);
     let tallies = each(0..size.cells(detectors.len() as u64), threads, run, |_, _| {
         done();
         true
@@ -176,20 +178,20 @@ pub(super) fn sweep(detectors: &[Detector], size: &Size, threads: usize, done: &
     tallies.chunks(cells).map(sum).collect()
 }
 
-/// Seconds from a crash until a first member holds it for dead, and until all do.
+/// Crashes one member and returns the seconds until the first member declares it dead and until all have.
 fn crash(config: &Config, seed: u64) -> [f64; 2] {
     let mut solo = solo(MEMBERS, seed, config.clone());
-    solo.run(CALM + Duration::from_millis(37 * seed % 1000));
+    solo.run(WARMUP + Duration::from_millis(37 * seed % 1000));
     let (crash, dead) = (solo.now(), Rc::new(Cell::new((None, 0_u32, Time::ZERO))));
-    let ear = dead.clone();
+    let sink = dead.clone();
     solo.listen(move |at, _, event| {
         if matches!(event, Event::Peer { change: Change::Down, .. }) {
-            let (first, count, _) = ear.get();
-            ear.set((first.or(Some(at)), count + 1, at));
+            let (first, count, _) = sink.get();
+            sink.set((first.or(Some(at)), count + 1, at));
         }
     });
     solo.set_up((seed % u64::from(MEMBERS)) as u32, false);
-    for _ in 0..SLOW.as_secs() {
+    for _ in 0..SLOW_PHASE.as_secs() {
         solo.run(Duration::from_secs(1));
         if let (Some(first), count, last) = dead.get()
             && count == MEMBERS - 1
@@ -200,7 +202,7 @@ fn crash(config: &Config, seed: u64) -> [f64; 2] {
     [f64::INFINITY; 2]
 }
 
-/// Medians over crashes: until the first member knows, and until all do.
+/// Returns the medians of the two times that [`crash`] measures, over `runs` crashes.
 pub(super) fn crashes(config: &Config, runs: u64, threads: usize, done: &mut dyn FnMut()) -> [f64; 2] {
     let run = |seed| crash(config, seed);
     let runs = each(0..runs, threads, run, |_, _| {
@@ -214,50 +216,55 @@ pub(super) fn crashes(config: &Config, runs: u64, threads: usize, done: &mut dyn
     })
 }
 
-/// Each variant on the grid, then crashes among healthy members; `done` hears of each run.
+/// Runs each variant over the grid, then times crash detection among healthy members. Calls `done` after each run.
 pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
     let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, alpha 5, beta 6";
     let mut paper = Paper { source, ..Paper::default() };
     let detectors = VARIANTS.each_ref().map(Variant::detector);
     let tallies = sweep(&detectors, size, threads, done);
-    let share = |part: u64, of: u64| part as f64 / of as f64;
-    let mut row = |claim: &str, seen, low, high| paper.verdicts.push(Verdict::range(claim, seen, low, high));
+    let share = |part: u64, total: u64| part as f64 / total as f64;
+    let mut row = |claim: &str, measured, low, high| paper.verdicts.push(Verdict::range(claim, measured, low, high));
     let swim = tallies[0];
     let slack = size.slack;
     row(
-        "SWIM: of its false positives by healthy members, published 0.0039",
+        "SWIM: fraction of false positives declared by healthy members, published 0.0039",
         share(swim.by_healthy, swim.false_positives),
         0.0,
         0.02,
     );
-    let of_swim = |i: usize| share(tallies[i].false_positives, swim.false_positives);
-    row("LHA-Probe: of SWIM's false positives, published 0.677", of_swim(1), (0.2 - slack).max(0.0), 0.75 + slack);
-    row("LHA-Suspicion: of SWIM's false positives, published 0.030", of_swim(2), 0.0, 0.05);
-    row("Buddy System: of SWIM's false positives, published 0.941", of_swim(3), 0.85 - slack, 1.05 + slack);
-    row("Lifeguard: of SWIM's false positives, published 0.015", of_swim(4), 0.0, 0.02);
+    let relative_to_swim = |i: usize| share(tallies[i].false_positives, swim.false_positives);
+    row(
+        "LHA-Probe: false positives relative to SWIM, published 0.677",
+        relative_to_swim(1),
+        (0.2 - slack).max(0.0),
+        0.75 + slack,
+    );
+    row("LHA-Suspicion: false positives relative to SWIM, published 0.030", relative_to_swim(2), 0.0, 0.05);
+    row("Buddy System: false positives relative to SWIM, published 0.941", relative_to_swim(3), 0.85 - slack, 1.05 + slack);
+    row("Lifeguard: false positives relative to SWIM, published 0.015", relative_to_swim(4), 0.0, 0.02);
     let packets = share(tallies[4].packets, swim.packets);
-    row("Lifeguard: of SWIM's packets, published 1.106", packets, 1.05 - slack, 1.2 + slack);
+    row("Lifeguard: packets relative to SWIM, published 1.106", packets, 1.05 - slack, 1.2 + slack);
     for which in [0, 4] {
         let name = VARIANTS[which].name;
         let [first, all] = crashes(&detectors[which].config, size.crashes, threads, done);
-        row(&format!("{name}: s from a crash until one member knows, median"), first, 12.25 - 0.4, 12.25 + 0.4);
-        row(&format!("{name}: and until all do, more"), all - first, 0.0, 0.6);
+        row(&format!("{name}: median time from crash to first detection, s"), first, 12.25 - 0.4, 12.25 + 0.4);
+        row(&format!("{name}: further time until all members detect it, s"), all - first, 0.0, 0.6);
     }
     paper.notes = VARIANTS.iter().zip(&tallies).map(|(variant, tally)| tally.note(variant.name)).collect();
     paper.notes.push(NOTE.into());
     paper
 }
 
-const NOTE: &str = "the paper's blocks are not known to the millisecond; in ours, which are longer than the longest period of 8 s, a \
-                    probe that a block catches is late whatever its member's health, so that LHA-Probe spares less; \
-                    confirmations are gossiped on in all variants, so that Lifeguard adds fewer packets";
+const NOTE: &str = "the exact timing of the paper's blocks is not known. Here blocks exceed the longest probe period of 8 s, so \
+                    an interrupted probe is late whatever the member's health score, and LHA-Probe prevents fewer false \
+                    positives. All variants gossip confirmations, so Lifeguard adds fewer packets";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn threads_change_nothing() {
+    fn result_is_independent_of_thread_count() {
         let size = Size { members: &[2, 3], blocks: &[12_288], opens: &[1], ..Size::QUICK };
         let run = |threads| sweep(&[lifeguard()], &size, threads, &mut || ());
         assert_eq!(run(1), run(2));

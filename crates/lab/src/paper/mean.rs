@@ -1,4 +1,4 @@
-/// The mean of many runs, and how sure it is.
+/// A running mean with its standard error.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Mean {
     n: f64,
@@ -17,13 +17,13 @@ impl Mean {
         self.sum / self.n.max(1.0)
     }
 
-    /// The standard error of the mean.
+    /// Returns the standard error of the mean.
     pub(crate) fn error(&self) -> f64 {
-        self.error_of(self.n)
+        self.error_for_runs(self.n)
     }
 
-    /// What it would be of so many runs.
-    pub(crate) fn error_of(&self, runs: f64) -> f64 {
+    /// Returns the standard error that a mean of `runs` samples with the same variance would have.
+    pub(crate) fn error_for_runs(&self, runs: f64) -> f64 {
         let variance = self.squares / self.n.max(1.0) - self.mean() * self.mean();
         (variance.max(0.0) / (runs - 1.0).max(1.0)).sqrt()
     }
@@ -34,10 +34,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_error_of_five_figures() {
+    fn mean_and_standard_error_of_five_samples() {
         let mut mean = Mean::default();
         [1.0, 2.0, 3.0, 4.0, 5.0].into_iter().for_each(|x| mean.add(x));
         assert!((mean.mean() - 3.0).abs() < 1e-12 && (mean.error() - 0.5_f64.sqrt()).abs() < 1e-12);
-        assert!((mean.error_of(9.0) - 0.5).abs() < 1e-12);
+        assert!((mean.error_for_runs(9.0) - 0.5).abs() < 1e-12);
     }
 }

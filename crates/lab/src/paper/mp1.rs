@@ -1,4 +1,4 @@
-//! The log that a well-known visualization of gossip replays: ten nodes, of which five fail at once.
+//! Compares bruit with the log that a well-known gossip visualization replays: ten nodes, of which five fail at once.
 
 use super::{Paper, Verdict};
 use crate::cluster::{cluster, id, join, name};
@@ -8,26 +8,27 @@ use bruit_sim::runner::each;
 use bruit_stacks::{CoreConfig, Event, FullEvent};
 use std::time::Duration;
 
-/// Runs of the same ten nodes, each with dice of its own; the first is drawn.
+/// The number of runs, each with a different seed. The first run is drawn as a timeline.
 pub const RUNS: u64 = 200;
 const NODES: u32 = 10;
-/// The last five fail.
+/// The first five nodes survive and the others fail.
 const SURVIVORS: u32 = 5;
-const FAIL: Duration = Duration::from_secs(100);
-const END: Duration = Duration::from_secs(140);
-/// In the published log, in seconds: from the first suspicion to the last, and removal.
+const FAIL_AT: Duration = Duration::from_secs(100);
+const END_AT: Duration = Duration::from_secs(140);
+/// The times of the first and the last suspicion in the published log, in seconds.
 const SUSPECTED: [f64; 2] = [113.0, 117.0];
+/// The times of the first and the last removal in the published log, in seconds.
 const REMOVED: [f64; 2] = [133.0, 137.0];
-/// Columns of the time line in a second.
-const COLUMNS: f64 = 2.0;
+/// The number of timeline columns per second.
+const COLUMNS_PER_SECOND: f64 = 2.0;
 
-/// What the nodes of one run said: when a survivor suspected a failed one and held it for dead, in seconds.
+/// The times at which each failed node was suspected and declared dead by each survivor in one run, in seconds.
 #[derive(Clone, Debug)]
 struct Log {
     suspected: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
     removed: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
-    /// Living nodes that somebody held for dead, the failed ones before they failed among them.
-    wrong: u32,
+    /// The number of times that a running node was declared dead, including a failing node before its failure.
+    false_removals: u32,
 }
 
 fn run(seed: u64) -> Log {
@@ -39,23 +40,23 @@ fn run(seed: u64) -> Log {
         }
         world.run(Duration::from_millis(250));
     }
-    world.run(FAIL.saturating_sub(world.now()));
+    world.run(FAIL_AT.saturating_sub(world.now()));
     (SURVIVORS..NODES).for_each(|i| world.unplug(i));
-    world.run(END - FAIL);
-    let mut log = Log { suspected: Default::default(), removed: Default::default(), wrong: 0 };
-    for told in world.told() {
-        let FullEvent::Core(event) = told.event else { continue };
+    world.run(END_AT - FAIL_AT);
+    let mut log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
+    for entry in world.told() {
+        let FullEvent::Core(event) = entry.event else { continue };
         let (peer, dead) = match event {
             Event::Suspected { peer, .. } => (peer, false),
             Event::Member { peer, change: Change::Down } => (peer, true),
             _ => continue,
         };
-        let of = (0..NODES).find(|i| id(*i) == peer).expect("a node of this world");
-        if of < SURVIVORS || told.at < FAIL {
-            log.wrong += u32::from(dead);
-        } else if told.node < SURVIVORS {
-            let of_whom = if dead { &mut log.removed } else { &mut log.suspected };
-            of_whom[(of - SURVIVORS) as usize][told.node as usize].get_or_insert(told.at.as_secs_f64());
+        let node = (0..NODES).find(|i| id(*i) == peer).expect("peer is a simulated node");
+        if node < SURVIVORS || entry.at < FAIL_AT {
+            log.false_removals += u32::from(dead);
+        } else if entry.node < SURVIVORS {
+            let times = if dead { &mut log.removed } else { &mut log.suspected };
+            times[(node - SURVIVORS) as usize][entry.node as usize].get_or_insert(entry.at.as_secs_f64());
         }
     }
     log
@@ -66,61 +67,63 @@ impl Log {
         self.removed.iter().flatten().flatten().count()
     }
 
-    /// A line for each failed node: `.` unsuspected, `?` somebody suspects it, then how many hold it for dead.
+    /// Draws a timeline per failed node: `.` is not suspected, `?` is suspected, and a digit counts the nodes that
+    /// declared it dead.
     fn draw(&self) -> Vec<String> {
-        let columns = ((END - FAIL).as_secs_f64() * COLUMNS) as usize;
-        let axis: String = (0..columns / 10).map(|i| format!("{:<10}", 100 + 10 * i / COLUMNS as usize)).collect();
+        let columns = ((END_AT - FAIL_AT).as_secs_f64() * COLUMNS_PER_SECOND) as usize;
+        let axis: String = (0..columns / 10).map(|i| format!("{:<10}", 100 + 10 * i / COLUMNS_PER_SECOND as usize)).collect();
         let mut lines = vec![format!("{:<10}{}", "s", axis.trim_end())];
-        for (of, (suspected, removed)) in self.suspected.iter().zip(&self.removed).enumerate() {
-            let until = |at: &[Option<f64>], end: f64| at.iter().flatten().filter(|at| **at < end).count();
+        for (node, (suspected, removed)) in self.suspected.iter().zip(&self.removed).enumerate() {
+            let count_before = |at: &[Option<f64>], end: f64| at.iter().flatten().filter(|at| **at < end).count();
             let column = |i: usize| {
-                let end = FAIL.as_secs_f64() + (i + 1) as f64 / COLUMNS;
-                match (until(suspected, end), until(removed, end)) {
+                let end = FAIL_AT.as_secs_f64() + (i + 1) as f64 / COLUMNS_PER_SECOND;
+                match (count_before(suspected, end), count_before(removed, end)) {
                     (0, 0) => '.',
                     (_, 0) => '?',
                     (_, n) => char::from_digit(n as u32, 10).unwrap_or('+'),
                 }
             };
-            lines.push(format!("{:<10}{}", name(SURVIVORS + of as u32), (0..columns).map(column).collect::<String>()));
+            lines.push(format!("{:<10}{}", name(SURVIVORS + node as u32), (0..columns).map(column).collect::<String>()));
         }
-        let there = |i: usize| match FAIL.as_secs_f64() + (i + 1) as f64 / COLUMNS {
+        let published = |i: usize| match FAIL_AT.as_secs_f64() + (i + 1) as f64 / COLUMNS_PER_SECOND {
             at if at <= SUSPECTED[0] => '.',
             at if at <= REMOVED[1] => '?',
             _ => '5',
         };
-        lines.push(format!("{:<10}{}", "published", (0..columns).map(there).collect::<String>()));
+        lines.push(format!("{:<10}{}", "published", (0..columns).map(published).collect::<String>()));
         lines
     }
 }
 
-/// So many runs; `done` hears of each.
+/// Performs `runs` runs. Calls `done` after each.
 pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
     let logs = each(0..runs, threads, run, |_, _| {
         done();
         true
     });
     let all = || logs.iter().map(|(_, log)| log);
-    let times = |of: fn(&Log) -> &[[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize]| {
-        let mut times: Vec<f64> = all().flat_map(|log| of(log).iter().flatten().flatten().copied()).collect();
+    let times = |select: fn(&Log) -> &[[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize]| {
+        let mut times: Vec<f64> = all().flat_map(|log| select(log).iter().flatten().flatten().copied()).collect();
         times.sort_by(f64::total_cmp);
-        [times.first(), times.last()].map(|at| at.map_or(f64::INFINITY, |at| at - FAIL.as_secs_f64()))
+        [times.first(), times.last()].map(|at| at.map_or(f64::INFINITY, |at| at - FAIL_AT.as_secs_f64()))
     };
-    let (fail, pairs) = (FAIL.as_secs_f64(), f64::from(SURVIVORS * SURVIVORS));
+    let (fail, pairs) = (FAIL_AT.as_secs_f64(), f64::from(SURVIVORS * SURVIVORS));
     let ([first, _], [_, last]) = (times(|log| &log.suspected), times(|log| &log.removed));
-    let least = all().map(Log::removals).min().unwrap_or(0);
-    let wrong: u32 = all().map(|log| log.wrong).sum();
+    let min_removals = all().map(Log::removals).min().unwrap_or(0);
+    let false_removals: u32 = all().map(|log| log.false_removals).sum();
     Paper {
         source: "gossip visualization by R. Moelker: its log of ten nodes, five of which fail at t = 100 s",
         verdicts: vec![
-            Verdict::range("removals of a run, the fewest of all runs", least as f64, pairs, pairs),
-            Verdict::range("removals of living nodes in all runs", wrong.into(), 0.0, 0.0),
-            Verdict::range("s until the first suspicion, published 13", first, 0.0, SUSPECTED[0] - fail),
-            Verdict::range("s until the last removal, published 37", last, 0.0, REMOVED[1] - fail),
+            Verdict::range("removals per run, minimum over all runs", min_removals as f64, pairs, pairs),
+            Verdict::range("removals of running nodes in all runs", false_removals.into(), 0.0, 0.0),
+            Verdict::range("time to the first suspicion, s, published 13", first, 0.0, SUSPECTED[0] - fail),
+            Verdict::range("time to the last removal, s, published 37", last, 0.0, REMOVED[1] - fail),
         ],
         drawing: logs.first().map(|(_, log)| log.draw()).unwrap_or_default(),
         notes: vec![
-            ". nobody suspects it, ? somebody does, then how many of five hold it for dead. There a node is suspected 13 to 17 s \
-             after it failed and removed after 33 to 37; the log is of another program, whose heartbeats are gossip"
+            ". not suspected, ? suspected, digit: how many of the five survivors declared it dead. The published log is \
+             from another program, which gossips heartbeats: it suspects a node 13 to 17 s after the failure and removes it \
+             after 33 to 37 s"
                 .into(),
         ],
         ..Paper::default()
@@ -132,8 +135,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_without_failures_has_no_removals_to_draw() {
-        let log = Log { suspected: Default::default(), removed: Default::default(), wrong: 0 };
+    fn empty_log_draws_no_removals() {
+        let log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
         assert_eq!(log.removals(), 0);
         assert!(log.draw()[1].ends_with(&".".repeat(80)));
     }

@@ -1,186 +1,209 @@
-//! Centralized multicast, multicast along a tree and gossip on the same work, from 10 to 100,000 nodes; and SRM's star.
+//! Compares centralized multicast, tree multicast and gossip on the same workload with 10 to 100,000 nodes, and runs SRM's star.
 
 use super::mean::Mean;
 use super::{Paper, Verdict};
-use crate::multicast::{Mailing, Outcome, Planting, flood, gossip, mail, requests, tree};
+use crate::multicast::{MailScenario, Outcome, TreeSetup, gossip, mail, overflow, requests, tree};
 use bruit_multicast::Repair;
 use bruit_sim::runner::each;
 use bruit_sim::sort_by_key;
 
-/// Children of a node.
+/// The maximum number of children of a tree node.
 const FAN_OUT: u32 = 4;
-/// Packets lost where some are, in a million.
-const LOSS: u32 = 50_000;
-/// Nodes that a claim about loss is about at least, over all its runs.
-const NODES: u32 = 1000;
-/// Items at once, and the queue that they meet.
-const FLOOD: (u8, usize) = (40, 16);
+/// The packet loss rate of the scenarios with loss, in parts per million.
+const LOSS_PPM: u32 = 50_000;
+/// The minimum number of nodes, summed over all seeds, in a scenario with loss.
+const MIN_NODES: u32 = 1000;
+/// The number of items sent at once in the overflow scenario, and the capacity of the send queue.
+const OVERFLOW: (u8, usize) = (40, 16);
 
-/// How much to run.
+/// The size of the experiment.
 #[derive(Clone, Debug)]
 pub struct Runs {
     sizes: &'static [u32],
-    /// Members of a star, SRM's C2, runs.
+    /// The SRM stars, as (members, SRM's C2, runs).
     stars: &'static [(u32, u32, u64)],
 }
 
 impl Runs {
-    /// Up to 1,000 nodes.
+    /// Returns the experiment with up to 1,000 nodes.
     pub fn quick() -> Runs {
         Runs { sizes: &[10, 100, 1000], stars: &[(10, 4, 100), (100, 10, 40), (100, 50, 40)] }
     }
 
-    /// Up to 100,000 nodes.
+    /// Returns the experiment with up to 100,000 nodes.
     pub fn full() -> Runs {
         Runs { sizes: &[10, 100, 1000, 10_000, 100_000], stars: &[(10, 4, 1000), (100, 10, 200), (100, 50, 200), (1000, 32, 20)] }
     }
 
-    /// How many runs that is; one of many seeds counts once.
+    /// Returns the number of runs that [`paper`] performs. A scenario that uses several seeds counts as one run.
     pub fn count(&self) -> u64 {
-        (self.sizes.len() * WORKS.len()) as u64 + self.stars.iter().map(|star| star.2).sum::<u64>()
+        (self.sizes.len() * SCENARIOS.len()) as u64 + self.stars.iter().map(|star| star.2).sum::<u64>()
     }
 }
 
-/// What came of a work: how the item went, what should have been missed, and what was before anybody repaired.
+/// The result of a scenario: the outcome, the expected number of misses, and the number of misses before any repair.
+/// The overflow scenario uses the two counts for the items dropped and the items that reached no node.
 #[derive(Clone, Copy, Debug, Default)]
 struct Measured {
     outcome: Outcome,
-    missed: u64,
-    before: u64,
+    expected_misses: u64,
+    missed_before_repair: u64,
 }
 
 struct Scenario {
     run: fn(u32) -> Measured,
-    judge: fn(u32, &Measured, &mut Rows),
+    check: fn(u32, &Measured, &mut Rows),
 }
 
-/// The rows of one size.
+/// Collects the verdicts for one cluster size.
 struct Rows<'a> {
     n: u32,
     verdicts: &'a mut Vec<Verdict>,
 }
 
 impl Rows<'_> {
-    fn range(&mut self, claim: &str, seen: f64, low: f64, high: f64) {
-        self.verdicts.push(Verdict::range(format!("n={:<6} {claim}", self.n), seen, low, high));
+    fn range(&mut self, claim: &str, measured: f64, low: f64, high: f64) {
+        self.verdicts.push(Verdict::range(format!("n={:<6} {claim}", self.n), measured, low, high));
     }
 
-    fn exactly(&mut self, claim: &str, seen: u64, due: u64) {
-        self.range(claim, seen as f64, due as f64, due as f64);
+    fn exactly(&mut self, claim: &str, measured: u64, expected: u64) {
+        self.range(claim, measured as f64, expected as f64, expected as f64);
     }
 }
 
-const WORKS: [Scenario; 14] = [
+const SCENARIOS: [Scenario; 14] = [
     Scenario {
-        run: |n| mailed(n, Mailing::Whole),
-        judge: |n, seen, rows| {
-            rows.exactly("centralized: sends of the root", seen.outcome.origin, u64::from(n) - 1);
-            // Eight in a millisecond, and one on the way; it is looked 200 times.
-            let due = f64::from((n - 1).div_ceil(8)) / 1e3;
-            rows.range("centralized: time to all, s", seen.outcome.last.as_secs_f64(), due * 0.994 - 1e-3, due);
+        run: |n| run_mail(n, MailScenario::NoFailure),
+        check: |n, measured, rows| {
+            rows.exactly("centralized: messages sent by the root", measured.outcome.origin_sent, u64::from(n) - 1);
+            // The root sends eight items per millisecond, and the link adds one millisecond. Progress is polled 200 times.
+            let expected = f64::from((n - 1).div_ceil(8)) / 1e3;
+            rows.range(
+                "centralized: time to reach all nodes, s",
+                measured.outcome.last.as_secs_f64(),
+                expected * 0.994 - 1e-3,
+                expected,
+            );
         },
     },
     Scenario {
-        run: |n| mailed(n, Mailing::Crash),
-        judge: |_, seen, rows| {
-            let due = seen.missed.max(1);
-            rows.exactly("centralized: without for ever, root crashed in its loop", seen.outcome.without, due);
+        run: |n| run_mail(n, MailScenario::Crash),
+        check: |_, measured, rows| {
+            let expected = measured.expected_misses.max(1);
+            rows.exactly("centralized: nodes never reached, root crashes in its send loop", measured.outcome.missed, expected);
         },
     },
     Scenario {
-        run: |n| mailed(n, Mailing::Known(900_000)),
-        judge: |_, seen, rows| rows.exactly("centralized: never served, root knows 90 %", seen.outcome.without, seen.missed),
+        run: |n| run_mail(n, MailScenario::PartialView(900_000)),
+        check: |_, measured, rows| {
+            rows.exactly("centralized: nodes never reached, root knows 90 %", measured.outcome.missed, measured.expected_misses)
+        },
     },
     Scenario {
-        run: |n| mailed(n, Mailing::Away(100_000)),
-        judge: |_, seen, rows| rows.exactly("centralized: without, who were away", seen.outcome.without, seen.missed),
+        run: |n| run_mail(n, MailScenario::Offline(100_000)),
+        check: |_, measured, rows| {
+            rows.exactly("centralized: nodes missed while offline", measured.outcome.missed, measured.expected_misses)
+        },
     },
     Scenario {
         run: |n| {
-            let (missed, before) = flood(n, FLOOD.0, FLOOD.1, 1);
-            Measured { missed, before, ..Measured::default() }
+            let (expected_misses, missed_before_repair) = overflow(n, OVERFLOW.0, OVERFLOW.1, 1);
+            Measured { expected_misses, missed_before_repair, ..Measured::default() }
         },
-        judge: |_, seen, rows| {
-            let due = u64::from(FLOOD.0) - FLOOD.1 as u64;
-            rows.exactly("centralized: items that came to nobody, of 40 for a queue of 16", seen.before, due);
-            rows.exactly("centralized: items that the full queue dropped", seen.missed, due);
-        },
-    },
-    Scenario {
-        run: |n| mailed(n, Mailing::Acked),
-        judge: |n, seen, rows| {
-            rows.exactly("centralized: acknowledgements that the root hears", seen.outcome.heard, u64::from(n) - 1);
+        check: |_, measured, rows| {
+            let expected = u64::from(OVERFLOW.0) - OVERFLOW.1 as u64;
+            rows.exactly(
+                "centralized: items that reached no node, 40 sent to a queue of 16",
+                measured.missed_before_repair,
+                expected,
+            );
+            rows.exactly("centralized: items dropped by the full queue", measured.expected_misses, expected);
         },
     },
     Scenario {
-        run: |n| planted(n, Repair::None, 0, false),
-        judge: |n, seen, rows| {
-            rows.range("tree: most items sent by a node", seen.outcome.most as f64, 1.0, f64::from(FAN_OUT));
-            rows.exactly("tree: without, nothing fails", seen.outcome.without, 0);
-            let per = seen.outcome.last.as_secs_f64() * 1e3 / libm::log2(f64::from(n));
-            rows.range("tree: time to all over log2 n, ms", per, 0.5, 0.8);
-        },
-    },
-    Scenario { run: |n| planted(n, Repair::None, 0, true), judge: |_, seen, rows| cut_off(seen, seen.missed, "no repair", rows) },
-    Scenario { run: |n| planted(n, Repair::ACK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "ACK", rows) },
-    Scenario { run: |n| planted(n, Repair::NAK, 0, true), judge: |_, seen, rows| cut_off(seen, 0, "NAK", rows) },
-    Scenario {
-        run: |n| planted(n, Repair::None, LOSS, false),
-        judge: |_, seen, rows| {
-            rows.range("tree: without, 5 % lost, no repair", seen.outcome.without as f64, 1.0, f64::INFINITY);
+        run: |n| run_mail(n, MailScenario::Acked),
+        check: |n, measured, rows| {
+            rows.exactly(
+                "centralized: acknowledgements received by the root",
+                measured.outcome.origin_received,
+                u64::from(n) - 1,
+            );
         },
     },
     Scenario {
-        run: |n| planted(n, Repair::ACK, LOSS, false),
-        judge: |_, seen, rows| {
-            rows.exactly("tree: without, 5 % lost, ACK", seen.outcome.without, 0);
-            rows.range("tree: control messages a node, ACK", seen.outcome.control, 0.9, 1.6);
+        run: |n| run_tree(n, Repair::None, 0, false),
+        check: |n, measured, rows| {
+            rows.range("tree: maximum items sent by one node", measured.outcome.max_items as f64, 1.0, f64::from(FAN_OUT));
+            rows.exactly("tree: nodes missed, no failures", measured.outcome.missed, 0);
+            let ratio = measured.outcome.last.as_secs_f64() * 1e3 / libm::log2(f64::from(n));
+            rows.range("tree: time to reach all nodes / log2 n, ms", ratio, 0.5, 0.8);
         },
     },
     Scenario {
-        run: |n| planted(n, Repair::NAK, LOSS, false),
-        judge: |n, seen, rows| {
-            rows.exactly("tree: without, 5 % lost, NAK", seen.outcome.without, 0);
-            // Eight session messages, each of which gets down as many hops as it is not lost: at most 0.8 log2 n.
-            let least = 8.0 * libm::pow(0.95, 0.8 * libm::log2(f64::from(n)));
-            rows.range("tree: control messages a node, NAK", seen.outcome.control, least, 10.0);
+        run: |n| run_tree(n, Repair::None, 0, true),
+        check: |_, measured, rows| cut_off(measured, measured.expected_misses, "no repair", rows),
+    },
+    Scenario { run: |n| run_tree(n, Repair::ACK, 0, true), check: |_, measured, rows| cut_off(measured, 0, "ACK", rows) },
+    Scenario { run: |n| run_tree(n, Repair::NAK, 0, true), check: |_, measured, rows| cut_off(measured, 0, "NAK", rows) },
+    Scenario {
+        run: |n| run_tree(n, Repair::None, LOSS_PPM, false),
+        check: |_, measured, rows| {
+            rows.range("tree: nodes missed, 5 % loss, no repair", measured.outcome.missed as f64, 1.0, f64::INFINITY);
         },
     },
     Scenario {
-        run: |n| of_many(n, |seed| Measured { outcome: gossip(n, LOSS, 100_000, seed), ..Measured::default() }),
-        judge: |_, seen, rows| {
-            rows.exactly("gossip: without, 5 % lost, root and a tenth crashed", seen.outcome.without, 0);
-            rows.range("gossip: items sent a node", seen.outcome.items, 0.8, 2.0);
-            rows.range("gossip: most items sent by a node", seen.outcome.most as f64, 1.0, 24.0);
-            let per = seen.outcome.control / seen.outcome.last.as_secs_f64();
-            rows.range("gossip: other messages a node and cycle", per, 0.2, 3.0);
+        run: |n| run_tree(n, Repair::ACK, LOSS_PPM, false),
+        check: |_, measured, rows| {
+            rows.exactly("tree: nodes missed, 5 % loss, ACK", measured.outcome.missed, 0);
+            rows.range("tree: control messages per node, ACK", measured.outcome.control, 0.9, 1.6);
+        },
+    },
+    Scenario {
+        run: |n| run_tree(n, Repair::NAK, LOSS_PPM, false),
+        check: |n, measured, rows| {
+            rows.exactly("tree: nodes missed, 5 % loss, NAK", measured.outcome.missed, 0);
+            // Each of the eight session messages travels down the tree until it is lost, for at most 0.8 log2 n hops.
+            let min_control = 8.0 * libm::pow(0.95, 0.8 * libm::log2(f64::from(n)));
+            rows.range("tree: control messages per node, NAK", measured.outcome.control, min_control, 10.0);
+        },
+    },
+    Scenario {
+        run: |n| combine_seeds(n, |seed| Measured { outcome: gossip(n, LOSS_PPM, 100_000, seed), ..Measured::default() }),
+        check: |_, measured, rows| {
+            rows.exactly("gossip: nodes missed, 5 % loss, root and 10 % of nodes crash", measured.outcome.missed, 0);
+            rows.range("gossip: items sent per node", measured.outcome.items, 0.8, 2.0);
+            rows.range("gossip: maximum items sent by one node", measured.outcome.max_items as f64, 1.0, 24.0);
+            let ratio = measured.outcome.control / measured.outcome.last.as_secs_f64();
+            rows.range("gossip: control messages per node per cycle", ratio, 0.2, 3.0);
         },
     },
 ];
 
-fn mailed(n: u32, what: Mailing) -> Measured {
-    let (outcome, missed) = mail(n, what, 1);
-    Measured { outcome, missed, before: 0 }
+fn run_mail(n: u32, scenario: MailScenario) -> Measured {
+    let (outcome, expected_misses) = mail(n, scenario, 1);
+    Measured { outcome, expected_misses, missed_before_repair: 0 }
 }
 
-/// Where there is luck in it, over as many seeds as make a thousand nodes.
-fn planted(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> Measured {
+/// Runs a tree scenario. With packet loss the result is random, so it is repeated until a thousand nodes have been simulated.
+fn run_tree(n: u32, repair: Repair, loss_ppm: u32, fails: bool) -> Measured {
     let run = |seed| {
-        let (outcome, missed, before) = tree(n, Planting { fan_out: FAN_OUT, repair, loss_ppm, fails, told: fails }, seed);
-        Measured { outcome, missed, before }
+        let (outcome, expected_misses, missed_before_repair) =
+            tree(n, TreeSetup { fan_out: FAN_OUT, repair, loss_ppm, fails, declared_down: fails }, seed);
+        Measured { outcome, expected_misses, missed_before_repair }
     };
-    if loss_ppm == 0 { run(1) } else { of_many(n, run) }
+    if loss_ppm == 0 { run(1) } else { combine_seeds(n, run) }
 }
 
-/// The sum of who is without, the greatest load, the means of the rest.
-fn of_many(n: u32, run: impl Fn(u64) -> Measured) -> Measured {
-    let seeds = u64::from((NODES / n).max(1));
+/// Combines the runs of several seeds: sums the missed nodes, takes the maximum load, and averages time and messages per node.
+fn combine_seeds(n: u32, run: impl Fn(u64) -> Measured) -> Measured {
+    let seeds = u64::from((MIN_NODES / n).max(1));
     let mut all = run(1);
     for seed in 2..=seeds {
-        let seen = run(seed).outcome;
+        let measured = run(seed).outcome;
         let sum = &mut all.outcome;
-        (sum.without, sum.items, sum.control) = (sum.without + seen.without, sum.items + seen.items, sum.control + seen.control);
-        (sum.most, sum.last) = (sum.most.max(seen.most), sum.last + seen.last);
+        (sum.missed, sum.items, sum.control) =
+            (sum.missed + measured.missed, sum.items + measured.items, sum.control + measured.control);
+        (sum.max_items, sum.last) = (sum.max_items.max(measured.max_items), sum.last + measured.last);
     }
     all.outcome.last /= seeds as u32;
     all.outcome.items /= seeds as f64;
@@ -188,59 +211,71 @@ fn of_many(n: u32, run: impl Fn(u64) -> Measured) -> Measured {
     all
 }
 
-fn cut_off(seen: &Measured, in_the_end: u64, repair: &str, rows: &mut Rows) {
-    rows.exactly(&format!("tree: cut off by an inner node, {repair}"), seen.before, seen.missed.max(1));
-    rows.exactly(&format!("tree: without after the tree is rebuilt, {repair}"), seen.outcome.without, in_the_end);
+fn cut_off(measured: &Measured, expected_missed: u64, repair: &str, rows: &mut Rows) {
+    rows.exactly(
+        &format!("tree: nodes cut off by a failed inner node, {repair}"),
+        measured.missed_before_repair,
+        measured.expected_misses.max(1),
+    );
+    rows.exactly(&format!("tree: nodes missed after the tree is rebuilt, {repair}"), measured.outcome.missed, expected_missed);
 }
 
-/// Runs it; `done` hears of each run.
+/// Runs every scenario at every size, then the SRM stars. Calls `done` after each run.
 pub fn paper(runs: &Runs, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    let source =
-        "multicast by direct mail (Demers et al. 1987), along a tree (RMTP 1996, SRM 1997) and by gossip: one item to all";
+    let source = "multicast of one item by direct mail (Demers et al. 1987), along a tree (RMTP 1996, SRM 1997) and by gossip";
     let mut paper = Paper { source, ..Paper::default() };
-    let works = WORKS.len() as u64;
-    let numbers = 0..runs.sizes.len() as u64 * works;
-    let size = |number: u64| runs.sizes[(number / works) as usize];
-    let run = |number: u64| (WORKS[(number % works) as usize].run)(size(number));
-    let mut seen = each(numbers, threads, run, |_, _| {
+    let scenarios = SCENARIOS.len() as u64;
+    let numbers = 0..runs.sizes.len() as u64 * scenarios;
+    let size = |number: u64| runs.sizes[(number / scenarios) as usize];
+    let run = |number: u64| (SCENARIOS[(number % scenarios) as usize].run)(size(number));
+    let mut measured = each(numbers, threads, run, |_, _| {
         done();
         true
     });
-    // A claim beside itself, size by size.
-    sort_by_key(&mut seen, |(number, _)| (number % works, number / works));
-    for (number, seen) in &seen {
+    // Group the rows by scenario, in order of cluster size.
+    sort_by_key(&mut measured, |(number, _)| (number % scenarios, number / scenarios));
+    for (number, measured) in &measured {
         let n = size(*number);
-        (WORKS[(number % works) as usize].judge)(n, seen, &mut Rows { n, verdicts: &mut paper.verdicts });
+        (SCENARIOS[(number % scenarios) as usize].check)(n, measured, &mut Rows { n, verdicts: &mut paper.verdicts });
     }
     for (members, c2, runs) in runs.stars.iter().copied() {
         star(&mut paper, (members, c2, runs), threads, done);
     }
     paper.notes.extend([
-        format!("links of 1 ms, bursts of 8 items a millisecond, fan-out {FAN_OUT}; what a node lacks after a minute it lacks for ever"),
-        String::from("NAK says up to eight session messages a node so that the last item's loss is found; ACK speaks while there is something to say"),
-        String::from("gossip asks each cycle: its cycles grow as log n, its items do not; its price is the other messages"),
+        format!(
+            "1 ms links, bursts of 8 items per millisecond, fan-out {FAN_OUT}; a node not reached in a minute \
+                 counts as missed"
+        ),
+        String::from(
+            "NAK sends up to eight session messages per node to detect loss of the last item; ACK sends only while \
+                      items are unacknowledged",
+        ),
+        String::from(
+            "gossip pulls in every cycle: cycles grow as log n and items per node do not, at the cost of \
+                      control messages",
+        ),
     ]);
     paper
 }
 
-/// Floyd et al. 1997: in a star of G members, a loss at the source is asked for 1 + (G - 2) / C2 times.
+/// Checks Floyd et al. 1997: in a star of G members, a loss at the source causes 1 + (G - 2) / C2 repair requests.
 fn star(paper: &mut Paper, (members, c2, runs): (u32, u32, u64), threads: usize, done: &mut dyn FnMut()) {
-    let [mut asked, mut answered, mut without] = [Mean::default(); 3];
+    let [mut request_count, mut repair_count, mut missed] = [Mean::default(); 3];
     let run = |seed| requests(members, c2, seed);
-    for (_, seen) in each(0..runs, threads, run, |_, _| {
+    for (_, measured) in each(0..runs, threads, run, |_, _| {
         done();
         true
     }) {
-        asked.add(seen.0 as f64);
-        answered.add(seen.1 as f64);
-        without.add(seen.2 as f64);
+        request_count.add(measured.0 as f64);
+        repair_count.add(measured.1 as f64);
+        missed.add(measured.2 as f64);
     }
-    // The formula takes the first request for the start of the interval; it lies a part of 1/G within.
-    let (due, slack) = (1.0 + f64::from(members - 2) / f64::from(c2), 4.0 * asked.error() + 1.0 / f64::from(c2));
-    let mut row = |claim: &str, seen, low, high| {
-        paper.verdicts.push(Verdict::range(format!("SRM star of {members}, C2={c2}: {claim}"), seen, low, high));
+    // The formula assumes that the first request is sent at the start of the interval. It is actually 1/G of the way into it.
+    let (expected, slack) = (1.0 + f64::from(members - 2) / f64::from(c2), 4.0 * request_count.error() + 1.0 / f64::from(c2));
+    let mut row = |claim: &str, measured, low, high| {
+        paper.verdicts.push(Verdict::range(format!("SRM star of {members}, C2={c2}: {claim}"), measured, low, high));
     };
-    row("requests", asked.mean(), due - slack, due + slack);
-    row("repairs", answered.mean(), 1.0, 1.0);
-    row("members without", without.mean(), 0.0, 0.0);
+    row("requests", request_count.mean(), expected - slack, expected + slack);
+    row("repairs", repair_count.mean(), 1.0, 1.0);
+    row("members missed", missed.mean(), 0.0, 0.0);
 }

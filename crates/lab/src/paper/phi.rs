@@ -1,124 +1,132 @@
-//! Accrual failure detection: how long a silence lasts until phi convicts, and mistakes beside detection time on a trace
-//! with the losses that Hayashibara et al. published.
+//! Phi accrual failure detection: the time to conviction, and mistake rate against detection time on a synthetic trace with the
+//! losses that Hayashibara et al. published.
 
-mod figures;
 mod silence;
+mod stats;
 mod trace;
 
 use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Look, Plot, Point};
 use bruit_kit::Arrivals;
 use bruit_proto::Duration;
-use figures::Figures;
 use silence::Silence;
+use stats::Stats;
 use trace::Trace;
 
-/// What Hayashibara et al. 2004 print for a window of 1,000, read off figure 8: threshold, mistakes a second.
+/// The results of Hayashibara et al. 2004 for a window of 1,000, read from figure 8, as (threshold, mistakes per second).
 const MISTAKES: [(f64, f64); 8] =
     [(0.5, 0.24), (1.0, 0.088), (2.0, 0.05), (4.0, 0.033), (8.0, 0.022), (10.0, 0.0125), (12.0, 0.0036), (16.0, 0.0011)];
-/// Thresholds that the trace was not fitted to: what it makes of them is a prediction.
-const PREDICTED: [f64; 2] = [8.0, 12.0];
-/// Where detection time is looked up.
-const DETECTED: [f64; 3] = [1.0, 8.0, 12.0];
-/// Read off figure 9: seconds until a crash is detected at these thresholds.
-const DETECTION: [f64; 3] = [0.26, 0.30, 0.60];
-/// What we must come to, as a part of the published.
-const WITHIN: f64 = 0.3;
-/// Of the standard normal distribution, beyond which 10^-1, 10^-8 and 10^-12 lie.
+/// The thresholds that the trace was not fitted to. The results at these thresholds are predictions.
+const PREDICTED_THRESHOLDS: [f64; 2] = [8.0, 12.0];
+/// The thresholds at which the detection time is checked.
+const DETECTION_THRESHOLDS: [f64; 3] = [1.0, 8.0, 12.0];
+/// The published detection times at [`DETECTION_THRESHOLDS`], read from figure 9, in seconds.
+const DETECTION_TIMES: [f64; 3] = [0.26, 0.30, 0.60];
+/// The tolerance, relative to the published value.
+const TOLERANCE: f64 = 0.3;
+/// The quantiles of the standard normal distribution with tail probabilities 10^-1, 10^-8 and 10^-12.
 const Z: [f64; 3] = [1.2816, 5.6120, 7.0345];
-/// Windows of which mistakes at threshold 1 are printed, too.
+/// Other window sizes with their published mistakes per second at threshold 1.
 const WINDOWS: [(usize, f64); 2] = [(20, 0.82), (10_000, 0.034)];
-/// Why no trace can have the printed knee.
-const LINEAR: &str = "in the normal form the silence that convicts is mean + z x deviation, with z = 1.28, 5.61, 7.03 at thresholds \
-                      1, 8, 12. Averaged over any trace whatever, detection time is linear in z, so that from 1 it climbs to 12 \
-                      1.33 times as far as to 8; printed are 8.5 times. The printed knee does not follow from the printed \
-                      formula, and detection at 12 is held against what follows from the printed times at 1 and 8";
-/// What the trace is, and what it cannot do.
-const FITTED: &str = "the trace is rebuilt: losses, bursts, gaps and round trips are printed, the tail of the delays is not. It has \
-                      short queues, and quiet hours and busy ones, in which a share of heartbeats is late, fitted to the \
-                      mistakes printed at 0.5, 1, 2, 4, 10 and 16. Mistakes at 8 and 12 are predictions";
-/// How long nodes gossip before one crashes.
-const GOSSIP: Duration = Duration::from_secs(600);
+/// Explains why no trace can reproduce the knee of the published detection time curve.
+const LINEARITY_NOTE: &str = "with the normal distribution, a node is convicted after a silence of mean + z x deviation, where \
+                              z = 1.28, 5.61, 7.03 at thresholds 1, 8, 12. On any trace, mean detection time is therefore \
+                              linear in z, and rises 1.33 times as much from threshold 1 to 12 as from 1 to 8; the paper shows \
+                              8.5 times. The published knee does not follow from the published formula, so detection at 12 is \
+                              checked against the value implied by the published times at 1 and 8";
+/// Explains how the trace was built and what its limits are.
+const TRACE_NOTE: &str = "the trace is synthetic: the paper gives losses, bursts, inter-arrival times and round trips, but not \
+                          the tail of the delays. The tail is modelled as short queues plus busy periods in which some \
+                          heartbeats are late, fitted to the published mistake rates at 0.5, 1, 2, 4, 10 and 16. The rates at 8 \
+                          and 12 are predictions";
+/// The time for which the nodes gossip before one crashes.
+const WARMUP: Duration = Duration::from_secs(600);
 
-/// Both forms: the exponential one of Cassandra in gossiping nodes, the normal one of the paper on the trace.
+/// Checks both variants: Cassandra's exponential distribution on gossiping nodes, and the paper's normal
+/// distribution on the trace.
 pub fn paper() -> Paper {
-    let silence = Silence::watch(GOSSIP);
+    let silence = Silence::measure(WARMUP);
     let trace = Trace::published();
-    let seen = Figures::of(&trace, Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
+    let measured = Stats::of(&trace, Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
     let mut verdicts = silence.verdicts().to_vec();
-    verdicts.extend(seen.about_the_trace());
-    verdicts.extend(mistakes(&seen));
-    verdicts.extend(detection(&seen));
+    verdicts.extend(measured.trace_verdicts());
+    verdicts.extend(mistakes(&measured));
+    verdicts.extend(detection(&measured));
     Paper {
         source: "Hayashibara et al. 2004, figures 8 and 9; Cassandra, FailureDetector",
         verdicts,
-        notes: vec![silence.note(), LINEAR.into(), FITTED.into(), windows(&trace)],
-        plots: vec![plot(&seen)],
+        notes: vec![silence.note(), LINEARITY_NOTE.into(), TRACE_NOTE.into(), windows(&trace)],
+        plots: vec![plot(&measured)],
         ..Paper::default()
     }
 }
 
-fn mistakes(seen: &Figures) -> impl Iterator<Item = Verdict> {
-    MISTAKES.iter().zip(&seen.points).map(|((threshold, rate), (seen, _))| {
-        let how = if PREDICTED.contains(threshold) { "predicted" } else { "fitted" };
-        Verdict::near(format!("normal, phi {threshold}: mistakes a second, {how}, published {rate}"), *seen, *rate, WITHIN)
+fn mistakes(measured: &Stats) -> impl Iterator<Item = Verdict> {
+    MISTAKES.iter().zip(&measured.points).map(|((threshold, rate), (measured, _))| {
+        let kind = if PREDICTED_THRESHOLDS.contains(threshold) { "predicted" } else { "fitted" };
+        Verdict::near(
+            format!("normal, phi {threshold}: mistakes per second, {kind}, published {rate}"),
+            *measured,
+            *rate,
+            TOLERANCE,
+        )
     })
 }
 
-/// Detection time at thresholds 1, 8 and 12.
-fn times(seen: &Figures) -> [f64; 3] {
-    DETECTED.map(|threshold| {
-        let points = MISTAKES.iter().zip(&seen.points);
+/// Returns the measured detection times at thresholds 1, 8 and 12.
+fn times(measured: &Stats) -> [f64; 3] {
+    DETECTION_THRESHOLDS.map(|threshold| {
+        let points = MISTAKES.iter().zip(&measured.points);
         points.filter(|(row, _)| row.0 == threshold).map(|(_, point)| point.1).sum()
     })
 }
 
-/// How much further a time climbs from threshold 1 to 12 than from 1 to 8.
-fn climb([one, eight, twelve]: [f64; 3]) -> f64 {
+/// Returns the increase from threshold 1 to 12 divided by the increase from threshold 1 to 8.
+fn rise_ratio([one, eight, twelve]: [f64; 3]) -> f64 {
     (twelve - one) / (eight - one)
 }
 
-fn detection(seen: &Figures) -> [Verdict; 4] {
-    let (times, [one, eight, twelve]) = (times(seen), DETECTION);
-    let implied = one + climb(Z) * (eight - one);
-    let time = |i: usize, of: &str, bound| Verdict::near(format!("normal, phi {of}"), times[i], bound, WITHIN);
+fn detection(measured: &Stats) -> [Verdict; 4] {
+    let (times, [one, eight, twelve]) = (times(measured), DETECTION_TIMES);
+    let implied = one + rise_ratio(Z) * (eight - one);
+    let time = |i: usize, label: &str, bound| Verdict::near(format!("normal, phi {label}"), times[i], bound, TOLERANCE);
     [
-        time(0, &format!("1: detection in s, published {one}"), one),
-        time(1, &format!("8: detection in s, published {eight}"), eight),
-        time(2, &format!("12: detection in s, {implied:.3} by the times at 1 and 8, published {twelve}"), implied),
+        time(0, &format!("1: detection time, s, published {one}"), one),
+        time(1, &format!("8: detection time, s, published {eight}"), eight),
+        time(2, &format!("12: detection time, s, {implied:.3} implied by phi 1 and 8, published {twelve}"), implied),
         Verdict::near(
-            format!("normal: climb of detection, 1 to 12 over 1 to 8, published {:.1}", climb(DETECTION)),
-            climb(times),
-            climb(Z),
+            format!("normal: rise in detection time, phi 1 to 12 / phi 1 to 8, published {:.1}", rise_ratio(DETECTION_TIMES)),
+            rise_ratio(times),
+            rise_ratio(Z),
             0.01,
         ),
     ]
 }
 
-/// Figure 8.
-fn plot(seen: &Figures) -> Plot {
+/// Reproduces figure 8 of the paper.
+fn plot(measured: &Stats) -> Plot {
     let thresholds = MISTAKES.iter().map(|row| row.0);
-    let bar = |rate: f64| Some([rate * (1.0 - WITHIN), rate * (1.0 + WITHIN)]);
+    let bar = |rate: f64| Some([rate * (1.0 - TOLERANCE), rate * (1.0 + TOLERANCE)]);
     let published = MISTAKES.iter().map(|(x, rate)| Point { x: *x, y: *rate, bar: bar(*rate) });
-    let seen = thresholds.zip(&seen.points).map(|(threshold, point)| (threshold, point.0));
+    let measured = thresholds.zip(&measured.points).map(|(threshold, point)| (threshold, point.0));
     Plot {
-        title: "Mistakes of the normal form, window 1,000".into(),
-        x: Axis::linear("threshold of phi"),
-        y: Axis::log10("mistakes a second"),
+        title: "Mistake rate with the normal distribution, window 1,000".into(),
+        x: Axis::linear("phi threshold"),
+        y: Axis::log10("mistakes per second"),
         curves: vec![
             Curve::new("published, within 30 %", Look::Published, 1, published),
-            Curve::new("seen on the rebuilt trace", Look::Seen, 0, seen),
+            Curve::new("measured on the synthetic trace", Look::Seen, 0, measured),
         ],
     }
 }
 
-/// Beside the verdicts, what other windows come to.
+/// Returns a note with the mistake rates for the other window sizes, which are not checked.
 fn windows(trace: &Trace) -> String {
-    let figures = WINDOWS.map(|(window, published)| {
-        let seen = Figures::of(trace, window, &[1.0]).points[0].0;
-        format!("{seen:.3} with a window of {window}, published {published}")
+    let stats = WINDOWS.map(|(window, published)| {
+        let measured = Stats::of(trace, window, &[1.0]).points[0].0;
+        format!("{measured:.3} with a window of {window}, published {published}")
     });
-    format!("mistakes a second at threshold 1: {}. The trace has no habit that only a short window sees", figures.join("; "))
+    format!("mistakes per second at threshold 1: {}. The trace has no pattern that only a short window reveals", stats.join("; "))
 }
 
 #[cfg(test)]
@@ -126,23 +134,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn eight_is_18_42_mean_gaps_after_the_last_arrival_within_a_round() {
-        let silence = Silence::watch(Duration::from_secs(200));
+    fn phi_8_convicts_within_one_round_of_18_42_mean_intervals() {
+        let silence = Silence::measure(Duration::from_secs(200));
         assert!(silence.verdicts().iter().all(|verdict| verdict.ok), "{:?}", silence.verdicts());
     }
 
-    /// The week is rebuilt, and mistakes at thresholds that it was not fitted to are the printed ones, too.
+    /// The synthetic week also matches the published mistake rates at the thresholds that it was not fitted to.
     #[test]
-    fn the_trace_has_the_published_moments_and_predicts_mistakes_at_8_and_12() {
-        let figures = Figures::of(&Trace::published(), Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
-        let all = figures.about_the_trace().into_iter().chain(mistakes(&figures)).chain(detection(&figures));
+    fn trace_has_published_moments_and_predicts_mistakes_at_8_and_12() {
+        let stats = Stats::of(&Trace::published(), Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
+        let all = stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
         let missed: Vec<String> = all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
-        assert!(missed.is_empty(), "{missed:#?} {figures:?}");
-        assert!(figures.points.windows(2).all(|pair| pair[0].0 > pair[1].0 && pair[0].1 < pair[1].1), "{figures:?}");
+        assert!(missed.is_empty(), "{missed:#?} {stats:?}");
+        assert!(stats.points.windows(2).all(|pair| pair[0].0 > pair[1].0 && pair[0].1 < pair[1].1), "{stats:?}");
     }
 
     #[test]
-    fn the_printed_knee_is_not_in_the_formula() {
-        assert!((climb(Z) - 1.33).abs() < 0.005 && (climb(DETECTION) - 8.5).abs() < 0.01);
+    fn published_knee_does_not_follow_from_the_formula() {
+        assert!((rise_ratio(Z) - 1.33).abs() < 0.005 && (rise_ratio(DETECTION_TIMES) - 8.5).abs() < 0.01);
     }
 }

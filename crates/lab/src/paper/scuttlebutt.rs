@@ -1,4 +1,4 @@
-//! Scuttlebutt under overload: how stale values grow when messages do not hold all news, by whose news goes first.
+//! Scuttlebutt under overload: how the ordering of updates affects staleness when messages cannot hold all pending updates.
 
 mod cluster;
 mod precise;
@@ -7,22 +7,23 @@ use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Look, Plot};
 use bruit_sim::runner;
 use bruit_state::{Order, State};
-use cluster::{Cluster, Participant, Setup, Stale};
+use cluster::{Cluster, Participant, Setup, Staleness};
 use precise::Precise;
 
-/// Whose news goes first.
+/// The order in which pending updates are put into a message.
 #[derive(Clone, Copy, Debug)]
-enum How {
-    /// By one of the orders of [`State`].
+enum Strategy {
+    /// One of the orders that [`State`] implements.
     Scuttle(Order),
-    /// Newest first, by the exact difference.
+    /// Precise reconciliation, newest update first.
     Newest,
 }
 
-/// Of an order: peak staleness in seconds and stale values at most, averaged over participants, in a re-run of the paper by
-/// its rules alone; and what figure 2 shows of one participant, read by eye.
+/// The reference values for one ordering. `staleness` (in seconds) and `stale` (a count of values) are the peaks, averaged over
+/// participants, in an independent re-run of the paper's rules. `figure` holds the same peaks for one participant, read from
+/// figure 2 by eye.
 struct Row {
-    how: How,
+    strategy: Strategy,
     name: &'static str,
     staleness: f64,
     stale: f64,
@@ -30,152 +31,171 @@ struct Row {
 }
 
 const ROWS: [Row; 4] = [
-    Row { how: How::Scuttle(Order::Depth), name: "scuttle-depth", staleness: 20.8, stale: 1_930.0, figure: (24.0, 2_240.0) },
     Row {
-        how: How::Scuttle(Order::Oldest),
+        strategy: Strategy::Scuttle(Order::Depth),
+        name: "scuttle-depth",
+        staleness: 20.8,
+        stale: 1_930.0,
+        figure: (24.0, 2_240.0),
+    },
+    Row {
+        strategy: Strategy::Scuttle(Order::Oldest),
         name: "precise, oldest first",
         staleness: 48.8,
         stale: 3_012.0,
         figure: (44.0, 3_240.0),
     },
-    Row { how: How::Scuttle(Order::Breadth), name: "scuttle-breadth", staleness: 61.0, stale: 2_758.0, figure: (62.0, 3_050.0) },
-    Row { how: How::Newest, name: "precise, newest first", staleness: 56.5, stale: 1_747.0, figure: (73.0, 2_150.0) },
+    Row {
+        strategy: Strategy::Scuttle(Order::Breadth),
+        name: "scuttle-breadth",
+        staleness: 61.0,
+        stale: 2_758.0,
+        figure: (62.0, 3_050.0),
+    },
+    Row { strategy: Strategy::Newest, name: "precise, newest first", staleness: 56.5, stale: 1_747.0, figure: (73.0, 2_150.0) },
 ];
-/// Runs of each order; one alone strays by a tenth.
+/// The number of runs per ordering. A single run varies by about 10 %.
 pub const RUNS: u64 = 6;
-/// How far from the re-run their mean may be.
-pub const WITHIN: f64 = 0.15;
-/// Staleness in seconds as long as messages hold everything: the re-run's 4.4 to 4.8, of which we may be as far off.
-const STEADY: f64 = 4.6;
-/// Messages hold everything for so many seconds of figure 2.
-const UNBOUNDED: u32 = 15;
-/// Nothing is stale any more so many seconds after updates end: published are 124 to 130 s, re-run 126 to 132, less 120.
-const DONE_WITHIN: f64 = 12.0;
-/// When a run is over, in seconds after updates end.
-const AFTER: u32 = 40;
-/// What differs from the paper, and which of its orders is not the product's.
+/// The relative tolerance between the mean of the runs and the re-run.
+pub const TOLERANCE: f64 = 0.15;
+/// The staleness with unbounded messages, in seconds. The re-run gives 4.4 to 4.8, and the same tolerance applies.
+const UNBOUNDED_STALENESS: f64 = 4.6;
+/// The initial time in figure 2 during which messages are unbounded, in seconds.
+const UNBOUNDED_SECS: u32 = 15;
+/// The maximum seconds from the end of updates, at 120 s, until no value is stale. The paper converges at 124 to 130 s, and the
+/// re-run at 126 to 132 s.
+const MAX_CONVERGENCE_SECS: f64 = 12.0;
+/// The maximum time for which a run continues after updates end, in seconds.
+const DRAIN_SECS: u32 = 40;
+/// Explains the differences from the paper, and which ordering bruit does not implement.
 const NOTES: [&str; 3] = [
-    "staleness is the time since a value that is held was overwritten at its owner: the longest of each participant, averaged over \
-     all. Bounds are around a re-run of the paper by its rules, for the figure is read by eye and of one participant",
-    "nodes run State with Dynamo's round, spread off, and a packet that holds 100 values. A heartbeat a second comes on top of \
-     values, and takes none of their room; messages are bounded from the start, for settings do not change while a node runs; each \
-     key has a value that all know before the first second",
-    "precise reconciliation, newest first, runs a protocol of the lab's own: it sends values out of version order, which no digest \
-     of greatest versions can tell from having them all. Oldest first keeps their order, so that State can go by it",
+    "staleness is the time since a replicated value was overwritten at its owner: the maximum per participant, averaged over \
+     all. Bounds are centred on a re-run of the paper's rules, because the figure is read by eye and shows only one participant",
+    "nodes run State with Dynamo's round, spread off, and packets that hold 100 values. One heartbeat per second is sent in \
+     addition and does not count against that limit. Messages are bounded from the start, because settings cannot change at run \
+     time. Every key has an initial value that all nodes hold before the first second",
+    "precise reconciliation, newest first, uses a protocol that exists only in the lab: it sends values out of version order, \
+     and a digest of maximum versions cannot reveal the gaps. Oldest first preserves version order, so State can implement it",
 ];
 
-/// What an order came to, averaged over participants, and over runs.
+/// The peak values for one ordering, averaged over participants and runs.
 #[derive(Clone, Copy, Debug)]
 struct Peaks {
-    /// The longest staleness, in seconds.
+    /// The maximum staleness, in seconds.
     staleness: f64,
-    /// The most stale values.
+    /// The maximum number of stale values.
     stale: f64,
-    /// Seconds from the last update until nothing is stale; infinite if that was not seen.
-    done: f64,
+    /// The seconds from the last update until no value is stale, or infinity if the run did not converge.
+    convergence: f64,
 }
 
 impl Peaks {
-    /// Of what was stale second by second, in a run whose updates end at `end`.
-    fn of(course: &[Stale], end: u32) -> Peaks {
-        let most = |of: fn(&Stale) -> f64| course.iter().map(of).fold(f64::NAN, f64::max);
-        let over = course.last().filter(|last| last.count == 0.0);
-        let done = over.map_or(f64::INFINITY, |_| course.len() as f64 - f64::from(end));
-        Peaks { staleness: most(|stale| stale.longest), stale: most(|stale| stale.count), done }
+    /// Computes the peaks from the per-second samples of a run whose updates end at second `end`.
+    fn of(samples: &[Staleness], end: u32) -> Peaks {
+        let peak = |metric: fn(&Staleness) -> f64| samples.iter().map(metric).fold(f64::NAN, f64::max);
+        let converged = samples.last().filter(|last| last.count == 0.0);
+        let convergence = converged.map_or(f64::INFINITY, |_| samples.len() as f64 - f64::from(end));
+        Peaks { staleness: peak(|stale| stale.longest), stale: peak(|stale| stale.count), convergence }
     }
 
-    /// The mean over runs; nothing is known if one of them shows nothing.
-    fn mean(courses: &[Vec<Stale>], end: u32) -> Peaks {
-        let peaks: Vec<Peaks> = courses.iter().map(|course| Peaks::of(course, end)).collect();
-        let mean = |of: fn(&Peaks) -> f64| peaks.iter().map(of).sum::<f64>() / peaks.len() as f64;
-        Peaks { staleness: mean(|peaks| peaks.staleness), stale: mean(|peaks| peaks.stale), done: mean(|peaks| peaks.done) }
-    }
-}
-
-/// What is stale second by second, until nothing is that will be; nothing is known if nodes never knew each other.
-fn run(setup: Setup, how: How, seed: u64) -> Vec<Stale> {
-    match how {
-        How::Scuttle(order) => course(setup, Cluster::<State>::of_state(setup, order, seed)),
-        How::Newest => course(setup, Cluster::<Precise>::precise(setup, seed)),
+    /// Averages the peaks of several runs. The result is not finite if any run has no samples.
+    fn mean(series: &[Vec<Staleness>], end: u32) -> Peaks {
+        let peaks: Vec<Peaks> = series.iter().map(|samples| Peaks::of(samples, end)).collect();
+        let mean = |metric: fn(&Peaks) -> f64| peaks.iter().map(metric).sum::<f64>() / peaks.len() as f64;
+        Peaks {
+            staleness: mean(|peaks| peaks.staleness),
+            stale: mean(|peaks| peaks.stale),
+            convergence: mean(|peaks| peaks.convergence),
+        }
     }
 }
 
-fn course<P: Participant>(setup: Setup, cluster: Option<Cluster<P>>) -> Vec<Stale> {
+/// Returns one staleness sample per second until the cluster converges, or no samples if the cluster failed to form.
+fn run(setup: Setup, strategy: Strategy, seed: u64) -> Vec<Staleness> {
+    match strategy {
+        Strategy::Scuttle(order) => sample_staleness(setup, Cluster::<State>::with_state(setup, order, seed)),
+        Strategy::Newest => sample_staleness(setup, Cluster::<Precise>::precise(setup, seed)),
+    }
+}
+
+fn sample_staleness<P: Participant>(setup: Setup, cluster: Option<Cluster<P>>) -> Vec<Staleness> {
     let Some(mut cluster) = cluster else { return Vec::new() };
-    let mut course: Vec<Stale> = Vec::new();
-    for second in 1..=setup.end + AFTER {
-        cluster.second();
-        course.push(cluster.stale());
-        if second >= setup.end && course.last().is_some_and(|last| last.count == 0.0) {
+    let mut samples: Vec<Staleness> = Vec::new();
+    for second in 1..=setup.end + DRAIN_SECS {
+        cluster.run_second();
+        samples.push(cluster.stale());
+        if second >= setup.end && samples.last().is_some_and(|last| last.count == 0.0) {
             break;
         }
     }
-    course
+    samples
 }
 
-/// What is stale at the end of the seconds in which messages hold everything.
-fn steady(seed: u64) -> Vec<Stale> {
+/// Returns one staleness sample, taken at the end of the phase with unbounded messages.
+fn steady(seed: u64) -> Vec<Staleness> {
     let setup = Setup { values: usize::MAX, ..Setup::PUBLISHED };
-    let Some(mut cluster) = Cluster::of_state(setup, Order::Depth, seed) else { return Vec::new() };
-    (0..UNBOUNDED).for_each(|_| cluster.second());
+    let Some(mut cluster) = Cluster::with_state(setup, Order::Depth, seed) else { return Vec::new() };
+    (0..UNBOUNDED_SECS).for_each(|_| cluster.run_second());
     vec![cluster.stale()]
 }
 
-/// How many runs these are: so many of each order, and as many of messages that hold everything.
+/// Returns the number of runs that [`paper`] performs: `each` per ordering, and `each` with unbounded messages.
 #[must_use]
 pub fn runs(each: u64) -> u64 {
     (ROWS.len() as u64 + 1) * each
 }
 
-/// So many runs of each order, on `threads` threads, whose figures must lie `within` the re-run's; `done` hears of each run.
-pub fn paper(each: u64, within: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
-    // One row after another, and messages that hold everything at the end.
-    let one = |i: u64| match ROWS.get((i / each) as usize) {
-        Some(row) => run(Setup::PUBLISHED, row.how, 1 + i % each),
+/// Performs `each` runs per ordering on `threads` threads. Calls `done` after each run.
+///
+/// `tolerance` is the accepted relative difference from the re-run.
+pub fn paper(each: u64, tolerance: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
+    // The runs of each row come first, followed by the runs with unbounded messages.
+    let run_one = |i: u64| match ROWS.get((i / each) as usize) {
+        Some(row) => run(Setup::PUBLISHED, row.strategy, 1 + i % each),
         None => steady(1 + i % each),
     };
-    let courses = runner::each(0..runs(each), threads, one, |_, _| {
+    let series = runner::each(0..runs(each), threads, run_one, |_, _| {
         done();
         true
     });
-    let courses: Vec<Vec<Stale>> = courses.into_iter().map(|(_, course)| course).collect();
-    let (orders, unbounded) = courses.split_at(ROWS.len() * each as usize);
+    let series: Vec<Vec<Staleness>> = series.into_iter().map(|(_, samples)| samples).collect();
+    let (orders, unbounded) = series.split_at(ROWS.len() * each as usize);
     let (mut claims, mut curves) = (Vec::new(), Vec::new());
-    for (hue, (row, courses)) in ROWS.iter().zip(orders.chunks(each as usize)).enumerate() {
-        claims.extend(verdicts(row, Peaks::mean(courses, Setup::PUBLISHED.end), within));
-        curves.push(curve(row, hue, &courses[0]));
+    for (hue, (row, series)) in ROWS.iter().zip(orders.chunks(each as usize)).enumerate() {
+        claims.extend(verdicts(row, Peaks::mean(series, Setup::PUBLISHED.end), tolerance));
+        curves.push(curve(row, hue, &series[0]));
     }
     let steady = Peaks::mean(unbounded, 0).staleness;
-    claims.push(Verdict::near("unbounded: staleness in s at 15 s, published 5", steady, STEADY, within));
+    claims.push(Verdict::near("unbounded: staleness at 15 s, in s, published 5", steady, UNBOUNDED_STALENESS, tolerance));
     Paper {
-        source: "van Renesse et al. 2008, figure 2: 128 participants, 64 keys each, 100 values a message",
+        source: "van Renesse et al. 2008, figure 2: 128 participants, 64 keys each, 100 values per message",
         verdicts: claims,
         notes: NOTES.map(Into::into).to_vec(),
         plots: vec![Plot {
             title: "Staleness under overload from 25 to 75 s; updates end at 120 s".into(),
             x: Axis::linear("seconds"),
-            y: Axis::linear("longest staleness of a participant in s, mean over all, one run"),
+            y: Axis::linear("maximum staleness in s, mean over participants, one run"),
             curves,
         }],
         ..Paper::default()
     }
 }
 
-fn curve(row: &Row, hue: usize, course: &[Stale]) -> Curve {
-    let points = (1..).zip(course).map(|(second, stale)| (f64::from(second), stale.longest));
+fn curve(row: &Row, hue: usize, samples: &[Staleness]) -> Curve {
+    let points = (1..).zip(samples).map(|(second, stale)| (f64::from(second), stale.longest));
     Curve::new(row.name, Look::Line, hue, points)
 }
 
-fn verdicts(row: &Row, peaks: Peaks, within: f64) -> [Verdict; 3] {
+fn verdicts(row: &Row, peaks: Peaks, tolerance: f64) -> [Verdict; 3] {
     let Row { name, staleness, stale, figure, .. } = row;
     [
-        Verdict::near(format!("{name}: peak staleness in s, published {}", figure.0), peaks.staleness, *staleness, within),
-        Verdict::near(format!("{name}: stale values at most, published {}", figure.1), peaks.stale, *stale, within),
+        Verdict::near(format!("{name}: peak staleness in s, published {}", figure.0), peaks.staleness, *staleness, tolerance),
+        Verdict::near(format!("{name}: peak number of stale values, published {}", figure.1), peaks.stale, *stale, tolerance),
         Verdict::range(
-            format!("{name}: s from the last update until nothing is stale, published 4 to 10"),
-            peaks.done,
+            format!("{name}: time from the last update to convergence in s, published 4 to 10"),
+            peaks.convergence,
             1.0,
-            DONE_WITHIN,
+            MAX_CONVERGENCE_SECS,
         ),
     ]
 }
@@ -184,23 +204,26 @@ fn verdicts(row: &Row, peaks: Peaks, within: f64) -> [Verdict; 3] {
 mod tests {
     use super::*;
 
-    /// A small cluster as much overloaded as the paper's; the command runs that.
+    /// A small cluster with the same degree of overload as the paper's, which only the command runs.
     const SMALL: Setup = Setup { participants: 24, keys: 16, values: 19, overload: (10, 40), end: 60 };
 
     #[test]
     fn under_overload_depth_keeps_staleness_low_and_all_orders_catch_up() {
-        let [depth, oldest, breadth] =
-            [Order::Depth, Order::Oldest, Order::Breadth].map(|order| Peaks::of(&run(SMALL, How::Scuttle(order), 1), SMALL.end));
-        let newest = Peaks::of(&run(SMALL, How::Newest, 1), SMALL.end);
+        let [depth, oldest, breadth] = [Order::Depth, Order::Oldest, Order::Breadth]
+            .map(|order| Peaks::of(&run(SMALL, Strategy::Scuttle(order), 1), SMALL.end));
+        let newest = Peaks::of(&run(SMALL, Strategy::Newest, 1), SMALL.end);
         for peaks in [depth, oldest, breadth, newest] {
-            assert!((1.0..=DONE_WITHIN).contains(&peaks.done), "{peaks:?}");
+            assert!((1.0..=MAX_CONVERGENCE_SECS).contains(&peaks.convergence), "{peaks:?}");
         }
         assert!(depth.staleness < oldest.staleness && oldest.staleness < breadth.staleness, "{depth:?} {oldest:?} {breadth:?}");
         assert!(
             newest.staleness > depth.staleness && newest.stale < oldest.stale,
-            "few are stale, and for long: {newest:?} {oldest:?}"
+            "newest first should have fewer stale values that stay stale longer: {newest:?} {oldest:?}"
         );
-        let roomy = Peaks::of(&run(Setup { values: usize::MAX, ..SMALL }, How::Scuttle(Order::Breadth), 1), SMALL.end);
-        assert!(roomy.staleness < breadth.staleness / 2.0, "without a bound there is no overload: {roomy:?} {breadth:?}");
+        let unbounded = Peaks::of(&run(Setup { values: usize::MAX, ..SMALL }, Strategy::Scuttle(Order::Breadth), 1), SMALL.end);
+        assert!(
+            unbounded.staleness < breadth.staleness / 2.0,
+            "unbounded messages should avoid overload: {unbounded:?} {breadth:?}"
+        );
     }
 }

@@ -1,60 +1,60 @@
 use crate::plot::{Picture, Plot, Row};
 use serde::Serialize;
 
-/// What was seen of a claim.
+/// The measured result for a claim.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Seen {
-    /// A figure, in the unit that the claim names.
+    /// A number, in the unit that the claim names.
     Figure(f64),
-    /// Words, to be compared letter by letter.
+    /// A text that must match exactly.
     Words(String),
 }
 
-/// What must be seen for a claim to hold.
+/// The condition that a result must meet for a claim to hold.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub enum Bound {
-    /// A figure from the least to the greatest of these, both included; `null` in JSON if there is no greatest.
+    /// An inclusive range. A missing upper bound is `null` in JSON.
     Range([f64; 2]),
-    /// These words.
+    /// The expected text.
     Words(String),
 }
 
-/// One claim of a paper, and what we see of it.
+/// One claim of a paper with its measured result.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Verdict {
-    /// What is claimed, with its unit.
+    /// The claim, including its unit.
     pub claim: String,
-    /// What was seen.
+    /// The measured result.
     pub seen: Seen,
-    /// What must be seen.
+    /// The condition that the result must meet.
     pub bound: Bound,
-    /// Whether it was.
+    /// Whether the result meets the condition.
     pub ok: bool,
 }
 
 impl Verdict {
-    /// A figure that must lie in `low..=high`. What is no number lies nowhere.
+    /// Checks that `seen` is in `low..=high`. NaN is never in range.
     pub fn range(claim: impl Into<String>, seen: f64, low: f64, high: f64) -> Verdict {
         let ok = (low..=high).contains(&seen);
         Verdict { claim: claim.into(), seen: Seen::Figure(seen), bound: Bound::Range([low, high]), ok }
     }
 
-    /// A figure that must lie within a part of what was published: `within` 0.3 is 30 percent.
-    pub fn near(claim: impl Into<String>, seen: f64, published: f64, within: f64) -> Verdict {
-        Verdict::range(claim, seen, published * (1.0 - within), published * (1.0 + within))
+    /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
+    pub fn near(claim: impl Into<String>, seen: f64, published: f64, tolerance: f64) -> Verdict {
+        Verdict::range(claim, seen, published * (1.0 - tolerance), published * (1.0 + tolerance))
     }
 
-    /// How often something of probability `p` happened in `n` trials, as a share: within four standard errors, which a
-    /// sound implementation misses once in 16,000 times.
+    /// Checks that an event of probability `p` that occurred `seen` times in `n` trials is within four standard errors of its
+    /// expected frequency. A correct implementation fails this check once in 16,000 times.
     pub fn share(claim: impl Into<String>, seen: u32, n: u32, p: f64) -> Verdict {
         let n = f64::from(n);
         let error = 4.0 * (p * (1.0 - p) / n).sqrt();
         Verdict::range(claim, f64::from(seen) / n, p - error, p + error)
     }
 
-    /// As a picture has it. Words have no place on a scale.
+    /// Converts the verdict to a row of a picture. A text result has no position on the scale.
     fn row(&self) -> Row {
         let figures = match (&self.seen, &self.bound) {
             (Seen::Figure(seen), Bound::Range(bound)) => Some((*seen, *bound)),
@@ -63,7 +63,7 @@ impl Verdict {
         Row { claim: self.claim.clone(), figures, ok: self.ok }
     }
 
-    /// Words that must be those that were published.
+    /// Checks that `seen` equals the `published` text.
     pub fn words(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
         let seen = seen.into();
         let ok = seen == published;
@@ -71,30 +71,30 @@ impl Verdict {
     }
 }
 
-/// All that we see of a paper.
+/// The results of reproducing one paper.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Paper {
-    /// Where the claims are from.
+    /// The citation for the claims.
     pub source: &'static str,
-    /// Claim by claim.
+    /// One verdict per claim.
     pub verdicts: Vec<Verdict>,
-    /// A drawing in characters, line by line.
+    /// The lines of an optional text drawing.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub drawing: Vec<String>,
-    /// What whoever compares should know.
+    /// Caveats for comparing the results with the paper.
     pub notes: Vec<String>,
-    /// Curves of what was seen, beside what was published.
+    /// Plots of the measured and the published values.
     #[serde(skip)]
     pub plots: Vec<Plot>,
 }
 
 impl Paper {
-    /// Whether every claim was seen.
+    /// Returns whether there is at least one claim and all claims hold.
     pub fn holds(&self) -> bool {
         !self.verdicts.is_empty() && self.verdicts.iter().all(|verdict| verdict.ok)
     }
 
-    /// Its curves, and each claim in its bound.
+    /// Returns a picture of the plots and of each result relative to its bounds.
     pub fn picture(&self, title: &str, command: &str) -> Picture {
         Picture {
             title: title.into(),
@@ -111,19 +111,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_verdict_is_ok_up_to_its_bound_and_no_further() {
+    fn verdict_holds_only_within_its_bounds() {
         assert!(Verdict::range("a", 2.0, 1.0, 2.0).ok && !Verdict::range("a", 2.1, 1.0, 2.0).ok);
         assert!(!Verdict::range("a", f64::NAN, 1.0, 2.0).ok);
         assert!(Verdict::near("a", 0.77, 1.0, 0.3 - 1e-9).ok && !Verdict::near("a", 0.69, 1.0, 0.3).ok);
-        // One in four, of 10,000: a standard error is 0.00433.
+        // For p = 0.25 and 10,000 trials, the standard error is 0.00433.
         assert!(Verdict::share("a", 2_673, 10_000, 0.25).ok && !Verdict::share("a", 2_674, 10_000, 0.25).ok);
-        // What is certain has no error.
+        // For p = 1, the standard error is zero.
         assert!(Verdict::share("a", 9, 9, 1.0).ok && !Verdict::share("a", 8, 9, 1.0).ok);
         assert!(Verdict::words("a", "b", "b").ok && !Verdict::words("a", "b", "B").ok);
     }
 
     #[test]
-    fn a_paper_holds_if_there_are_claims_and_each_does() {
+    fn paper_holds_only_if_it_has_claims_and_all_hold() {
         let mut paper = Paper::default();
         assert!(!paper.holds());
         paper.verdicts.push(Verdict::words("a", "b", "b"));

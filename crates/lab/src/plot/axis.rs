@@ -1,93 +1,93 @@
-use super::figure::{figure, raised};
+use super::figure::{figure, superscript};
 
-/// How values become distances.
+/// The mapping from values to positions on an axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scale {
-    /// Equal distances are equal differences.
+    /// A linear scale.
     Linear,
-    /// Equal distances are equal factors; ticks are powers of ten. What is not above 0 has no place.
+    /// A logarithmic scale with ticks at powers of ten. Values that are not positive are not drawn.
     Log10,
-    /// The same with powers of two.
+    /// A logarithmic scale with ticks at powers of two. Values that are not positive are not drawn.
     Log2,
 }
 
 /// One axis of a plot.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Axis {
-    /// What is measured, with its unit.
+    /// The quantity and its unit.
     pub label: String,
-    /// How values become distances.
+    /// The mapping from values to positions.
     pub scale: Scale,
 }
 
 impl Axis {
-    /// An axis of equal differences.
+    /// Creates a linear axis.
     pub fn linear(label: impl Into<String>) -> Axis {
         Axis { label: label.into(), scale: Scale::Linear }
     }
 
-    /// An axis of equal factors, in powers of ten.
+    /// Creates a logarithmic axis with ticks at powers of ten.
     pub fn log10(label: impl Into<String>) -> Axis {
         Axis { label: label.into(), scale: Scale::Log10 }
     }
 
-    /// An axis of equal factors, in powers of two.
+    /// Creates a logarithmic axis with ticks at powers of two.
     pub fn log2(label: impl Into<String>) -> Axis {
         Axis { label: label.into(), scale: Scale::Log2 }
     }
 }
 
-/// An axis that values were laid on: where it begins and ends, and its ticks.
+/// The range and the ticks of an axis, fitted to the data.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Laid {
+pub(super) struct AxisLayout {
     scale: Scale,
     low: f64,
     high: f64,
-    /// Where they stand, as shares of the axis, and what they say.
+    /// The position of each tick, as a fraction of the axis, and its label.
     pub(super) ticks: Vec<(f64, String)>,
 }
 
-impl Laid {
-    /// Over all `values` that have a place, with about `wanted` ticks.
-    pub(super) fn over(scale: Scale, values: impl Iterator<Item = f64>, wanted: usize) -> Laid {
-        let placed = values.filter_map(|value| place(scale, value));
-        let (low, high) = placed.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(x), high.max(x)));
+impl AxisLayout {
+    /// Fits an axis with about `wanted` ticks to those `values` that `scale` can represent.
+    pub(super) fn fit(scale: Scale, values: impl Iterator<Item = f64>, wanted: usize) -> AxisLayout {
+        let positions = values.filter_map(|value| transform(scale, value));
+        let (low, high) = positions.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(x), high.max(x)));
         let (low, high) = if low <= high { (low, high) } else { (0.0, 1.0) };
         let marks = match scale {
             Scale::Linear => linear(low, high, wanted),
             Scale::Log10 => decades(low, high, wanted),
             Scale::Log2 => powers(low, high, wanted),
         };
-        let mut laid = Laid { scale, low: marks[0].0, high: marks[marks.len() - 1].0, ticks: Vec::new() };
-        laid.low = laid.low.min(low);
-        laid.high = laid.high.max(high);
-        laid.ticks = marks.into_iter().map(|(at, text)| (laid.share(at), text)).collect();
-        laid
+        let mut layout = AxisLayout { scale, low: marks[0].0, high: marks[marks.len() - 1].0, ticks: Vec::new() };
+        layout.low = layout.low.min(low);
+        layout.high = layout.high.max(high);
+        layout.ticks = marks.into_iter().map(|(at, text)| (layout.share(at), text)).collect();
+        layout
     }
 
-    /// Where a value stands, as a share of the axis; none if it has no place.
+    /// Returns the position of `value` as a fraction of the axis, or `None` if the scale cannot represent it.
     pub(super) fn at(&self, value: f64) -> Option<f64> {
-        place(self.scale, value).map(|x| self.share(x))
+        transform(self.scale, value).map(|x| self.share(x))
     }
 
-    fn share(&self, placed: f64) -> f64 {
-        (placed - self.low) / (self.high - self.low)
+    fn share(&self, transformed: f64) -> f64 {
+        (transformed - self.low) / (self.high - self.low)
     }
 }
 
-/// A value on its scale, before it is laid out.
-fn place(scale: Scale, value: f64) -> Option<f64> {
-    let placed = match scale {
+/// Applies `scale` to `value`. Returns `None` if the result is not finite.
+fn transform(scale: Scale, value: f64) -> Option<f64> {
+    let transformed = match scale {
         Scale::Linear => value,
         Scale::Log10 => libm::log10(value),
         Scale::Log2 => libm::log2(value),
     };
-    placed.is_finite().then_some(placed)
+    transformed.is_finite().then_some(transformed)
 }
 
-/// Ticks at round differences: 1, 2 or 5 times a power of ten.
+/// Returns ticks that are 1, 2 or 5 times a power of ten apart.
 fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
-    // An axis that nearly begins at zero begins there.
+    // If the data starts near zero, include zero.
     let low = if low > 0.0 && low < 0.4 * high { 0.0 } else { low };
     let step = round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
     let (first, last) = (libm::floor(low / step), libm::ceil(high / step));
@@ -95,13 +95,13 @@ fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     (0..=(last - first) as i32).map(|i| (first + f64::from(i)) * step).map(|at| (at, figure(at))).collect()
 }
 
-/// The least of 1, 2, 5 times a power of ten that is not below.
-fn round_step(least: f64) -> f64 {
-    let power = libm::exp10(libm::floor(libm::log10(least)));
-    [1.0, 2.0, 5.0, 10.0].map(|round| round * power).into_iter().find(|step| *step >= least * 0.999).unwrap_or(10.0 * power)
+/// Rounds `min` up to 1, 2 or 5 times a power of ten.
+fn round_step(min: f64) -> f64 {
+    let power = libm::exp10(libm::floor(libm::log10(min)));
+    [1.0, 2.0, 5.0, 10.0].map(|round| round * power).into_iter().find(|step| *step >= min * 0.999).unwrap_or(10.0 * power)
 }
 
-/// Ticks at powers of ten and, if those are few, at 2 and 5 times them.
+/// Returns ticks at powers of ten. If the range spans at most two decades, adds ticks at 2 and 5 times each power.
 fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     let (first, last) = (libm::floor(low) as i32, libm::ceil(high) as i32);
     if last - first <= 2 {
@@ -113,18 +113,18 @@ fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     }
     let text = |power: i32| match power {
         -3..=3 if first >= -3 && last <= 4 => figure(libm::exp10(f64::from(power))),
-        _ => format!("10{}", raised(power)),
+        _ => format!("10{}", superscript(power)),
     };
     spaced(first, last, wanted).map(|power| (f64::from(power), text(power))).collect()
 }
 
-/// Ticks at powers of two, of which the first and the last enclose all.
+/// Returns ticks at powers of two that enclose the range.
 fn powers(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     let (first, last) = (libm::floor(low) as i32, libm::ceil(high) as i32);
-    spaced(first, last.max(first + 1), wanted).map(|power| (f64::from(power), format!("2{}", raised(power)))).collect()
+    spaced(first, last.max(first + 1), wanted).map(|power| (f64::from(power), format!("2{}", superscript(power)))).collect()
 }
 
-/// Whole numbers from `first` up to `last` or just beyond, about as many as wanted.
+/// Returns about `wanted` evenly spaced integers from `first` to `last` or just beyond.
 fn spaced(first: i32, last: i32, wanted: usize) -> impl Iterator<Item = i32> {
     let span = last.abs_diff(first);
     let step = span.div_ceil(wanted as u32).max(1);
@@ -136,11 +136,11 @@ mod tests {
     use super::*;
 
     fn ticks(scale: Scale, values: &[f64]) -> Vec<String> {
-        Laid::over(scale, values.iter().copied(), 6).ticks.into_iter().map(|tick| tick.1).collect()
+        AxisLayout::fit(scale, values.iter().copied(), 6).ticks.into_iter().map(|tick| tick.1).collect()
     }
 
     #[test]
-    fn ticks_are_round_and_enclose_all() {
+    fn ticks_are_round_and_enclose_the_data() {
         assert_eq!(ticks(Scale::Linear, &[9.2, 35.0]), ["0", "10", "20", "30", "40"]);
         assert_eq!(ticks(Scale::Linear, &[0.31, 0.352]), ["0.31", "0.32", "0.33", "0.34", "0.35", "0.36"]);
         assert_eq!(ticks(Scale::Log10, &[0.0012, 0.96]), ["0.001", "0.01", "0.1", "1"]);
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn values_stand_between_the_ends_or_nowhere() {
-        let laid = Laid::over(Scale::Log10, [0.001, 1.0].into_iter(), 6);
-        assert_eq!((laid.at(0.001), laid.at(1.0), laid.at(0.0)), (Some(0.0), Some(1.0), None));
-        for lone in [Scale::Linear, Scale::Log10, Scale::Log2] {
-            let laid = Laid::over(lone, [4.0].into_iter(), 6);
-            assert!(laid.at(4.0).is_some_and(|share| (0.0..=1.0).contains(&share)) && laid.ticks.len() > 1, "{laid:?}");
-            assert!(!Laid::over(lone, std::iter::empty(), 6).ticks.is_empty());
+    fn values_map_into_the_axis_unless_unrepresentable() {
+        let layout = AxisLayout::fit(Scale::Log10, [0.001, 1.0].into_iter(), 6);
+        assert_eq!((layout.at(0.001), layout.at(1.0), layout.at(0.0)), (Some(0.0), Some(1.0), None));
+        for scale in [Scale::Linear, Scale::Log10, Scale::Log2] {
+            let layout = AxisLayout::fit(scale, [4.0].into_iter(), 6);
+            assert!(layout.at(4.0).is_some_and(|share| (0.0..=1.0).contains(&share)) && layout.ticks.len() > 1, "{layout:?}");
+            assert!(!AxisLayout::fit(scale, std::iter::empty(), 6).ticks.is_empty());
         }
     }
 }

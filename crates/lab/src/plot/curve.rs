@@ -1,24 +1,24 @@
-/// How a curve is drawn.
+/// The style in which a curve is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// A line with a mark at each point: what was seen here.
+    /// A line with a marker at each point, for measured values.
     Seen,
-    /// A line alone: what was seen, of many points.
+    /// A line without markers, for measured series with many points.
     Line,
-    /// Hollow marks: what was published.
+    /// Hollow markers, for published values.
     Published,
-    /// A dashed line: what a formula says.
+    /// A dashed line, for a formula.
     Theory,
 }
 
-/// One point, and how far from it a figure may lie.
+/// A data point with an optional error bar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Point {
-    /// From left to right.
+    /// The horizontal coordinate.
     pub x: f64,
-    /// From below.
+    /// The vertical coordinate.
     pub y: f64,
-    /// A bar from the least to the greatest.
+    /// The lower and upper end of the error bar.
     pub bar: Option<[f64; 2]>,
 }
 
@@ -28,26 +28,26 @@ impl From<(f64, f64)> for Point {
     }
 }
 
-/// Points that belong together.
+/// A named series of points.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Curve {
-    /// As the legend has it.
+    /// The label in the legend.
     pub name: String,
-    /// How it is drawn.
+    /// The drawing style.
     pub look: Look,
-    /// Which of the colours and marks, from 0; what is seen and what is claimed of the same thing share one.
+    /// The zero-based index of the colour and marker shape. The measured and the published curve of one quantity share an index.
     pub hue: usize,
-    /// From left to right.
+    /// The points, from left to right.
     pub points: Vec<Point>,
 }
 
 impl Curve {
-    /// A curve through these.
+    /// Creates a curve through `points`.
     pub fn new<P: Into<Point>>(name: impl Into<String>, look: Look, hue: usize, points: impl IntoIterator<Item = P>) -> Curve {
         Curve { name: name.into(), look, hue, points: points.into_iter().map(Into::into).collect() }
     }
 
-    /// What a formula says from `low` to `high`, which are above 0: points at equal factors.
+    /// Samples `formula` at logarithmically spaced points from `low` to `high`, which must both be positive.
     pub fn theory(name: impl Into<String>, hue: usize, [low, high]: [f64; 2], formula: impl Fn(f64) -> f64) -> Curve {
         const POINTS: u32 = 48;
         let growth = libm::log(high / low) / f64::from(POINTS);

@@ -1,17 +1,17 @@
-/// Figures from here on are whole.
-const WHOLE: f64 = 1_000.0;
-/// Figures below have no room for their zeros.
-const SMALL: f64 = 0.001;
+/// Numbers of at least this magnitude are formatted as integers.
+const MIN_INTEGER: f64 = 1_000.0;
+/// Numbers below this magnitude are formatted in scientific notation.
+const MIN_DECIMAL: f64 = 0.001;
 
-/// A figure with four digits that count: `0.1757`, `16.92`, `12,345`, `3.6e-6`; `∞` if it has no end.
+/// Formats a number compactly, with about four significant digits: `0.1757`, `16.92`, `12,345`, `3.6e-6`, or `∞` for infinity.
 pub fn figure(x: f64) -> String {
     let size = x.abs();
     match size {
         _ if x.is_nan() => "none".into(),
         _ if x.is_infinite() => if x > 0.0 { "∞" } else { "-∞" }.into(),
         _ if size == 0.0 => "0".into(),
-        _ if size < SMALL => trimmed(&format!("{x:.1e}")),
-        _ if size >= WHOLE => grouped(x),
+        _ if size < MIN_DECIMAL => trimmed(&format!("{x:.1e}")),
+        _ if size >= MIN_INTEGER => grouped(x),
         _ => {
             let digits = 3 - libm::floor(libm::log10(size)) as i32;
             trimmed(&format!("{x:.*}", digits.clamp(0, 6) as usize))
@@ -19,22 +19,22 @@ pub fn figure(x: f64) -> String {
     }
 }
 
-/// Without zeros that say nothing.
+/// Removes trailing zeros after the decimal point.
 fn trimmed(text: &str) -> String {
     let (number, exponent) = text.split_once('e').map_or((text, String::new()), |(n, e)| (n, format!("e{e}")));
     let number = if number.contains('.') { number.trim_end_matches('0').trim_end_matches('.') } else { number };
     format!("{number}{exponent}")
 }
 
-/// A whole number with its thousands apart.
+/// Formats a number as an integer with thousands separators.
 fn grouped(x: f64) -> String {
     let digits = format!("{:.0}", x.abs());
     let groups: Vec<&str> = digits.as_bytes().rchunks(3).rev().map(|group| std::str::from_utf8(group).unwrap_or("")).collect();
     format!("{}{}", if x < 0.0 { "-" } else { "" }, groups.join(","))
 }
 
-/// A number as an exponent: `-4` is `⁻⁴`.
-pub(super) fn raised(exponent: i32) -> String {
+/// Formats an integer in superscript: `-4` becomes `⁻⁴`.
+pub(super) fn superscript(exponent: i32) -> String {
     const DIGITS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     exponent.to_string().chars().map(|c| c.to_digit(10).map_or('⁻', |digit| DIGITS[digit as usize])).collect()
 }
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_are_short() {
+    fn numbers_are_formatted_compactly() {
         let cases = [
             (0.0, "0"),
             (0.175_734, "0.1757"),
@@ -63,6 +63,6 @@ mod tests {
         for (x, text) in cases {
             assert_eq!(figure(x), text);
         }
-        assert_eq!(raised(-14), "⁻¹⁴");
+        assert_eq!(superscript(-14), "⁻¹⁴");
     }
 }

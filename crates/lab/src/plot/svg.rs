@@ -1,20 +1,21 @@
 use std::fmt::Write;
 
-/// Where a text ends or begins.
+/// The horizontal alignment of a text relative to its position.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Side {
+pub(super) enum Anchor {
     Start,
     Middle,
     End,
 }
 
-/// An SVG that grows element by element. Lengths are in units of the view box.
+/// An SVG document under construction. Lengths are in view box units.
 #[derive(Debug, Default)]
 pub(super) struct Svg {
     body: String,
 }
 
-/// Light and dark are neutral, and the hues of equal weight on both; the page of `bruit demo` has the same.
+/// The style sheet. The backgrounds are neutral, and the hues have equal weight on light and dark. The `bruit demo` page uses the
+/// same palette.
 const STYLE: &str = "\
 .bruit{--paper:#fff;--ink:#1b2030;--soft:#596074;--line:#e4e2dc;--band:#e9e6f7;--ok:#17734f;--missed:#c02339;\
 --h0:#2c6be0;--h1:#b4560a;--h2:#17734f;--h3:#a51fb5;--h4:#0a7484}\
@@ -32,16 +33,16 @@ font-variant-numeric:tabular-nums}\
 .bruit .h0{--c:var(--h0)}.bruit .h1{--c:var(--h1)}.bruit .h2{--c:var(--h2)}.bruit .h3{--c:var(--h3)}.bruit .h4{--c:var(--h4)}\
 .bruit .ok{--c:var(--ok)}.bruit .missed{--c:var(--missed)}";
 
-/// How many colours the style has.
+/// The number of curve colours in the style sheet.
 pub(super) const HUES: usize = 5;
 
 impl Svg {
-    /// A text from a point on its base line; `class` as in the style.
-    pub(super) fn text(&mut self, x: f64, y: f64, side: Side, class: &str, text: &str) {
-        let anchor = match side {
-            Side::Start => "",
-            Side::Middle => " text-anchor=\"middle\"",
-            Side::End => " text-anchor=\"end\"",
+    /// Adds a text whose baseline is anchored at (`x`, `y`). `class` names classes of the style sheet.
+    pub(super) fn text(&mut self, x: f64, y: f64, align: Anchor, class: &str, text: &str) {
+        let anchor = match align {
+            Anchor::Start => "",
+            Anchor::Middle => " text-anchor=\"middle\"",
+            Anchor::End => " text-anchor=\"end\"",
         };
         let class = if class.is_empty() { String::new() } else { format!(" class=\"{class}\"") };
         self.add(format_args!("<text x=\"{x:.1}\" y=\"{y:.1}\"{anchor}{class}>{}</text>", escaped(text)));
@@ -63,7 +64,7 @@ impl Svg {
         ));
     }
 
-    /// A mark of the shape of its hue, so that colours are not all that tells curves apart.
+    /// Adds a marker. Each hue has its own shape, so that curves can be distinguished without colour.
     pub(super) fn mark(&mut self, [x, y]: [f64; 2], shape: usize, class: &str) {
         let corners: &[[f64; 2]] = match shape % HUES {
             0 => return self.add(format_args!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4.5\" class=\"{class}\"/>")),
@@ -80,38 +81,38 @@ impl Svg {
         let _ = writeln!(self.body, "{element}");
     }
 
-    /// The whole document; `says` is what those hear who cannot see it.
-    pub(super) fn document(self, width: f64, height: f64, says: &str) -> String {
+    /// Returns the finished document. `description` is its accessible title, for screen readers.
+    pub(super) fn document(self, width: f64, height: f64, description: &str) -> String {
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width:.0} {height:.0}\" class=\"bruit\" role=\"img\">\n\
              <title>{}</title>\n<style>{STYLE}</style>\n\
              <rect width=\"100%\" height=\"100%\" rx=\"8\" fill=\"var(--paper)\"/>\n{}</svg>\n",
-            escaped(says),
+            escaped(description),
             self.body
         )
     }
 }
 
-/// A text as XML has it.
+/// Escapes `text` for XML.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// About how wide a text of 13 px is: of the fonts that a reader may have, as wide as the widest.
+/// Estimates the width of `text` at 13 px, in the widest of the fonts that a viewer may use.
 pub(super) fn width(text: &str) -> f64 {
-    let wide = |c: char| match c {
+    let char_width = |c: char| match c {
         'i' | 'j' | 'l' | 't' | 'f' | '.' | ',' | ':' | ';' | '\'' | '|' | ' ' | '(' | ')' => 5.0,
         'm' | 'w' | 'M' | 'W' => 12.0,
         _ => 8.2,
     };
-    text.chars().map(wide).sum()
+    text.chars().map(char_width).sum()
 }
 
-/// Text in lines that are no wider; a word that is wider has a line of its own.
-pub(super) fn wrapped(text: &str, most: f64) -> Vec<String> {
+/// Wraps `text` into lines of at most `max_width`. A wider word gets its own line.
+pub(super) fn wrapped(text: &str, max_width: f64) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {
-        match lines.last_mut().filter(|line| width(line) + width(word) + 5.0 <= most) {
+        match lines.last_mut().filter(|line| width(line) + width(word) + 5.0 <= max_width) {
             Some(line) => *line = format!("{line} {word}"),
             None => lines.push(word.into()),
         }

@@ -1,4 +1,4 @@
-//! Every claim of the article holds at the quick effort.
+//! Checks that every claim of `bruit lab article` holds in quick mode.
 
 use bruit_lab::article::*;
 #[track_caller]
@@ -15,52 +15,52 @@ fn holds(names: &[&str]) {
 }
 
 #[test]
-fn what_is_said_of_rumors_holds() {
+fn rumor_claims_hold() {
     holds(&["rumor-bounded", "rumor-residue", "rumor-miss", "rumor-ends", "rumor-cheaper", "push-or-pull"]);
 }
 
 #[test]
-fn what_is_said_of_direct_mail_and_trees_holds() {
+fn direct_mail_and_tree_claims_hold() {
     holds(&["mail-load", "mail-known", "mail-loses", "root-crash", "tree-latency", "tree-cut", "tree-control"]);
 }
 
 #[test]
-fn what_is_said_of_anti_entropy_and_topology_holds() {
+fn anti_entropy_and_topology_claims_hold() {
     holds(&["antientropy-residue", "antientropy-endless", "antientropy-grows", "antientropy-stale", "subnets"]);
 }
 
 #[test]
-fn what_is_said_of_gossip_multicast_holds() {
+fn gossip_multicast_claims_hold() {
     holds(&["gossip-origin", "gossip-inner", "gossip-load"]);
 }
 
 #[test]
-fn what_is_said_of_swim_holds() {
+fn swim_claims_hold() {
     holds(&["swim-detection", "swim-load", "swim-optimum"]);
 }
 
 #[test]
-fn what_is_said_of_events_holds() {
+fn event_claims_hold() {
     holds(&["events-reach-all", "events-group"]);
 }
 
 #[test]
-fn what_is_said_of_aggregates_holds() {
+fn aggregation_claims_hold() {
     holds(&["average-converges", "average-loss", "average-sum", "average-tree"]);
 }
 
 #[test]
-fn what_is_said_of_overlays_holds() {
+fn overlay_claims_hold() {
     holds(&["overlay-few", "overlay-failures", "overlay-tree"]);
 }
 
 #[test]
-fn what_is_said_of_hash_rings_holds() {
+fn hash_ring_claims_hold() {
     holds(&["ring-agrees"]);
 }
 
 #[test]
-fn a_row_has_one_name_and_does_not_depend_on_threads() {
+fn claim_names_are_unique_and_results_are_independent_of_thread_count() {
     let mut names: Vec<&str> = CLAIMS.iter().map(|claim| claim.name).collect();
     names.sort_unstable();
     names.dedup();

@@ -1,7 +1,7 @@
 //! Experiments with one protocol under faults.
 
 use bruit_lab::antientropy::spread;
-use bruit_lab::epidemic::course;
+use bruit_lab::epidemic::simulate;
 use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
 
@@ -18,7 +18,7 @@ fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
 fn without_faults_it_is_the_epidemic_of_the_papers() {
     for (setup, exchange) in [("rumor:k=2", Exchange::Push), ("rumor:exchange=pull,k=2", Exchange::Pull)] {
         let stop = Stop::Counter { feedback: true, k: 2 };
-        let theirs = course(&Config { exchange, stop, ..Config::default() }, QUIET.nodes, QUIET.seed).expect("in its bounds");
+        let theirs = simulate(&Config { exchange, stop, ..Config::default() }, QUIET.nodes, QUIET.seed).expect("in its bounds");
         let (rounds, ours) = rounds(setup, &QUIET);
         assert_eq!((ours.traffic, ours.messages, ours.last), (theirs.traffic, theirs.messages, theirs.last));
         assert!((ours.residue - theirs.residue).abs() < 1e-12, "{} {}", ours.residue, theirs.residue);

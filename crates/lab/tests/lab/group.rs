@@ -1,4 +1,4 @@
-//! Events by IP multicast: one datagram for a link, and gossip beneath it for whoever missed it or is on another.
+//! Events over IP multicast: one datagram per link, with gossip as the fallback for nodes that miss it or are on another link.
 
 use bruit_events::Filter;
 use bruit_lab::cluster::{cluster, id, join};
@@ -9,29 +9,29 @@ use bruit_stacks::events::Delivered;
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
 use std::time::Duration;
 
-/// A cluster on so many links with multicast; none: without.
+/// Forms a cluster of `n` nodes on `segments` multicast links. Zero segments disables multicast.
 fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
     let mut world = cluster(n, seed, Links::default(), CoreConfig::default(), mode);
     world.set_segments(segments);
     (0..n).for_each(|i| world.start(i));
     (1..n).for_each(|i| join(&mut world, i, &[0]));
     let formed = world.run_until(Duration::from_secs(30), |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1));
-    assert!(formed.is_some(), "it forms");
+    assert!(formed.is_some(), "cluster did not form");
     world.run(Duration::from_secs(5));
     world.told();
     world
 }
 
-fn say(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("a short event");
+fn send_event(world: &mut World<Full>, i: u32) {
+    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("event is within the size limit");
 }
 
-/// Who has it after so long, and how it came.
+/// Runs for `after` and returns the event deliveries, each with the node at which it occurred.
 fn delivered(world: &mut World<Full>, after: Duration) -> Vec<(u32, Delivered)> {
     world.run(after);
-    let told = world.told().into_iter();
-    let of = |event| if let FullEvent::Core(Event::Delivered(delivered)) = event { Some(delivered) } else { None };
-    told.filter_map(|told| Some((told.node, of(told.event)?))).collect()
+    let entries = world.told().into_iter();
+    let delivery = |event| if let FullEvent::Core(Event::Delivered(delivered)) = event { Some(delivered) } else { None };
+    entries.filter_map(|entry| Some((entry.node, delivery(entry.event)?))).collect()
 }
 
 fn sent(world: &World<Full>, i: u32) -> u64 {
@@ -39,15 +39,15 @@ fn sent(world: &World<Full>, i: u32) -> u64 {
 }
 
 #[test]
-fn one_datagram_reaches_all_on_the_link_sealed_and_in_the_open() {
+fn one_datagram_reaches_the_whole_link_encrypted_and_in_plaintext() {
     for mode in [None, Some(Mode::Require)] {
         let mut world = formed(8, 1, 1, mode);
-        // All copies take as long, so that what was said to the group, first, comes first.
+        // With constant latency, the multicast datagram arrives first because it is sent first.
         world.set_links(Links { spread_us: 0, ..Links::default() });
-        say(&mut world, 3);
-        let came = delivered(&mut world, Duration::from_millis(3));
-        assert_eq!(came.len(), 8);
-        assert!(came.iter().filter(|x| x.0 != 3).all(|x| x.1.hop == 1 && x.1.via == Some(id(3))), "{came:?}");
+        send_event(&mut world, 3);
+        let deliveries = delivered(&mut world, Duration::from_millis(3));
+        assert_eq!(deliveries.len(), 8);
+        assert!(deliveries.iter().filter(|x| x.0 != 3).all(|x| x.1.hop == 1 && x.1.via == Some(id(3))), "{deliveries:?}");
         world.run(Duration::from_secs(10));
         assert_eq!((sent(&world, 3), (0..8).map(|i| sent(&world, i)).sum::<u64>()), (1, 1));
         assert!((0..8).filter(|i| *i != 3).all(|i| world.protocol(i).events().counters().overheard == 1));
@@ -56,38 +56,38 @@ fn one_datagram_reaches_all_on_the_link_sealed_and_in_the_open() {
     }
 }
 
-/// Copies of events that were sent to one node each, those in conversations aside.
+/// Returns the number of unicast copies of events, excluding those sent over streams.
 fn copies(world: &World<Full>) -> u64 {
     (0..world.len()).map(|i| world.protocol(i).events().counters()).map(|c| c.relayed + c.piggybacked + c.pushed).sum()
 }
 
 #[test]
-fn copies_are_few_where_the_group_is_heard_and_what_they_were_where_it_is_not() {
+fn multicast_reduces_unicast_copies_only_on_shared_links() {
     let run = |segments| {
         let mut world = formed(64, segments, 7, None);
         let before = copies(&world);
-        say(&mut world, 0);
+        send_event(&mut world, 0);
         assert_eq!(delivered(&mut world, Duration::from_millis(900)).len(), 64);
         copies(&world) - before
     };
-    let (without, with, alone) = (run(0), run(1), run(64));
+    let (without, with, isolated) = (run(0), run(1), run(64));
     assert!(with * 10 < without, "{with} copies instead of {without}");
-    assert_eq!(alone, without, "64 links of one host each");
+    assert_eq!(isolated, without, "64 links with one host each should behave like no multicast");
 }
 
 #[test]
-fn who_misses_it_and_who_is_on_another_link_has_it_by_gossip() {
+fn gossip_reaches_nodes_that_miss_the_datagram_or_are_on_another_link() {
     for (segments, loss_ppm) in [(1, 200_000), (2, 0), (3, 100_000)] {
         let mut world = formed(32, segments, 5, Some(Mode::Require));
         world.set_links(Links { loss_ppm, ..Links::default() });
         for i in 0..10 {
-            say(&mut world, i);
-            let came = delivered(&mut world, Duration::from_secs(5));
-            let mut who: Vec<u32> = came.iter().map(|x| x.0).collect();
-            who.sort_unstable();
-            assert_eq!(who, (0..32).collect::<Vec<_>>(), "{segments} links, {loss_ppm} ppm");
+            send_event(&mut world, i);
+            let deliveries = delivered(&mut world, Duration::from_secs(5));
+            let mut receivers: Vec<u32> = deliveries.iter().map(|x| x.0).collect();
+            receivers.sort_unstable();
+            assert_eq!(receivers, (0..32).collect::<Vec<_>>(), "{segments} links, {loss_ppm} ppm");
         }
         let groups: u64 = (0..32).map(|i| sent(&world, i)).sum();
-        assert!((10..=80).contains(&groups), "{groups} group datagrams of ten events");
+        assert!((10..=80).contains(&groups), "{groups} multicast datagrams for ten events");
     }
 }

@@ -5,7 +5,7 @@ mod averaging {
     use bruit_lab::paper::averaging::*;
 
     #[test]
-    fn cycles_leave_the_published_shares_and_only_flows_survive_loss() {
+    fn variance_factors_match_and_only_flow_updating_tolerates_loss() {
         let paper = paper(Size::QUICK, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -16,7 +16,7 @@ mod beat_lifeguard {
     use bruit_lab::paper::lifeguard::Size;
 
     #[test]
-    fn sooner_and_no_more_often_in_vain() {
+    fn detects_faster_than_lifeguard_with_no_more_false_positives() {
         let paper = paper(&Size::QUICK, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -26,7 +26,7 @@ mod cassandra_wiki {
     use bruit_lab::paper::cassandra_wiki::*;
 
     #[test]
-    fn the_exchange_of_the_wiki_is_as_published() {
+    fn exchange_matches_the_wiki() {
         let paper = paper();
         assert!(paper.holds() && paper.verdicts.len() == 3, "{paper:?}");
     }
@@ -37,7 +37,7 @@ mod demers_spatial {
     use bruit_lab::paper::demers_spatial::*;
 
     #[test]
-    fn traffic_grows_in_the_stated_orders_and_routers_carry_the_same() {
+    fn link_traffic_grows_as_published_and_router_load_is_constant() {
         let paper = paper(1 << 12, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -47,7 +47,7 @@ mod gupta_2001 {
     use bruit_lab::paper::gupta_2001::*;
 
     #[test]
-    fn the_load_is_a_constant_over_the_least() {
+    fn load_is_a_constant_multiple_of_the_lower_bound() {
         let paper = paper(&SIZES[..2], 60_000, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -56,13 +56,16 @@ mod gupta_2001 {
 mod hyparview {
     use bruit_lab::overlay::{Protocol, Setup, run};
 
-    /// The smallest overlays that tell the two apart.
+    /// Uses the smallest overlays in which the two protocols differ.
     #[test]
-    fn what_hyparview_survives_cyclon_does_not() {
-        let of = |protocol, fail_ppm| run(&Setup { fail_ppm, settle: 5, ..Setup::new(protocol, 300) });
-        let (ours, theirs) = (of(Protocol::HyParView { passive: 100 }, 800_000), of(Protocol::Cyclon, 800_000));
-        assert!(ours.reached() > 0.9 && ours.largest == 60 && ours.settled().iter().all(|item| item.reached == 1.0), "{ours:?}");
-        assert!(theirs.reached() < 0.3, "{theirs:?}");
+    fn hyparview_survives_a_mass_failure_that_cyclon_does_not() {
+        let run_with = |protocol, fail_ppm| run(&Setup { fail_ppm, settle: 5, ..Setup::new(protocol, 300) });
+        let (hyparview, cyclon) = (run_with(Protocol::HyParView { passive: 100 }, 800_000), run_with(Protocol::Cyclon, 800_000));
+        assert!(
+            hyparview.reached() > 0.9 && hyparview.largest == 60 && hyparview.settled().iter().all(|item| item.reached == 1.0),
+            "{hyparview:?}"
+        );
+        assert!(cyclon.reached() < 0.3, "{cyclon:?}");
     }
 }
 
@@ -70,7 +73,7 @@ mod lifeguard {
     use bruit_lab::paper::lifeguard::*;
 
     #[test]
-    fn who_errs_how_often_by_variant() {
+    fn false_positives_of_each_variant_match_the_paper() {
         let one = paper(&Size::QUICK, 2, &mut || ());
         assert!(one.holds(), "{one:#?}");
     }
@@ -81,7 +84,7 @@ mod mp1 {
     use bruit_lab::paper::mp1::*;
 
     #[test]
-    fn five_of_ten_fail_and_nobody_else_is_removed() {
+    fn only_the_five_failed_nodes_are_removed() {
         let paper = paper(4, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
         let picture = &paper.drawing;
@@ -93,7 +96,7 @@ mod plumtree {
     use bruit_lab::overlay::{Protocol, Setup, run};
 
     #[test]
-    fn a_settled_tree_sends_each_item_once() {
+    fn stable_tree_delivers_each_item_once() {
         let one = run(&Setup { one_sender: true, items: 20, settle: 5, ..Setup::new(Protocol::Plumtree { passive: 100 }, 300) });
         assert_eq!((one.copies, one.reached(), one.largest), (299.0, 1.0, 300));
         assert!(one.settled().iter().all(|item| item.hops <= 8), "{one:?}");
@@ -105,7 +108,7 @@ mod pushes_uiuc {
     use bruit_lab::paper::pushes_uiuc::*;
 
     #[test]
-    fn pushes_go_as_the_lecture_says_and_loss_halves_them() {
+    fn push_matches_the_formula_and_loss_halves_the_fanout() {
         let paper = paper(25, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -116,7 +119,7 @@ mod reconcile {
     use bruit_lab::paper::reconcile::*;
 
     #[test]
-    fn each_method_costs_what_it_must() {
+    fn each_method_has_its_expected_cost() {
         let paper = paper(Size::QUICK, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
         assert_eq!(paper.verdicts.len(), 2 * 3 * 6 + 3 + 2 * 3);
@@ -129,7 +132,7 @@ mod ring {
     use std::time::Duration;
 
     #[test]
-    fn each_ring_spreads_and_moves_keys_as_it_must() {
+    fn each_scheme_meets_its_balance_and_movement_bounds() {
         let paper = paper(Size::QUICK, 2, &|| Duration::ZERO, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -150,7 +153,7 @@ mod swim_false_positives {
     use bruit_lab::paper::swim_false_positives::*;
 
     #[test]
-    fn false_positives_are_the_formulas_and_not_the_printed_ones() {
+    fn false_positives_match_the_formula_not_the_published_table() {
         let paper = paper(0.2, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }
@@ -161,7 +164,7 @@ mod swim_infection {
     use bruit_lab::paper::swim_infection::*;
 
     #[test]
-    fn news_reaches_all_in_the_periods_of_the_paper() {
+    fn update_reaches_all_members_in_the_published_periods() {
         let paper = paper(25, 2, &mut || ());
         assert!(paper.holds(), "{paper:#?}");
     }

@@ -3,24 +3,24 @@
 use bruit_lab::rounds::*;
 
 #[test]
-fn each_round_each_node_talks_to_one_other_and_all_know_in_the_end() {
+fn each_node_contacts_one_peer_per_round_until_all_have_the_value() {
     let options = Options { nodes: 12, peers: 1, seed: 3 };
-    let seen = run(options).expect("they know each other");
-    assert_eq!(seen, run(options).expect("again"), "the seed decides");
-    assert_eq!(seen.last().map(|last| last.know), Some(12));
-    assert!(seen.windows(2).all(|pair| pair[0].know <= pair[1].know));
-    for Seen { picks, .. } in &seen {
-        let mut who: Vec<u32> = picks.iter().map(|pick| pick.0).collect();
-        who.sort_unstable();
-        assert_eq!(who, (0..12).collect::<Vec<_>>(), "one peer each");
+    let rounds = run(options).expect("cluster forms");
+    assert_eq!(rounds, run(options).expect("cluster forms"), "the same seed should give the same rounds");
+    assert_eq!(rounds.last().map(|last| last.know), Some(12));
+    assert!(rounds.windows(2).all(|pair| pair[0].know <= pair[1].know));
+    for Seen { picks, .. } in &rounds {
+        let mut initiators: Vec<u32> = picks.iter().map(|pick| pick.0).collect();
+        initiators.sort_unstable();
+        assert_eq!(initiators, (0..12).collect::<Vec<_>>(), "each node should contact exactly one peer");
         assert!(picks.iter().all(|(from, to)| from != to));
     }
-    // Push and pull of all informed nodes: at most three times as many.
-    assert!(seen[0].know > 1 && seen.len() >= 3, "{seen:?}");
+    // With push and pull, the number of informed nodes at most triples per round.
+    assert!(rounds[0].know > 1 && rounds.len() >= 3, "{rounds:?}");
 }
 
 #[test]
-fn three_peers_a_round_are_three_picks_each() {
-    let seen = run(Options { nodes: 12, peers: 3, seed: 3 }).expect("they know each other");
-    assert!(seen.iter().all(|seen| seen.picks.len() == 36), "{seen:?}");
+fn each_node_contacts_three_peers_when_configured() {
+    let rounds = run(Options { nodes: 12, peers: 3, seed: 3 }).expect("cluster forms");
+    assert!(rounds.iter().all(|round| round.picks.len() == 36), "{rounds:?}");
 }

@@ -5,28 +5,28 @@ use bruit_state::{Config, State};
 use std::sync::Arc;
 
 const NODES: u32 = 8;
-/// Who crashes.
+/// The node that crashes.
 const VICTIM: u32 = 5;
-/// A crash that is not seen by now never is.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// 8 / log10(e).
-const MEAN_GAPS: f64 = 8.0 * std::f64::consts::LN_10;
+/// A crash that is not detected within this time counts as undetected.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(120);
+/// The silence at which phi reaches 8, in mean inter-arrival times: 8 / log10(e).
+const CONVICTION_INTERVALS: f64 = 8.0 * std::f64::consts::LN_10;
 
-/// What one node hears of another's heart.
+/// The heartbeats of the victim as observed by one node.
 #[derive(Clone, Debug, Default)]
-struct Watch {
-    /// The version and whether it is alive, as the node has it.
-    held: (u64, bool),
+struct Observer {
+    /// The observer's current version of the victim's state, and whether it considers the victim alive.
+    victim_state: (u64, bool),
     last: Option<Time>,
-    /// Sum and number of the gaps that count.
+    /// The sum of the inter-arrival times that enter the mean. `count` is their number.
     sum: Duration,
     count: u32,
     down: Option<Time>,
 }
 
-impl Watch {
-    /// The first arrival counts as two rounds, and longer gaps do not count.
-    fn hear(&mut self, now: Time, every: Duration) {
+impl Observer {
+    /// Records an arrival. The first one counts as an interval of two rounds, and longer intervals are ignored.
+    fn record_arrival(&mut self, now: Time, every: Duration) {
         let gap = self.last.map_or(every * 2, |last| now.since(last));
         if gap <= every * 2 {
             self.sum += gap;
@@ -35,25 +35,25 @@ impl Watch {
         self.last = Some(now);
     }
 
-    /// Rounds by which the silence was longer than 18.42 mean gaps when it ended in a conviction.
-    fn beyond(&self, every: Duration) -> Option<f64> {
+    /// Returns the number of rounds by which the silence exceeded 18.42 mean intervals when the victim was convicted.
+    fn excess_rounds(&self, every: Duration) -> Option<f64> {
         let silence = self.down?.since(self.last?).as_secs_f64();
         let mean = self.sum.as_secs_f64() / f64::from(self.count);
-        Some((silence - MEAN_GAPS * mean) / every.as_secs_f64())
+        Some((silence - CONVICTION_INTERVALS * mean) / every.as_secs_f64())
     }
 }
 
-/// Nodes that gossip each second, one of which crashed.
+/// The observations of a crash by nodes that gossip once per second.
 #[derive(Debug)]
 pub(super) struct Silence {
-    watches: Vec<Watch>,
+    observers: Vec<Observer>,
     crashed: Time,
     every: Duration,
 }
 
 impl Silence {
-    /// They join, gossip for so long, and one crashes.
-    pub(super) fn watch(gossip: Duration) -> Silence {
+    /// Starts a cluster, lets it gossip for `gossip`, then crashes one node and records its detection.
+    pub(super) fn measure(gossip: Duration) -> Silence {
         let config = Arc::new(Config::phi());
         let every = config.every;
         let mut net = Harness::new(NODES, 1, Links::default(), |me| {
@@ -61,51 +61,54 @@ impl Silence {
             state.set_seeds(&[PeerId(1)]);
             state
         });
-        let mut watches = vec![Watch::default(); NODES as usize];
-        follow(&mut net, &mut watches, gossip, every);
+        let mut observers = vec![Observer::default(); NODES as usize];
+        observe(&mut net, &mut observers, gossip, every);
         let crashed = net.now();
         net.kill(VICTIM);
-        follow(&mut net, &mut watches, PATIENCE, every);
-        watches.remove(VICTIM as usize - 1);
-        Silence { watches, crashed, every }
+        observe(&mut net, &mut observers, DETECTION_TIMEOUT, every);
+        observers.remove(VICTIM as usize - 1);
+        Silence { observers, crashed, every }
     }
 
     pub(super) fn verdicts(&self) -> [Verdict; 2] {
-        let beyond = self.watches.iter().map(|watch| watch.beyond(self.every).unwrap_or(f64::INFINITY));
-        let (least, most) = beyond.fold((f64::INFINITY, f64::NEG_INFINITY), |(a, b), x| (a.min(x), b.max(x)));
+        let excess_rounds = self.observers.iter().map(|observer| observer.excess_rounds(self.every).unwrap_or(f64::INFINITY));
+        let (min, max) = excess_rounds.fold((f64::INFINITY, f64::NEG_INFINITY), |(a, b), x| (a.min(x), b.max(x)));
         let claim =
-            |which: &str| format!("exponential, phi 8: rounds from 18.42 mean gaps until DOWN, {which} of {} nodes", NODES - 1);
-        [Verdict::range(claim("first"), least, 0.0, 1.0), Verdict::range(claim("last"), most, 0.0, 1.0)]
+            |which: &str| format!("exponential, phi 8: rounds from 18.42 mean intervals to DOWN, {which} of {} nodes", NODES - 1);
+        [Verdict::range(claim("first"), min, 0.0, 1.0), Verdict::range(claim("last"), max, 0.0, 1.0)]
     }
 
     pub(super) fn note(&self) -> String {
-        let mut all: Vec<f64> = self.watches.iter().filter_map(|w| Some(w.down?.since(self.crashed).as_secs_f64())).collect();
+        let mut all: Vec<f64> =
+            self.observers.iter().filter_map(|node| Some(node.down?.since(self.crashed).as_secs_f64())).collect();
         all.sort_by(f64::total_cmp);
         let span = all.first().zip(all.last()).map_or("never".into(), |(a, b)| format!("{a:.1} to {b:.1} s"));
-        format!("from the crash, not from the last arrival, DOWN took {span}; on real nodes 18.5 to 20.5 s")
+        format!("measured from the crash instead of the last arrival, DOWN took {span}; on real nodes it takes 18.5 to 20.5 s")
     }
 }
 
-/// Lets time pass and watches every change of what nodes hold of the victim, at the moment at which it happens.
-fn follow(net: &mut Harness<State>, watches: &mut [Watch], span: Duration, every: Duration) {
+/// Runs the cluster for `span` and records the exact time of every change in a node's view of the victim.
+fn observe(net: &mut Harness<State>, observers: &mut [Observer], span: Duration, every: Duration) {
     let end = net.now() + span;
-    let changed = |net: &Harness<State>, watches: &[Watch]| (1..).zip(watches).any(|(i, watch)| held(net, i) != watch.held);
-    while net.run_until(end.since(net.now()), |net| changed(net, watches)).is_some() {
-        for (i, watch) in (1..).zip(&mut *watches) {
-            let now = held(net, i);
-            let before = std::mem::replace(&mut watch.held, now);
+    let changed = |net: &Harness<State>, observers: &[Observer]| {
+        (1..).zip(observers).any(|(i, observer)| victim_state(net, i) != observer.victim_state)
+    };
+    while net.run_until(end.since(net.now()), |net| changed(net, observers)).is_some() {
+        for (i, observer) in (1..).zip(&mut *observers) {
+            let now = victim_state(net, i);
+            let before = std::mem::replace(&mut observer.victim_state, now);
             if before.1 && !now.1 {
-                watch.down = Some(net.now());
+                observer.down = Some(net.now());
             } else if before != now {
-                // Its heart beat, or it answered an echo: both are signs of life.
-                watch.hear(net.now(), every);
+                // A new heartbeat and an echo reply both count as arrivals.
+                observer.record_arrival(net.now(), every);
             }
         }
     }
 }
 
-/// How far node `i` knows the victim's heart, and whether it holds it for alive.
-fn held(net: &Harness<State>, i: u32) -> (u64, bool) {
+/// Returns node `i`'s version of the victim's state, and whether it considers the victim alive.
+fn victim_state(net: &Harness<State>, i: u32) -> (u64, bool) {
     let (state, victim) = (net.site(i), PeerId(VICTIM.into()));
     (state.endpoint(victim).map_or(0, |endpoint| endpoint.max_version()), state.is_alive(victim))
 }

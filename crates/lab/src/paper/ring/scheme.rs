@@ -1,70 +1,72 @@
-//! Who owns a key, by each scheme, written from its paper; and what follows of it before anything is run. The others hash by
-//! [`mix`], so that what differs is the scheme.
+//! The consistent hashing schemes, each implemented from its paper, with their analytical bounds. All schemes except bruit's ring
+//! hash with [`mix`], so that only the scheme differs.
 
-use super::LOTS;
+use super::BATCHES;
 use bruit_proto::{PeerId, mix};
 use bruit_ring::{Ring, SLOTS, slot};
 
-/// Points that libmemcached gives each node.
-const POINTS: u64 = 160;
-/// Entries of Maglev's table: a prime, the smaller one of the paper's section 5.3.
-const TABLE: u64 = 65_537;
+/// The number of points per node in libmemcached.
+const KETAMA_POINTS: u64 = 160;
+/// The size of Maglev's lookup table: the smaller of the two primes in section 5.3 of the paper.
+const MAGLEV_TABLE_SIZE: u64 = 65_537;
 
-/// Keys that move in our ring of up to 100 nodes when one comes or goes, in multiples of its share, at most on average.
+/// The bound on the mean number of keys that move in bruit's ring when a node joins or leaves, as a multiple of that node's fair
+/// share. It applies to rings of up to 100 nodes.
 ///
-/// Of 100 nodes each loses 1.6 slots to one more, as it must. By weight alone a node would have 164 slots, give or take 13, so
-/// three in ten are at their limit. Those lose or take back another slot: a fifth more moves than must, and a quarter is allowed.
-/// With fewer nodes fewer are at the limit. With more there are more, and nothing is promised.
-pub(crate) const MOVED: f64 = 1.25;
+/// When a node joins 100 others, each must give up 1.6 slots. By weight alone a node would have 164 ± 13 slots, so three in ten
+/// are at their load limit. Those lose or regain one more slot, so 20 % more keys move than necessary; the bound allows 25 %.
+/// Smaller rings have fewer nodes at the limit. Larger rings have more, and no bound is guaranteed for them.
+pub(crate) const MAX_MOVED: f64 = 1.25;
 
-/// What says whose a key is.
+/// A method of assigning keys to nodes.
 pub(super) trait Scheme {
-    /// As the table has it.
+    /// The name shown in the table.
     const NAME: &'static str;
 
-    /// Of these nodes, for so many keys in all.
+    /// Creates the scheme for `nodes` and a total of `keys` keys.
     fn of(nodes: &[PeerId], keys: u32) -> Self;
 
-    /// Whose this key is, from now on.
+    /// Assigns `key` to a node and returns that node.
     fn owner(&mut self, key: u64) -> PeerId;
 
-    /// What is owed with so many nodes, if the share of one is so many keys, and so many of those that are `followed`.
-    fn due(nodes: f64, share: f64, followed: f64) -> Due;
+    /// Returns the bounds for `nodes` nodes, where a node's fair share is `share` of all keys and `tracked` of the tracked keys.
+    fn bounds(nodes: f64, share: f64, tracked: f64) -> Bounds;
 }
 
-/// Bounds in multiples of what would be ideal.
-pub(super) struct Due {
-    /// Keys of the fullest node, at most.
-    pub(super) fullest: f64,
-    /// Keys that move when one node more comes, on average; none where nothing is known.
-    pub(super) came: Option<[f64; 2]>,
-    /// The same when one goes.
-    pub(super) went: Option<[f64; 2]>,
+/// The bounds of a scheme, as multiples of the ideal values.
+pub(super) struct Bounds {
+    /// The maximum number of keys on the most loaded node.
+    pub(super) max_load: f64,
+    /// The range of the mean number of keys moved by a join, or `None` if no bound is known.
+    pub(super) moved_on_join: Option<[f64; 2]>,
+    /// The range of the mean number of keys moved by a leave, or `None` if no bound is known.
+    pub(super) moved_on_leave: Option<[f64; 2]>,
 }
 
-/// What the fullest of so many nodes has over the average, at most, if a node has so many pieces by chance. A Poisson or a gamma
-/// variable of mean c is above c + sqrt(2ct) + t with a probability below e^-t (Chernoff's bound, for the logarithm of
-/// E e^(x(X-c)) is at most cx^2 / 2(1-x)); it is one in 16,000 for all nodes.
-fn fullest(nodes: f64, pieces: f64) -> f64 {
+/// Returns an upper bound on the ratio of maximum to mean load, if each of `nodes` nodes gets `pieces` random pieces on average.
+///
+/// A Poisson or gamma variable with mean c exceeds c + sqrt(2ct) + t with probability below e^-t (Chernoff bound, since the
+/// logarithm of E e^(x(X-c)) is at most cx^2 / 2(1-x)). t is chosen so that the probability for any node is 1 in 16,000.
+fn max_load(nodes: f64, pieces: f64) -> f64 {
     let t = libm::log(16_000.0 * nodes);
     1.0 + (2.0 * t / pieces).sqrt() + t / pieces
 }
 
-/// So much on average, if it is made of so many random pieces: within four standard errors.
-fn about(times: f64, pieces: f64) -> Option<[f64; 2]> {
+/// Returns the range of four standard errors around `expected`, for a mean made up of `pieces` random pieces.
+fn range_around(expected: f64, pieces: f64) -> Option<[f64; 2]> {
     let error = 4.0 / pieces.sqrt();
-    Some([times * (1.0 - error), times * (1.0 + error)])
+    Some([expected * (1.0 - error), expected * (1.0 + error)])
 }
 
-/// Ketama, consistent hashing as most have it: nodes have many points on a circle, and a key is the next point's (Karger et
-/// al. 1997).
+/// Ketama, the most common form of consistent hashing: each node has many points on a circle, and a key belongs to the next point
+/// (Karger et al. 1997).
 pub(super) struct Circle {
-    /// In the order of the circle.
+    /// The points and their owners, sorted by position.
     points: Vec<(u64, PeerId)>,
 }
 
 impl Circle {
-    /// With so many points of each node.
+    /// Creates a circle with `points` points per node.
     pub(super) fn with(points: u64, nodes: &[PeerId]) -> Circle {
         let of = |node: &PeerId| (0..points).map(|i| (mix(node.0 ^ mix(i + 1)), *node)).collect::<Vec<_>>();
         let mut points: Vec<(u64, PeerId)> = nodes.iter().flat_map(of).collect();
@@ -72,14 +74,14 @@ impl Circle {
         Circle { points }
     }
 
-    /// Whose the points from a key on are, once around.
+    /// Returns the owners of all points in circle order, starting at the position of `key`.
     fn from(&self, key: u64) -> impl Iterator<Item = PeerId> {
         let at = mix(key);
         let (before, after) = self.points.split_at(self.points.partition_point(|point| point.0 < at));
         after.iter().chain(before).map(|point| point.1)
     }
 
-    /// What each point has of the circle, as a share: all from the point before.
+    /// Returns each point's owner and the length of the arc from the previous point, as a fraction of the circle.
     pub(super) fn arcs(&self) -> impl Iterator<Item = (PeerId, f64)> {
         let before = self.points.iter().cycle().skip(self.points.len() - 1);
         let arc = |(point, before): (&(u64, PeerId), &(u64, PeerId))| {
@@ -93,57 +95,56 @@ impl Scheme for Circle {
     const NAME: &'static str = "ketama";
 
     fn of(nodes: &[PeerId], _: u32) -> Circle {
-        Circle::with(POINTS, nodes)
+        Circle::with(KETAMA_POINTS, nodes)
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        self.from(key).next().expect("a node")
+        self.from(key).next().expect("at least one node")
     }
 
-    /// The arcs before a node's points add up to a gamma variable, nearly. What moves is the share of whoever comes or goes.
-    fn due(nodes: f64, share: f64, followed: f64) -> Due {
-        let points = POINTS as f64;
-        let moved = about(1.0, 1.0 / (1.0 / (points * f64::from(LOTS)) + 1.0 / followed));
-        Due { fullest: fullest(nodes, points) * fullest(nodes, share), came: moved, went: moved }
+    /// The sum of a node's arcs is approximately gamma distributed. Only the share of the joining or leaving node moves.
+    fn bounds(nodes: f64, share: f64, tracked: f64) -> Bounds {
+        let points = KETAMA_POINTS as f64;
+        let moved = range_around(1.0, 1.0 / (1.0 / (points * f64::from(BATCHES)) + 1.0 / tracked));
+        Bounds { max_load: max_load(nodes, points) * max_load(nodes, share), moved_on_join: moved, moved_on_leave: moved }
     }
 }
 
-/// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018): keys come one after the other, and pass by
-/// nodes that are full. The paper has one point of each node on the circle; with ketama's, as in HAProxy, far fewer keys move.
+/// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018): keys are placed in sequence and skip full nodes.
+/// The paper uses one point per node. With ketama's many points, as in HAProxy, far fewer keys move.
 pub(super) struct Bounded {
     circle: Circle,
-    /// How many keys a node still takes, by its id.
-    room: Vec<u32>,
+    /// The remaining capacity of each node in keys, indexed by node id.
+    capacity: Vec<u32>,
 }
 
 impl Scheme for Bounded {
     const NAME: &'static str = "bounded loads";
 
-    /// There is room for a twentieth more than all keys, as in ours; what is left of its division has the first nodes (1.2).
+    /// The total capacity is 5 % above the number of keys, as in bruit's ring. The first nodes get the remainder (section 1.2).
     fn of(nodes: &[PeerId], keys: u32) -> Bounded {
         let (all, n) = ((u64::from(keys) * 21).div_ceil(20) as usize, nodes.len());
         let mut ids: Vec<usize> = nodes.iter().map(|node| node.0 as usize).collect();
         ids.sort_unstable();
-        let mut room = vec![0; ids[n - 1] + 1];
-        ids.into_iter().enumerate().for_each(|(i, id)| room[id] = (all / n + usize::from(i < all % n)) as u32);
-        Bounded { circle: Circle::of(nodes, keys), room }
+        let mut capacity = vec![0; ids[n - 1] + 1];
+        ids.into_iter().enumerate().for_each(|(i, id)| capacity[id] = (all / n + usize::from(i < all % n)) as u32);
+        Bounded { circle: Circle::of(nodes, keys), capacity }
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        let owner = self.circle.from(key).find(|node| self.room[node.0 as usize] > 0).expect("there is room for all");
-        self.room[owner.0 as usize] -= 1;
+        let owner = self.circle.from(key).find(|node| self.capacity[node.0 as usize] > 0).expect("capacity covers all keys");
+        self.capacity[owner.0 as usize] -= 1;
         owner
     }
 
-    /// A twentieth above the share, and a key of each lot where that is no whole number. What moves is O(1/epsilon^2) times the
-    /// ideal (theorem 3), which is no figure.
-    fn due(_: f64, share: f64, _: f64) -> Due {
-        Due { fullest: 1.05 + f64::from(LOTS) / share, came: None, went: None }
+    /// The maximum load is 5 % above the fair share, plus one key per batch for rounding. The keys moved are O(1/epsilon^2) times
+    /// the ideal (theorem 3), which gives no numeric bound.
+    fn bounds(_: f64, share: f64, _: f64) -> Bounds {
+        Bounds { max_load: 1.05 + f64::from(BATCHES) / share, moved_on_join: None, moved_on_leave: None }
     }
 }
 
-/// Jump consistent hash (Lamping, Veach 2014): nodes are numbered, and as there are more of them a key jumps to the newest now
-/// and then.
+/// Jump consistent hash (Lamping, Veach 2014): nodes are numbered, and as nodes are added a key occasionally jumps to the newest.
 pub(super) struct Jump(Vec<PeerId>);
 
 impl Scheme for Jump {
@@ -154,24 +155,24 @@ impl Scheme for Jump {
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        let (mut dice, mut number, mut next) = (mix(key), 0, 0);
+        let (mut state, mut number, mut next) = (mix(key), 0, 0);
         while next < self.0.len() {
             number = next;
-            dice = dice.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
-            next = ((number + 1) as f64 * ((1_u64 << 31) as f64 / ((dice >> 33) + 1) as f64)) as usize;
+            state = state.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
+            next = ((number + 1) as f64 * ((1_u64 << 31) as f64 / ((state >> 33) + 1) as f64)) as usize;
         }
         self.0[number]
     }
 
-    /// Only the last node can go. For one in the middle the last takes its number: all keys of both move, but for those of the
-    /// last that come to that number.
-    fn due(nodes: f64, share: f64, followed: f64) -> Due {
-        let went = about(2.0 - 1.0 / (nodes - 1.0), followed);
-        Due { fullest: fullest(nodes, share), came: about(1.0, followed), went }
+    /// Only the last node can be removed. If another node leaves, the last takes its number, so the keys of both move, except the
+    /// last node's keys that are reassigned to that number.
+    fn bounds(nodes: f64, share: f64, tracked: f64) -> Bounds {
+        let moved_on_leave = range_around(2.0 - 1.0 / (nodes - 1.0), tracked);
+        Bounds { max_load: max_load(nodes, share), moved_on_join: range_around(1.0, tracked), moved_on_leave }
     }
 }
 
-/// Maglev (Eisenbud et al. 2016, section 3.4): nodes in turn take a free entry of a table, each the next in an order of its own.
+/// Maglev (Eisenbud et al. 2016, section 3.4): nodes take turns to claim the next free table entry in their own preference order.
 pub(super) struct Maglev(Vec<PeerId>);
 
 impl Scheme for Maglev {
@@ -180,12 +181,12 @@ impl Scheme for Maglev {
     fn of(nodes: &[PeerId], _: u32) -> Maglev {
         let mut nodes = nodes.to_vec();
         nodes.sort_unstable();
-        let mut table = vec![PeerId::NONE; TABLE as usize];
-        let mut next: Vec<u64> = nodes.iter().map(|node| mix(node.0) % TABLE).collect();
-        let skip: Vec<u64> = nodes.iter().map(|node| mix(!node.0) % (TABLE - 1) + 1).collect();
+        let mut table = vec![PeerId::NONE; MAGLEV_TABLE_SIZE as usize];
+        let mut next: Vec<u64> = nodes.iter().map(|node| mix(node.0) % MAGLEV_TABLE_SIZE).collect();
+        let skip: Vec<u64> = nodes.iter().map(|node| mix(!node.0) % (MAGLEV_TABLE_SIZE - 1) + 1).collect();
         for turn in (0..nodes.len()).cycle().take(table.len()) {
             while table[next[turn] as usize] != PeerId::NONE {
-                next[turn] = (next[turn] + skip[turn]) % TABLE;
+                next[turn] = (next[turn] + skip[turn]) % MAGLEV_TABLE_SIZE;
             }
             table[next[turn] as usize] = nodes[turn];
         }
@@ -193,23 +194,28 @@ impl Scheme for Maglev {
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        self.0[(mix(key) % TABLE) as usize]
+        self.0[(mix(key) % MAGLEV_TABLE_SIZE) as usize]
     }
 
-    /// Nodes differ by one entry at most (3.4).
+    /// The entry counts of any two nodes differ by at most one (section 3.4).
     ///
-    /// How many keys move is a curve without figures in the paper (5.3). A node had M/n entries, and it goes. Whoever takes one of
-    /// them is a turn late from then on, and loses an entry to somebody else, who is late instead, with probability n/uM a turn
-    /// if a share u is free. No more than (1-u)M/n are late then, and u falls by n/M a turn. So (M/n)(ln M - 1) entries are lost
-    /// beside those of the node: at most ln M times the ideal in all.
-    fn due(nodes: f64, share: f64, _: f64) -> Due {
-        let table = TABLE as f64;
+    /// For the keys moved, the paper has only a curve without numbers (section 5.3), so the bound is derived here. A node with
+    /// M/n entries leaves. A node that claims one of them is one turn behind from then on. In each turn it loses an entry with
+    /// probability n/uM, where u is the free fraction of the table, and the node that takes that entry falls behind instead. At
+    /// most (1-u)M/n nodes are behind, and u falls by n/M per turn. So (M/n)(ln M - 1) entries move in addition to those of the
+    /// leaving node, for a total of at most ln M times the ideal.
+    fn bounds(nodes: f64, share: f64, _: f64) -> Bounds {
+        let table = MAGLEV_TABLE_SIZE as f64;
         let moved = Some([0.0, libm::log(table)]);
-        Due { fullest: libm::ceil(table / nodes) * nodes / table * fullest(nodes, share), came: moved, went: moved }
+        Bounds {
+            max_load: libm::ceil(table / nodes) * nodes / table * max_load(nodes, share),
+            moved_on_join: moved,
+            moved_on_leave: moved,
+        }
     }
 }
 
-/// Rendezvous, or highest random weight (Thaler, Ravishankar 1998): the node whose hash with the key is the greatest.
+/// Rendezvous hashing, or highest random weight (Thaler, Ravishankar 1998): the node with the highest hash of node and key wins.
 pub(super) struct Rendezvous(Vec<PeerId>);
 
 impl Scheme for Rendezvous {
@@ -221,30 +227,38 @@ impl Scheme for Rendezvous {
 
     fn owner(&mut self, key: u64) -> PeerId {
         let key = mix(key);
-        self.0.iter().copied().max_by_key(|node| mix(node.0 ^ key)).expect("a node")
+        self.0.iter().copied().max_by_key(|node| mix(node.0 ^ key)).expect("at least one node")
     }
 
-    /// Any node is the greatest of all as often as any other.
-    fn due(nodes: f64, share: f64, followed: f64) -> Due {
-        Due { fullest: fullest(nodes, share), came: about(1.0, followed), went: about(1.0, followed) }
+    /// Every node is equally likely to have the highest hash.
+    fn bounds(nodes: f64, share: f64, tracked: f64) -> Bounds {
+        Bounds {
+            max_load: max_load(nodes, share),
+            moved_on_join: range_around(1.0, tracked),
+            moved_on_leave: range_around(1.0, tracked),
+        }
     }
 }
 
 impl Scheme for Ring {
-    const NAME: &'static str = "ours";
+    const NAME: &'static str = "bruit";
 
     fn of(nodes: &[PeerId], _: u32) -> Ring {
         Ring::new(nodes.iter().map(|node| (*node, ""))).expect("fewer nodes than slots")
     }
 
     fn owner(&mut self, key: u64) -> PeerId {
-        Ring::owner(self, slot(key.to_le_bytes())).expect("a node")
+        Ring::owner(self, slot(key.to_le_bytes())).expect("at least one node")
     }
 
-    /// Nobody has more slots than a twentieth above the average, rounded up.
-    fn due(nodes: f64, share: f64, _: f64) -> Due {
+    /// No node has more slots than 5 % above the average, rounded up.
+    fn bounds(nodes: f64, share: f64, _: f64) -> Bounds {
         let slots = f64::from(SLOTS);
-        let moved = (nodes <= 100.0).then_some([0.0, MOVED]);
-        Due { fullest: libm::ceil(slots * 1.05 / nodes) * nodes / slots * fullest(nodes, share), came: moved, went: moved }
+        let moved = (nodes <= 100.0).then_some([0.0, MAX_MOVED]);
+        Bounds {
+            max_load: libm::ceil(slots * 1.05 / nodes) * nodes / slots * max_load(nodes, share),
+            moved_on_join: moved,
+            moved_on_leave: moved,
+        }
     }
 }

@@ -7,29 +7,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How often it is looked whether all know each other.
-const LOOK: Duration = Duration::from_millis(100);
-/// Seconds until all hold the first value of each key at most.
-const PATIENCE: usize = 600;
+/// The interval between checks of whether all nodes have discovered each other.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum time for the initial value of every key to reach all nodes, in seconds.
+const SETTLE_TIMEOUT_SECS: usize = 600;
 
-/// How large the experiment is.
+/// The size and the schedule of the experiment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setup {
     pub(super) participants: u32,
     pub(super) keys: u32,
-    /// Values of one message.
+    /// The maximum number of values per message.
     pub(super) values: usize,
-    /// From when to when the rate is doubled, in seconds.
+    /// The start and the end of the phase with a doubled update rate, in seconds.
     pub(super) overload: (u32, u32),
-    /// When updates end.
+    /// The second at which updates stop.
     pub(super) end: u32,
 }
 
 impl Setup {
-    /// Of figure 2.
+    /// The setup of figure 2.
     pub(super) const PUBLISHED: Setup = Setup { participants: 128, keys: 64, values: 100, overload: (25, 75), end: 120 };
 
-    /// Updates of each participant in a second.
+    /// Returns the number of updates per participant during `second`.
     fn rate(self, second: u32) -> u32 {
         match second {
             s if s >= self.end => 0,
@@ -39,29 +39,29 @@ impl Setup {
     }
 }
 
-/// What is stale at one moment, averaged over participants.
+/// The staleness at one moment, averaged over participants.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Stale {
-    /// Seconds since the value that is held longest beyond its time was overwritten.
+pub(super) struct Staleness {
+    /// The maximum time since a held value was overwritten at its owner, in seconds.
     pub(super) longest: f64,
-    /// Values that are held and were overwritten.
+    /// The number of held values that have been overwritten at their owners.
     pub(super) count: f64,
 }
 
-/// Who takes part.
+/// A protocol that replicates each participant's keys to all others.
 pub(super) trait Participant: Protocol + Sized {
-    /// Its own key number `key` has a new value; the version of that.
+    /// Writes a new value to the local key with index `key` and returns its version. `owner` is the index of the local node.
     fn write(&mut self, cx: &mut Context<'_, Self>, owner: u32, key: u32) -> u64;
 
-    /// The versions held of the values of all owners, by owner, then key.
+    /// Returns the versions of all values that this node holds, ordered by owner and then by key.
     fn held(&self) -> impl Iterator<Item = u64>;
 }
 
 impl Participant for State {
-    /// Under a namespace of the owner's, so that values bear the stamps that the precise order goes by.
+    /// Writes in a per-owner namespace, because namespaced values carry the timestamps that the precise order sorts by.
     fn write(&mut self, cx: &mut Context<'_, Self>, owner: u32, key: u32) -> u64 {
-        let text = |of: u32| format!("{of:03}");
-        self.set_in(cx, &text(owner), &text(key), "x").expect("short names, and fewer of them than a node may have")
+        let text = |index: u32| format!("{index:03}");
+        self.set_in(cx, &text(owner), &text(key), "x").expect("key length and key count are within the limits")
     }
 
     fn held(&self) -> impl Iterator<Item = u64> {
@@ -79,21 +79,21 @@ impl Participant for Precise {
     }
 }
 
-/// Nodes, and when each value was written.
+/// The simulated participants, with the time of every write.
 pub(super) struct Cluster<P: Protocol> {
     setup: Setup,
     solo: Solo<P>,
-    dice: Rng,
-    /// Of each owner and key its versions, each with the second at which it was written.
+    rng: Rng,
+    /// The versions of each owner's keys, each with its write time in seconds.
     written: Vec<Vec<(u64, f64)>>,
     second: u32,
 }
 
 impl Cluster<State> {
-    /// Nodes that run the crate's [`State`], and all know each other and the first value of each key. None if that did not
-    /// come about.
-    pub(super) fn of_state(setup: Setup, order: Order, seed: u64) -> Option<Self> {
-        // One random live peer a second and nothing ahead of the exchange. Nobody is convicted of silence.
+    /// Creates a cluster of [`State`] nodes and runs it until every node has all peers and the initial value of every key.
+    /// Returns `None` on timeout.
+    pub(super) fn with_state(setup: Setup, order: Order, seed: u64) -> Option<Self> {
+        // One exchange per second with a random live peer, and no eager push. The high threshold prevents convictions.
         let config = Arc::new(Config {
             order,
             values: setup.values,
@@ -107,13 +107,13 @@ impl Cluster<State> {
         let n = setup.participants;
         let hosts = (0..n).map(|i| node(id(i), &config, BORN)).collect();
         let mut solo = Solo::new(seed, hosts);
-        until(&mut solo, LOOK, |solo| solo.protocols().all(|state| knows_all(state, n)))?;
+        until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| knows_all(state, n)))?;
         Cluster::settled(setup, solo, seed)
     }
 }
 
 impl Cluster<Precise> {
-    /// The same with nodes that reconcile precisely, the newest first.
+    /// Creates a cluster that uses precise reconciliation, newest first, and runs it until every node has the initial values.
     pub(super) fn precise(setup: Setup, seed: u64) -> Option<Self> {
         let node = |i| Precise::new(i, setup.participants, setup.keys, setup.values);
         let hosts = (0..setup.participants).map(node).collect();
@@ -124,34 +124,34 @@ impl Cluster<Precise> {
 impl<P: Participant> Cluster<P> {
     fn settled(setup: Setup, solo: Solo<P>, seed: u64) -> Option<Self> {
         let written = vec![Vec::new(); (setup.participants * setup.keys) as usize];
-        let mut cluster = Cluster { setup, solo, dice: Rng::named(seed, PeerId::NONE, "writers"), written, second: 0 };
+        let mut cluster = Cluster { setup, solo, rng: Rng::named(seed, PeerId::NONE, "writers"), written, second: 0 };
         for key in 0..setup.keys {
             (0..setup.participants).for_each(|owner| cluster.write(owner, key, 0.0));
         }
-        (0..PATIENCE).find(|_| {
+        (0..SETTLE_TIMEOUT_SECS).find(|_| {
             cluster.solo.run(SECOND);
-            cluster.all_hold_all() && cluster.stale().count == 0.0
+            cluster.is_fully_replicated() && cluster.stale().count == 0.0
         })?;
         Some(cluster)
     }
 
-    fn all_hold_all(&self) -> bool {
+    fn is_fully_replicated(&self) -> bool {
         self.solo.protocols().all(|node| node.held().filter(|version| *version > 0).count() == self.written.len())
     }
 
-    /// Everybody writes, at random moments.
-    pub(super) fn second(&mut self) {
+    /// Runs one second, in which every participant writes at random times.
+    pub(super) fn run_second(&mut self) {
         let writes = self.setup.rate(self.second) * self.setup.participants;
         let micros = SECOND.as_micros() as u32;
-        let mut moments: Vec<(u32, u32)> = (0..writes).map(|i| (self.dice.below(micros), i % self.setup.participants)).collect();
+        let mut moments: Vec<(u32, u32)> = (0..writes).map(|i| (self.rng.below(micros), i % self.setup.participants)).collect();
         moments.sort_unstable();
         let mut passed = 0;
         for (moment, owner) in moments {
-            // Whole buckets pass.
+            // The simulator advances in whole buckets of 500 microseconds.
             let until = moment / 500 * 500;
             self.solo.run(Duration::from_micros((until - passed).into()));
             passed = until;
-            let key = self.dice.below(self.setup.keys);
+            let key = self.rng.below(self.setup.keys);
             self.write(owner, key, f64::from(self.second) + f64::from(moment) / 1e6);
         }
         self.solo.run(Duration::from_micros((micros - passed).into()));
@@ -163,10 +163,10 @@ impl<P: Participant> Cluster<P> {
         self.written[(owner * self.setup.keys + key) as usize].push((version, at));
     }
 
-    /// What is stale now.
-    pub(super) fn stale(&self) -> Stale {
+    /// Returns the current staleness.
+    pub(super) fn stale(&self) -> Staleness {
         let now = f64::from(self.second);
-        let mut sum = Stale::default();
+        let mut sum = Staleness::default();
         for node in self.solo.protocols() {
             let mut longest = 0.0f64;
             for (version, written) in node.held().zip(&self.written) {
@@ -179,6 +179,6 @@ impl<P: Participant> Cluster<P> {
             sum.longest += longest;
         }
         let n = f64::from(self.setup.participants);
-        Stale { longest: sum.longest / n, count: sum.count / n }
+        Staleness { longest: sum.longest / n, count: sum.count / n }
     }
 }

@@ -2,36 +2,37 @@ use bruit_proto::{Context, Duration, Origin, PeerId, Protocol};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-/// What is known of one key: its version, and when it was written, by its owner's wall clock in milliseconds.
+/// The version of one key and its write time, in milliseconds on the owner's wall clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct Entry {
     version: u64,
     at: u64,
 }
 
-/// Precise reconciliation (van Renesse et al. 2008, section 3.1), which the paper measures the other orders against: peers
-/// tell each other the version of every key, and send the exact difference, the newest first, up to a bound. No product
-/// protocol does this: a digest of every key costs what the order saves.
+/// Precise reconciliation (van Renesse et al. 2008, section 3.1), the paper's baseline for the other orderings.
+///
+/// Peers exchange the version of every key and send the exact difference, newest first, up to a limit. No bruit protocol does
+/// this, because a digest of every key costs as much as the ordering saves.
 #[derive(Debug)]
 pub(super) struct Precise {
     me: u32,
     participants: u32,
     keys: u32,
-    /// Values of one message.
+    /// The maximum number of values per message.
     values: usize,
-    /// By owner, then key.
-    held: Vec<Held>,
+    /// The entries, ordered by owner and then by key.
+    held: Vec<Entry>,
     version: u64,
 }
 
-/// Versions by owner and key.
+/// The version of every key, ordered by owner and then by key.
 type Digest = Arc<[u64]>;
 
 #[derive(Clone, Debug)]
 pub(super) enum Message {
     Syn(Digest),
-    Ack(Digest, Vec<(u32, Held)>),
-    Ack2(Vec<(u32, Held)>),
+    Ack(Digest, Vec<(u32, Entry)>),
+    Ack2(Vec<(u32, Entry)>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,20 +43,20 @@ pub(super) enum Timer {
 const ROUND: Duration = Duration::from_secs(1);
 
 impl Precise {
-    /// Participant `me` of so many, from 0, with so many keys each.
+    /// Creates the participant with zero-based index `me`. Each participant owns `keys` keys.
     pub(super) fn new(me: u32, participants: u32, keys: u32, values: usize) -> Precise {
-        let held = vec![Held::default(); (participants * keys) as usize];
+        let held = vec![Entry::default(); (participants * keys) as usize];
         Precise { me, participants, keys, values, held, version: 0 }
     }
 
-    /// A key of its own has a new value; the version of that.
+    /// Writes a new value to a local key and returns its version.
     pub(super) fn write(&mut self, cx: &mut Context<'_, Self>, key: u32) -> u64 {
         self.version += 1;
-        self.held[(self.me * self.keys + key) as usize] = Held { version: self.version, at: cx.wall.0 };
+        self.held[(self.me * self.keys + key) as usize] = Entry { version: self.version, at: cx.wall.0 };
         self.version
     }
 
-    /// The versions held, by owner, then key; zero where nothing is.
+    /// Returns the versions, ordered by owner and then by key. A missing value has version zero.
     pub(super) fn versions(&self) -> impl Iterator<Item = u64> {
         self.held.iter().map(|held| held.version)
     }
@@ -64,18 +65,18 @@ impl Precise {
         self.versions().collect()
     }
 
-    /// What whoever has this digest lacks, the newest first.
-    fn lacking(&self, digest: &Digest) -> Vec<(u32, Held)> {
+    /// Returns the entries that the sender of `digest` lacks, newest first, up to the message limit.
+    fn delta_for(&self, digest: &Digest) -> Vec<(u32, Entry)> {
         let all = (0..).zip(&self.held).zip(digest.iter());
-        let mut news: Vec<(u32, Held)> =
+        let mut updates: Vec<(u32, Entry)> =
             all.filter(|((_, held), theirs)| held.version > **theirs).map(|((i, held), _)| (i, *held)).collect();
-        news.sort_unstable_by_key(|(i, held)| (Reverse(held.at), *i));
-        news.truncate(self.values);
-        news
+        updates.sort_unstable_by_key(|(i, held)| (Reverse(held.at), *i));
+        updates.truncate(self.values);
+        updates
     }
 
-    fn take(&mut self, news: Vec<(u32, Held)>) {
-        for (i, held) in news {
+    fn merge(&mut self, updates: Vec<(u32, Entry)>) {
+        for (i, held) in updates {
             let mine = &mut self.held[i as usize];
             if held.version > mine.version {
                 *mine = held;
@@ -96,12 +97,12 @@ impl Protocol for Precise {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
-            Message::Syn(theirs) => cx.reply(from.path, Message::Ack(self.digest(), self.lacking(&theirs))),
-            Message::Ack(theirs, news) => {
-                self.take(news);
-                cx.reply(from.path, Message::Ack2(self.lacking(&theirs)));
+            Message::Syn(theirs) => cx.reply(from.path, Message::Ack(self.digest(), self.delta_for(&theirs))),
+            Message::Ack(theirs, updates) => {
+                self.merge(updates);
+                cx.reply(from.path, Message::Ack2(self.delta_for(&theirs)));
             }
-            Message::Ack2(news) => self.take(news),
+            Message::Ack2(updates) => self.merge(updates),
         }
     }
 
