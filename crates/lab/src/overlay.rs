@@ -24,7 +24,7 @@ use std::time::Duration;
 pub use cost::{Cost, cost};
 pub use cyclon::Cyclon;
 pub use flood::Flood;
-pub use node::{Node, Sent, Spread, View};
+pub use node::{Broadcast, Node, Sent, View};
 
 /// An event from the broadcast protocol that runs over a node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -209,7 +209,7 @@ type Run<V, S> = fn(&mut Solo<Node<V, S>>, Duration);
 
 /// Builds an overlay in `shards` shards: joins the nodes in sequence, then lets them shuffle for `setup.settle` cycles. `run`
 /// advances the time.
-fn build<V: View, S: Spread>(
+fn build<V: View, S: Broadcast>(
     setup: &Setup,
     make: impl Fn(Arc<Record>) -> (V, S),
     (shards, run): (u32, Run<V, S>),
@@ -218,8 +218,8 @@ fn build<V: View, S: Spread>(
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
     let node = |record: Arc<Record>| {
         let me = record.id();
-        let (view, spread) = make(record);
-        Node::new(me, setup.seed, view, spread)
+        let (view, broadcast) = make(record);
+        Node::new(me, setup.seed, view, broadcast)
     };
     let nodes = records.into_iter().map(node).collect();
     let mut solo = Solo::sharded(setup.seed, setup.links(), roster.clone(), shards, nodes);
@@ -238,7 +238,7 @@ fn build<V: View, S: Spread>(
     (solo, roster)
 }
 
-fn simulate<V: View, S: Spread>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S)) -> Outcome {
+fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S)) -> Outcome {
     let (mut solo, roster) = build(setup, make, (1, Solo::run));
     let broadcasts: Rc<RefCell<Vec<Progress>>> = Rc::default();
     let sink = broadcasts.clone();
@@ -259,7 +259,7 @@ fn simulate<V: View, S: Spread>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V,
         solo.lose(setup.loss_ppm);
     }
     let sent = |solo: &Solo<Node<V, S>>| {
-        let each = up.iter().map(|i| solo.protocol(*i).spread.sent());
+        let each = up.iter().map(|i| solo.protocol(*i).broadcast.sent());
         each.fold((0, 0), |sum, sent| (sum.0 + sent.items, sum.1 + sent.control))
     };
     let (mut from, mut before) = (up[rng.below(up.len() as u32) as usize], (0, 0));

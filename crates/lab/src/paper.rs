@@ -29,4 +29,4 @@ pub mod swim_infection;
 mod verdict;
 
 pub(crate) use mean::Mean;
-pub use verdict::{Bound, Paper, Seen, Verdict};
+pub use verdict::{Bound, Measurement, Paper, Verdict};

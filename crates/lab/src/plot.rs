@@ -5,16 +5,16 @@
 mod axis;
 mod canvas;
 mod curve;
-mod figure;
 mod frame;
+mod number;
 mod picture;
 mod rows;
 mod svg;
 mod text;
 
 pub use axis::{Axis, Scale};
-pub use curve::{Curve, Look, Point};
-pub use figure::figure;
+pub use curve::{Curve, Point, Style};
+pub use number::format_number;
 pub use picture::Picture;
 pub use rows::Row;
 

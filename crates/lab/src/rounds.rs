@@ -30,7 +30,7 @@ pub struct Options {
 
 /// The record of one round, which lasts a second.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Seen {
+pub struct RoundRecord {
     /// The number of the round, starting at 1.
     pub round: u32,
     /// The number of nodes that have the value at the end of the round.
@@ -41,7 +41,7 @@ pub struct Seen {
 
 /// Forms a cluster, sets a value on node 0 and records each round until all nodes have it. Returns `None` if the
 /// cluster fails to form.
-pub fn run(options: Options) -> Option<Vec<Seen>> {
+pub fn run(options: Options) -> Option<Vec<RoundRecord>> {
     let round = Round { live: options.peers, ..Round::DYNAMO };
     let config = Arc::new(Config { round, spread: false, trace: false, ..Config::phi() });
     let hosts = (0..options.nodes).map(|i| node(id(i), &config, BORN)).collect();
@@ -56,11 +56,11 @@ pub fn run(options: Options) -> Option<Vec<Seen>> {
         }
     });
     solo.command(0, |state, cx| state.set(cx, "said", "1")).ok()?;
-    let mut rounds: Vec<Seen> = Vec::new();
+    let mut rounds: Vec<RoundRecord> = Vec::new();
     while rounds.len() < MAX_ROUNDS as usize && rounds.last().is_none_or(|last| last.know < options.nodes) {
         solo.run(config.every);
         let know = solo.protocols().filter(|state| state.get(id(0), "said").is_some()).count();
-        rounds.push(Seen { round: rounds.len() as u32 + 1, know: know as u32, picks: picks.take() });
+        rounds.push(RoundRecord { round: rounds.len() as u32 + 1, know: know as u32, picks: picks.take() });
     }
     Some(rounds)
 }

@@ -5,7 +5,7 @@ use crate::output::{self, progress, threads};
 use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
-use bruit_lab::paper::{Bound, Paper, Seen, Verdict};
+use bruit_lab::paper::{Bound, Measurement, Paper, Verdict};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
@@ -121,7 +121,7 @@ fn list(format: Format) {
 fn print(paper: &Paper) {
     println!("{}", paper.source);
     let width = paper.verdicts.iter().map(|verdict| verdict.claim.len()).max().unwrap_or(0);
-    if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Seen::Figure(_))) {
+    if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_))) {
         println!("{:<width$} {:>12} {:>23}", "claim", "measured", "bound");
     }
     paper.verdicts.iter().for_each(|verdict| println!("{}", line(verdict, width)));
@@ -134,10 +134,12 @@ pub(crate) fn line(verdict: &Verdict, width: usize) -> String {
     let Verdict { claim, seen, bound, ok } = verdict;
     let ok = if *ok { "ok" } else { "MISSED" };
     match (seen, bound) {
-        (Seen::Figure(seen), Bound::Range([low, high])) => format!("{claim:<width$} {seen:>12.5} {low:>11.5}..{high:<10.5} {ok}"),
+        (Measurement::Number(seen), Bound::Range([low, high])) => {
+            format!("{claim:<width$} {seen:>12.5} {low:>11.5}..{high:<10.5} {ok}")
+        }
         (seen, bound) => {
-            let words = |of: &Seen| if let Seen::Words(words) = of { words.clone() } else { String::new() };
-            let Bound::Words(published) = bound else { return String::new() };
+            let words = |of: &Measurement| if let Measurement::Text(words) = of { words.clone() } else { String::new() };
+            let Bound::Text(published) = bound else { return String::new() };
             format!("{claim}: {ok}\n  seen   {}\n  bound  {published}", words(seen))
         }
     }

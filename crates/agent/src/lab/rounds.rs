@@ -3,7 +3,7 @@
 use crate::cli::{Format, RunStateOptions};
 use crate::output;
 use anyhow::{Context, Result};
-use bruit_lab::rounds::{self, Seen};
+use bruit_lab::rounds::{self, RoundRecord};
 use std::process::ExitCode;
 
 /// The largest cluster for which every exchange is listed. More would not fit on a screen.
@@ -27,7 +27,7 @@ pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode>
 }
 
 /// Lists the round's exchanges, or in a large cluster counts the nodes that were contacted.
-fn picks(seen: &Seen, nodes: u32) -> String {
+fn picks(seen: &RoundRecord, nodes: u32) -> String {
     if nodes <= MAX_LISTED_NODES {
         let pairs: Vec<String> = seen.picks.iter().map(|(from, to)| format!("{from}>{to}")).collect();
         return pairs.join(" ");

@@ -23,11 +23,11 @@ pub trait Fast: Protocol {
     /// Returns the newly received item that `event` reports, if any.
     fn received_item(event: Self::Event) -> Option<Item>;
     /// Returns whether this node is still disseminating the item `id`.
-    fn tells(&self, id: Id) -> bool;
+    fn is_spreading(&self, id: Id) -> bool;
     /// Returns whether `message` carries an item.
-    fn is_telling(message: &Self::Message) -> bool;
+    fn carries_item(message: &Self::Message) -> bool;
     /// Returns the number of items sent so far, including duplicates.
-    fn told(&self) -> u64;
+    fn items_sent(&self) -> u64;
 }
 
 impl Fast for Rumor<Items> {
@@ -40,13 +40,13 @@ impl Fast for Rumor<Items> {
     fn received_item(event: rumor::Event<Id, Item>) -> Option<Item> {
         if let rumor::Event::News { item, .. } = event { Some(item) } else { None }
     }
-    fn tells(&self, id: Id) -> bool {
+    fn is_spreading(&self, id: Id) -> bool {
         self.is_hot(id)
     }
-    fn is_telling(message: &rumor::Message<Id, Item>) -> bool {
+    fn carries_item(message: &rumor::Message<Id, Item>) -> bool {
         matches!(message, rumor::Message::Tell(..))
     }
-    fn told(&self) -> u64 {
+    fn items_sent(&self) -> u64 {
         self.counters().told
     }
 }
@@ -61,13 +61,13 @@ impl Fast for Mail<Items> {
     fn received_item(mail::Event::News { item, .. }: mail::Event<Item>) -> Option<Item> {
         Some(item)
     }
-    fn tells(&self, id: Id) -> bool {
+    fn is_spreading(&self, id: Id) -> bool {
         self.sending().any(|sent| sent == id)
     }
-    fn is_telling(message: &mail::Message<Id, Item>) -> bool {
+    fn carries_item(message: &mail::Message<Id, Item>) -> bool {
         matches!(message, mail::Message::Item(..))
     }
-    fn told(&self) -> u64 {
+    fn items_sent(&self) -> u64 {
         self.counters().data
     }
 }
@@ -123,13 +123,13 @@ impl<F: Fast> Backed<F> {
     }
 
     /// Returns whether the fast protocol is still disseminating the version `id`.
-    pub fn tells(&self, id: Id) -> bool {
-        self.fast.tells(id)
+    pub fn is_spreading(&self, id: Id) -> bool {
+        self.fast.is_spreading(id)
     }
 
     /// Returns the number of items that both parts have sent so far, including duplicates.
-    pub fn told(&self) -> u64 {
-        self.fast.told() + self.backup.counters().given
+    pub fn items_sent(&self) -> u64 {
+        self.fast.items_sent() + self.backup.counters().given
     }
 
     /// Returns the number of items that the fast protocol missed and anti-entropy repaired.

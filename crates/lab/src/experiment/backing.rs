@@ -76,7 +76,7 @@ impl<S: Backable> Subject for Backing<S> {
     }
     fn state(&self, backed: &Backed<S::Fast>) -> State {
         let id = one().version;
-        match (backed.has(id), backed.tells(id)) {
+        match (backed.has(id), backed.is_spreading(id)) {
             (false, _) => State::Susceptible,
             (true, true) => State::Infective,
             (true, false) => State::Removed,
@@ -86,10 +86,10 @@ impl<S: Backable> Subject for Backing<S> {
         self.fast.sends(me, peers)
     }
     fn is_send(message: &Message<<S::Fast as Protocol>::Message>) -> bool {
-        matches!(message, Message::Fast(message) if S::Fast::is_telling(message))
+        matches!(message, Message::Fast(message) if S::Fast::carries_item(message))
     }
     fn told(&self, backed: &Backed<S::Fast>) -> u64 {
-        backed.told()
+        backed.items_sent()
     }
     fn found(&self, backed: &Backed<S::Fast>) -> u64 {
         backed.found()

@@ -1,5 +1,5 @@
 use super::{Experiment, Setup, State, Subject};
-use crate::overlay::{Cyclon, Flood, Node, Spread};
+use crate::overlay::{Broadcast, Cyclon, Flood, Node};
 use bruit_proto::{Context, PeerId, Rng};
 use bruit_sim::cycles::Alone;
 
@@ -44,9 +44,9 @@ impl Subject for Flooding {
         node.publish(cx, 1);
     }
     fn state(&self, node: &Self::Protocol) -> State {
-        if node.spread.has_any() { State::Removed } else { State::Susceptible }
+        if node.broadcast.has_any() { State::Removed } else { State::Susceptible }
     }
     fn told(&self, node: &Self::Protocol) -> u64 {
-        node.spread.sent().items
+        node.broadcast.sent().items
     }
 }

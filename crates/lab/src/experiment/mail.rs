@@ -55,7 +55,7 @@ impl Subject for Mailing {
         let group = Group::new(experiment.places());
         let Some(Share(ppm)) = self.known else { return group };
         let (origin, mut dice) = (experiment.origin(), Rng::named(experiment.seed, PeerId::NONE, "known"));
-        group.knowing(origin, Group::drawn(experiment.places(), origin, ppm, &mut dice))
+        group.with_partial_view(origin, Group::random_subset(experiment.places(), origin, ppm, &mut dice))
     }
     fn node(&self, _: PeerId) -> Mail<One> {
         self.mail(One::default())

@@ -17,13 +17,13 @@ impl Group {
     }
 
     /// Restricts the view of node `i` to `known`, which must be sorted.
-    pub fn knowing(mut self, i: u32, known: Vec<PeerId>) -> Group {
+    pub fn with_partial_view(mut self, i: u32, known: Vec<PeerId>) -> Group {
         self.partial = Some((i, known));
         self
     }
 
     /// Returns a sorted random subset of the `n` nodes other than `i`. Each is included with probability `ppm` parts per million.
-    pub fn drawn(n: u32, i: u32, ppm: u32, rng: &mut Rng) -> Vec<PeerId> {
+    pub fn random_subset(n: u32, i: u32, ppm: u32, rng: &mut Rng) -> Vec<PeerId> {
         let others = (0..n).filter(|other| *other != i).map(|other| PeerId(u64::from(other) + 1));
         others.filter(|_| rng.chance(ppm)).collect()
     }

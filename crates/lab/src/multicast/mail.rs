@@ -31,14 +31,14 @@ pub fn mail(n: u32, scenario: MailScenario, seed: u64) -> (Outcome, u64) {
     let ack = Ack { every: HOP * 100, tries: 20, audience: n as usize };
     let config = Arc::new(Config { ack: (scenario == MailScenario::Acked).then_some(ack), ..Config::default() });
     let mut rng = Rng::named(seed, PeerId::NONE, "mailing");
-    let mut draw = |ppm| Group::drawn(n, 0, ppm, &mut rng);
+    let mut draw = |ppm| Group::random_subset(n, 0, ppm, &mut rng);
     let (known, offline) = match scenario {
         MailScenario::PartialView(ppm) => (Some(draw(ppm)), Vec::new()),
         MailScenario::Offline(ppm) => (None, draw(ppm)),
         _ => (None, Vec::new()),
     };
     let missed = known.as_ref().map_or(offline.len() as u64, |known| u64::from(n) - 1 - known.len() as u64);
-    let group = known.map_or(Group::new(n), |known| Group::new(n).knowing(0, known));
+    let group = known.map_or(Group::new(n), |known| Group::new(n).with_partial_view(0, known));
     let node = |_| Mail::new(Arc::clone(&config), Items::default()).expect("valid config");
     let mut cluster = Cluster::new(group, seed, 0, node);
     offline.iter().for_each(|id| cluster.crash(id.0 as u32 - 1));

@@ -1,4 +1,4 @@
-use super::{BroadcastEvent, Sent, Spread};
+use super::{Broadcast, BroadcastEvent, Sent};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Time};
 
 /// The gossip protocol of the 2007 HyParView comparison: on first receipt, a node forwards an item once to `fanout` neighbours.
@@ -120,7 +120,7 @@ impl Protocol for Flood {
     }
 }
 
-impl Spread for Flood {
+impl Broadcast for Flood {
     fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32) {
         if self.mark_received(item) {
             self.forward(cx, item, None, 1);

@@ -27,7 +27,7 @@ impl View for HyParView {
 }
 
 /// A protocol that broadcasts numbered items from neighbour to neighbour.
-pub trait Spread: Protocol {
+pub trait Broadcast: Protocol {
     /// Starts broadcasting `item`.
     fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32);
     /// Converts an event of this protocol to a [`BroadcastEvent`].
@@ -45,7 +45,7 @@ pub struct Sent {
     pub control: u64,
 }
 
-impl Spread for Plumtree<BTreeSet<u32>> {
+impl Broadcast for Plumtree<BTreeSet<u32>> {
     fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32) {
         Plumtree::publish(self, cx, item);
     }
@@ -60,26 +60,26 @@ impl Spread for Plumtree<BTreeSet<u32>> {
 
 /// An overlay node: a partial view and the broadcast protocol that runs over it.
 #[derive(Debug)]
-pub struct Node<V: View, S: Spread> {
+pub struct Node<V: View, S: Broadcast> {
     pub(super) view: V,
-    pub(crate) spread: S,
+    pub(crate) broadcast: S,
     rngs: (Rng, Rng),
     wiring: Wiring<Said<V::Event, S::Event>>,
 }
 
 compose! {
-    impl [V: View, S: Spread] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S], seats at, fills [];
-    //                    accessor     field       RNG        peers       tags   key prefix
+    impl [V: View, S: Broadcast] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S], seats at, fills [];
+    //                   accessor      field        RNG       peers    tags  key prefix
     /// The partial view.
-    Links: <Links = V> = in_view,     [view],     [rngs.0],  [outer],    [],    0;
+    Links: <Links = V> = in_view,      [view],      [rngs.0], [outer], [],   0;
     /// The broadcast protocol.
-    Items: <Items = S> = in_spread,   [spread],   [rngs.1],  [view],     [],    1;
+    Items: <Items = S> = in_broadcast, [broadcast], [rngs.1], [view],  [],   1;
 }
 
-impl<V: View, S: Spread> Node<V, S> {
+impl<V: View, S: Broadcast> Node<V, S> {
     /// Creates the node `me`. `seed` seeds the RNGs of both parts.
-    pub fn new(me: PeerId, seed: u64, view: V, spread: S) -> Self {
-        Node { view, spread, rngs: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")), wiring: Wiring::default() }
+    pub fn new(me: PeerId, seed: u64, view: V, broadcast: S) -> Self {
+        Node { view, broadcast, rngs: (Rng::named(seed, me, "view"), Rng::named(seed, me, "spread")), wiring: Wiring::default() }
     }
 
     /// Joins the overlay through `contact`.
@@ -90,7 +90,7 @@ impl<V: View, S: Spread> Node<V, S> {
 
     /// Starts broadcasting `item`.
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: u32) {
-        self.in_spread(cx, |spread, cx| spread.publish(cx, item));
+        self.in_broadcast(cx, |broadcast, cx| broadcast.publish(cx, item));
         self.drain(cx);
     }
 
@@ -99,7 +99,7 @@ impl<V: View, S: Spread> Node<V, S> {
             match output {
                 Said::Links(event) => {
                     if let Some((peer, change)) = V::change(event) {
-                        self.in_spread(cx, |spread, cx| spread.on_peer(cx, peer, change));
+                        self.in_broadcast(cx, |broadcast, cx| broadcast.on_peer(cx, peer, change));
                     }
                 }
                 Said::Items(event) => match S::map_event(event) {

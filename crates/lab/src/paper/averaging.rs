@@ -2,7 +2,7 @@
 //! loss on the sum.
 
 use super::{Paper, Verdict};
-use crate::plot::{Axis, Curve, Look, Plot};
+use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_aggregate::averaging::{Averaging, Exchange, Flows, Mass, Method};
 use bruit_proto::{PeerId, Rng, Sorted};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
@@ -202,7 +202,7 @@ pub fn paper(size: Size, done: &mut dyn FnMut()) -> Paper {
             published + size.tolerance,
         ));
         let points = (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
-        curves.push(Curve::new(format!("{published:.3} per cycle"), Look::Seen, hue, points));
+        curves.push(Curve::new(format!("{published:.3} per cycle"), Style::Measured, hue, points));
         done();
     };
     for (pairs, hue) in [Pairs::Distributed, Pairs::Random, Pairs::PerfectMatching].into_iter().zip(0..) {

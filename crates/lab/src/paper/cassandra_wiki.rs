@@ -16,7 +16,7 @@ pub fn paper() -> Paper {
     let verdicts = LABELS.into_iter().zip(measured).zip(PUBLISHED);
     Paper {
         source: "Cassandra wiki, ArchitectureGossip",
-        verdicts: verdicts.map(|((claim, measured), published)| Verdict::words(claim, measured, published)).collect(),
+        verdicts: verdicts.map(|((claim, measured), published)| Verdict::text(claim, measured, published)).collect(),
         notes: vec![
             "the expected ACK2 follows the protocol's rule, not the wiki's text: the published message also resends values of \
              10.0.0.1 that were not requested, and misprints a heartbeat. bruit sends only state above the requested version"

@@ -3,7 +3,7 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::{Metrics, simulate};
-use crate::plot::{Axis, Curve, Look, Plot, Point};
+use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::runner::each;
 
@@ -152,8 +152,8 @@ fn plot(table: Table, measured: Vec<(f64, f64)>) -> Plot {
     });
     let max_traffic = table.rows().iter().map(|row| row.traffic.0).fold(0.0, f64::max);
     let mut curves = vec![
-        Curve::new("measured", Look::Seen, 0, measured),
-        Curve::new("published, ±1 in the last digit", Look::Published, 1, published),
+        Curve::new("measured", Style::Measured, 0, measured),
+        Curve::new("published, ±1 in the last digit", Style::Published, 1, published),
     ];
     if table != Table::Three {
         curves.push(Curve::theory("s = e⁻ᵐ", 2, [0.01, max_traffic], |traffic| libm::exp(-traffic)));

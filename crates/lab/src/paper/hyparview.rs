@@ -2,7 +2,7 @@
 
 use super::{Paper, Verdict};
 use crate::overlay::{Outcome, Protocol, Setup, run};
-use crate::plot::{Axis, Curve, Look, Plot};
+use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_sim::runner::each;
 
 /// The size of the experiment.
@@ -105,8 +105,8 @@ pub fn paper(size: Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
         let published = matching.iter().map(|(scenario, _)| (f64::from(scenario.fail), scenario.published));
         let name = matching[0].0.name();
         [
-            Curve::new(name.clone(), Look::Seen, hue, points),
-            Curve::new(format!("{name}, published"), Look::Published, hue, published),
+            Curve::new(name.clone(), Style::Measured, hue, points),
+            Curve::new(format!("{name}, published"), Style::Published, hue, published),
         ]
     };
     let curves = [PAPER_VIEW, Protocol::Cyclon].into_iter().zip(0..).flat_map(|(protocol, hue)| curve(protocol, hue));

@@ -6,7 +6,7 @@ mod stats;
 mod trace;
 
 use super::{Paper, Verdict};
-use crate::plot::{Axis, Curve, Look, Plot, Point};
+use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_kit::Arrivals;
 use bruit_proto::Duration;
 use silence::Silence;
@@ -114,8 +114,8 @@ fn plot(measured: &Stats) -> Plot {
         x: Axis::linear("phi threshold"),
         y: Axis::log10("mistakes per second"),
         curves: vec![
-            Curve::new("published, within 30 %", Look::Published, 1, published),
-            Curve::new("measured on the synthetic trace", Look::Seen, 0, measured),
+            Curve::new("published, within 30 %", Style::Published, 1, published),
+            Curve::new("measured on the synthetic trace", Style::Measured, 0, measured),
         ],
     }
 }

@@ -3,7 +3,7 @@
 use super::mean::Mean;
 use super::{Paper, Verdict};
 use crate::epidemic::simulate_until_all_informed;
-use crate::plot::{Axis, Curve, Look, Plot, Point};
+use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::runner::each;
 
@@ -64,7 +64,7 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
             points.push(Point { x, y: measured.mean(), bar: Some([low, high]) });
         }
         let ends = [points[0].x, points[points.len() - 1].x];
-        curves.push(Curve::new(mode.name, Look::Seen, hue, points));
+        curves.push(Curve::new(mode.name, Style::Measured, hue, points));
         curves.push(Curve::theory(mode.theorem, hue, ends, mode.formula));
     }
     let (x, y) = (Axis::log2("nodes"), Axis::linear("mean rounds to inform all nodes; bars: range allowed by the theorems"));

@@ -4,7 +4,7 @@ mod cluster;
 mod precise;
 
 use super::{Paper, Verdict};
-use crate::plot::{Axis, Curve, Look, Plot};
+use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_sim::runner;
 use bruit_state::{Order, State};
 use cluster::{Cluster, Participant, Setup, Staleness};
@@ -183,7 +183,7 @@ pub fn paper(each: u64, tolerance: f64, threads: usize, done: &mut dyn FnMut()) 
 
 fn curve(row: &Row, hue: usize, samples: &[Staleness]) -> Curve {
     let points = (1..).zip(samples).map(|(second, stale)| (f64::from(second), stale.longest));
-    Curve::new(row.name, Look::Line, hue, points)
+    Curve::new(row.name, Style::Line, hue, points)
 }
 
 fn verdicts(row: &Row, peaks: Peaks, tolerance: f64) -> [Verdict; 3] {

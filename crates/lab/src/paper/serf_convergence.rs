@@ -2,7 +2,7 @@
 
 use super::{Paper, Verdict};
 use crate::members::solo;
-use crate::plot::{Axis, Curve, Look, Plot};
+use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_proto::Tags;
 use bruit_sim::Links;
 use bruit_sim::runner::each;
@@ -108,7 +108,7 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
         }
         let label = |name: &str| format!("{name}, {:.0} % loss", 100.0 * loss);
         let ends = [points[0].0, points[points.len() - 1].0];
-        curves.push(Curve::new(label("measured"), Look::Seen, hue, points));
+        curves.push(Curve::new(label("measured"), Style::Measured, hue, points));
         curves.push(Curve::theory(label("Serf's formula"), hue, ends, |n| serf_rounds(n as u32, loss).into()));
     }
     let (x, y) = (Axis::log10("members"), Axis::linear("median rounds to inform 99.99 %"));

@@ -4,11 +4,11 @@ use serde::Serialize;
 /// The measured result for a claim.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(untagged)]
-pub enum Seen {
+pub enum Measurement {
     /// A number, in the unit that the claim names.
-    Figure(f64),
+    Number(f64),
     /// A text that must match exactly.
-    Words(String),
+    Text(String),
 }
 
 /// The condition that a result must meet for a claim to hold.
@@ -18,7 +18,7 @@ pub enum Bound {
     /// An inclusive range. A missing upper bound is `null` in JSON.
     Range([f64; 2]),
     /// The expected text.
-    Words(String),
+    Text(String),
 }
 
 /// One claim of a paper with its measured result.
@@ -27,7 +27,7 @@ pub struct Verdict {
     /// The claim, including its unit.
     pub claim: String,
     /// The measured result.
-    pub seen: Seen,
+    pub seen: Measurement,
     /// The condition that the result must meet.
     pub bound: Bound,
     /// Whether the result meets the condition.
@@ -38,7 +38,7 @@ impl Verdict {
     /// Checks that `seen` is in `low..=high`. NaN is never in range.
     pub fn range(claim: impl Into<String>, seen: f64, low: f64, high: f64) -> Verdict {
         let ok = (low..=high).contains(&seen);
-        Verdict { claim: claim.into(), seen: Seen::Figure(seen), bound: Bound::Range([low, high]), ok }
+        Verdict { claim: claim.into(), seen: Measurement::Number(seen), bound: Bound::Range([low, high]), ok }
     }
 
     /// Checks that `seen` is within a relative `tolerance` of `published`. A tolerance of 0.3 is 30 percent.
@@ -56,18 +56,18 @@ impl Verdict {
 
     /// Converts the verdict to a row of a picture. A text result has no position on the scale.
     fn row(&self) -> Row {
-        let figures = match (&self.seen, &self.bound) {
-            (Seen::Figure(seen), Bound::Range(bound)) => Some((*seen, *bound)),
+        let values = match (&self.seen, &self.bound) {
+            (Measurement::Number(seen), Bound::Range(bound)) => Some((*seen, *bound)),
             _ => None,
         };
-        Row { claim: self.claim.clone(), figures, ok: self.ok }
+        Row { claim: self.claim.clone(), values, ok: self.ok }
     }
 
     /// Checks that `seen` equals the `published` text.
-    pub fn words(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
+    pub fn text(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
         let seen = seen.into();
         let ok = seen == published;
-        Verdict { claim: claim.into(), seen: Seen::Words(seen), bound: Bound::Words(published.into()), ok }
+        Verdict { claim: claim.into(), seen: Measurement::Text(seen), bound: Bound::Text(published.into()), ok }
     }
 }
 
@@ -119,16 +119,16 @@ mod tests {
         assert!(Verdict::share("a", 2_673, 10_000, 0.25).ok && !Verdict::share("a", 2_674, 10_000, 0.25).ok);
         // For p = 1, the standard error is zero.
         assert!(Verdict::share("a", 9, 9, 1.0).ok && !Verdict::share("a", 8, 9, 1.0).ok);
-        assert!(Verdict::words("a", "b", "b").ok && !Verdict::words("a", "b", "B").ok);
+        assert!(Verdict::text("a", "b", "b").ok && !Verdict::text("a", "b", "B").ok);
     }
 
     #[test]
     fn paper_holds_only_if_it_has_claims_and_all_hold() {
         let mut paper = Paper::default();
         assert!(!paper.holds());
-        paper.verdicts.push(Verdict::words("a", "b", "b"));
+        paper.verdicts.push(Verdict::text("a", "b", "b"));
         assert!(paper.holds());
-        paper.verdicts.push(Verdict::words("a", "b", "c"));
+        paper.verdicts.push(Verdict::text("a", "b", "c"));
         assert!(!paper.holds());
     }
 }

@@ -1,4 +1,4 @@
-use super::figure::{figure, superscript};
+use super::number::{format_number, superscript};
 
 /// The mapping from values to positions on an axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,7 +92,7 @@ fn linear(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
     let step = round_step(if high > low { high - low } else { high.abs().max(1.0) } / wanted as f64);
     let (first, last) = (libm::floor(low / step), libm::ceil(high / step));
     let last = last.max(first + 1.0);
-    (0..=(last - first) as i32).map(|i| (first + f64::from(i)) * step).map(|at| (at, figure(at))).collect()
+    (0..=(last - first) as i32).map(|i| (first + f64::from(i)) * step).map(|at| (at, format_number(at))).collect()
 }
 
 /// Rounds `min` up to 1, 2 or 5 times a power of ten.
@@ -109,10 +109,10 @@ fn decades(low: f64, high: f64, wanted: usize) -> Vec<(f64, String)> {
         let marks: Vec<f64> = all.collect();
         let below = marks.iter().rposition(|mark| libm::log10(*mark) <= low).unwrap_or(0);
         let above = marks.iter().position(|mark| libm::log10(*mark) >= high).unwrap_or(marks.len() - 1).max(below + 1);
-        return marks[below..=above].iter().map(|mark| (libm::log10(*mark), figure(*mark))).collect();
+        return marks[below..=above].iter().map(|mark| (libm::log10(*mark), format_number(*mark))).collect();
     }
     let text = |power: i32| match power {
-        -3..=3 if first >= -3 && last <= 4 => figure(libm::exp10(f64::from(power))),
+        -3..=3 if first >= -3 && last <= 4 => format_number(libm::exp10(f64::from(power))),
         _ => format!("10{}", superscript(power)),
     };
     spaced(first, last, wanted).map(|power| (f64::from(power), text(power))).collect()

@@ -1,8 +1,8 @@
 /// The style in which a curve is drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum Style {
     /// A line with a marker at each point, for measured values.
-    Seen,
+    Measured,
     /// A line without markers, for measured series with many points.
     Line,
     /// Hollow markers, for published values.
@@ -34,7 +34,7 @@ pub struct Curve {
     /// The label in the legend.
     pub name: String,
     /// The drawing style.
-    pub look: Look,
+    pub style: Style,
     /// The zero-based index of the colour and marker shape. The measured and the published curve of one quantity share an index.
     pub hue: usize,
     /// The points, from left to right.
@@ -43,8 +43,8 @@ pub struct Curve {
 
 impl Curve {
     /// Creates a curve through `points`.
-    pub fn new<P: Into<Point>>(name: impl Into<String>, look: Look, hue: usize, points: impl IntoIterator<Item = P>) -> Curve {
-        Curve { name: name.into(), look, hue, points: points.into_iter().map(Into::into).collect() }
+    pub fn new<P: Into<Point>>(name: impl Into<String>, style: Style, hue: usize, points: impl IntoIterator<Item = P>) -> Curve {
+        Curve { name: name.into(), style, hue, points: points.into_iter().map(Into::into).collect() }
     }
 
     /// Samples `formula` at logarithmically spaced points from `low` to `high`, which must both be positive.
@@ -52,6 +52,6 @@ impl Curve {
         const POINTS: u32 = 48;
         let growth = libm::log(high / low) / f64::from(POINTS);
         let xs = (0..=POINTS).map(|i| low * libm::exp(growth * f64::from(i)));
-        Curve::new(name, Look::Theory, hue, xs.map(|x| (x, formula(x))))
+        Curve::new(name, Style::Theory, hue, xs.map(|x| (x, formula(x))))
     }
 }

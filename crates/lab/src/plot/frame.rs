@@ -1,6 +1,6 @@
 use super::axis::AxisLayout;
 use super::svg::{Anchor, HUES, Svg, width};
-use super::{Curve, Look, Plot, Point};
+use super::{Curve, Plot, Point, Style};
 
 /// The left margin of the plot area, which holds the tick labels of the vertical axis.
 const LEFT: f64 = 72.0;
@@ -66,23 +66,23 @@ impl Plot {
 
 fn sample(svg: &mut Svg, curve: &Curve, [x, y]: [f64; 2], length: f64) {
     let hue = format!("h{}", curve.hue % HUES);
-    line(svg, curve.look, &[[x, y], [x + length, y]], &hue);
+    line(svg, curve.style, &[[x, y], [x + length, y]], &hue);
     mark(svg, curve, [x + length / 2.0, y], &hue);
 }
 
-fn line(svg: &mut Svg, look: Look, points: &[[f64; 2]], hue: &str) {
-    match look {
-        Look::Seen | Look::Line => svg.curve(points, &format!("curve {hue}")),
-        Look::Theory => svg.curve(points, &format!("curve theory {hue}")),
-        Look::Published => {}
+fn line(svg: &mut Svg, style: Style, points: &[[f64; 2]], hue: &str) {
+    match style {
+        Style::Measured | Style::Line => svg.curve(points, &format!("curve {hue}")),
+        Style::Theory => svg.curve(points, &format!("curve theory {hue}")),
+        Style::Published => {}
     }
 }
 
 fn mark(svg: &mut Svg, curve: &Curve, at: [f64; 2], hue: &str) {
-    match curve.look {
-        Look::Seen => svg.mark(at, curve.hue, &format!("mark {hue}")),
-        Look::Published => svg.mark(at, curve.hue, &format!("hollow {hue}")),
-        Look::Line | Look::Theory => {}
+    match curve.style {
+        Style::Measured => svg.mark(at, curve.hue, &format!("mark {hue}")),
+        Style::Published => svg.mark(at, curve.hue, &format!("hollow {hue}")),
+        Style::Line | Style::Theory => {}
     }
 }
 
@@ -106,7 +106,7 @@ impl Frame {
         let hue = format!("h{}", curve.hue % HUES);
         let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|point| self.at(point.x, point.y)).collect();
         curve.points.iter().for_each(|point| self.bar(svg, point, &hue));
-        line(svg, curve.look, &positions, &hue);
+        line(svg, curve.style, &positions, &hue);
         positions.into_iter().for_each(|at| mark(svg, curve, at, &hue));
     }
 

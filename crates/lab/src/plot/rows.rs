@@ -1,4 +1,4 @@
-use super::figure::figure;
+use super::number::format_number;
 use super::svg::{Anchor, Svg, width, wrapped};
 
 /// One claim with its measured value and its bounds.
@@ -7,7 +7,7 @@ pub struct Row {
     /// The text of the claim.
     pub claim: String,
     /// The measured value with its lower and upper bound, or `None` if the claim compares text.
-    pub figures: Option<(f64, [f64; 2])>,
+    pub values: Option<(f64, [f64; 2])>,
     /// Whether the claim holds.
     pub ok: bool,
 }
@@ -19,37 +19,37 @@ impl Row {
     /// Returns the position of the value on the track, where -1 is the lower bound and 1 is the upper bound. Without an upper
     /// bound, the position reflects the value's relative excess over the lower bound.
     pub(super) fn position(&self) -> f64 {
-        let Some((seen, [low, high])) = self.figures else { return 0.0 };
-        let position = if seen.is_nan() {
+        let Some((measured, [low, high])) = self.values else { return 0.0 };
+        let position = if measured.is_nan() {
             TRACK
         } else if high.is_infinite() {
-            2.0 * (seen - low) / seen.abs().max(low.abs()).max(f64::MIN_POSITIVE) - 1.0
+            2.0 * (measured - low) / measured.abs().max(low.abs()).max(f64::MIN_POSITIVE) - 1.0
         } else if high > low {
-            2.0 * (seen - low) / (high - low) - 1.0
-        } else if seen == low {
+            2.0 * (measured - low) / (high - low) - 1.0
+        } else if measured == low {
             0.0
         } else {
-            TRACK * (seen - low).signum()
+            TRACK * (measured - low).signum()
         };
         position.clamp(-TRACK, TRACK)
     }
 
     fn is_exact(&self) -> bool {
-        self.figures.is_some_and(|(_, [low, high])| low == high)
+        self.values.is_some_and(|(_, [low, high])| low == high)
     }
 
     fn bound(&self) -> String {
-        match self.figures {
+        match self.values {
             None => "as published".into(),
-            Some((_, [low, high])) if low == high => figure(low),
-            Some((_, [low, high])) if high.is_infinite() => format!("{} or more", figure(low)),
-            Some((_, [low, high])) => format!("{} to {}", figure(low), figure(high)),
+            Some((_, [low, high])) if low == high => format_number(low),
+            Some((_, [low, high])) if high.is_infinite() => format!("{} or more", format_number(low)),
+            Some((_, [low, high])) => format!("{} to {}", format_number(low), format_number(high)),
         }
     }
 
-    fn seen(&self) -> String {
-        match self.figures {
-            Some((seen, _)) => figure(seen),
+    fn measured(&self) -> String {
+        match self.values {
+            Some((measured, _)) => format_number(measured),
             None => if self.ok { "identical" } else { "differs" }.into(),
         }
     }
@@ -83,7 +83,7 @@ pub(super) fn draw(rows: &[Row], svg: &mut Svg, top: f64, page_width: f64) -> f6
         }
         let middle = y + height / 2.0;
         dot(row, svg, middle, at);
-        for (text, x, class) in [(row.seen(), columns[0], ""), (row.bound(), columns[1], "soft")] {
+        for (text, x, class) in [(row.measured(), columns[0], ""), (row.bound(), columns[1], "soft")] {
             svg.text(x, middle + 4.5, Anchor::End, class, &text);
         }
         y += height;
@@ -94,7 +94,7 @@ pub(super) fn draw(rows: &[Row], svg: &mut Svg, top: f64, page_width: f64) -> f6
 fn dot(row: &Row, svg: &mut Svg, y: f64, at: impl Fn(f64) -> f64) {
     let state = if row.ok { "ok" } else { "missed" };
     svg.line([at(-TRACK), y], [at(TRACK), y], "grid");
-    if row.is_exact() || row.figures.is_none() {
+    if row.is_exact() || row.values.is_none() {
         svg.bar([at(0.0) - 5.0, y - 5.0], [10.0, 10.0], "band");
     } else {
         svg.bar([at(-1.0), y - 5.0], [at(1.0) - at(-1.0), 10.0], "band");
@@ -110,7 +110,7 @@ pub(super) fn text(rows: &[Row]) -> Vec<String> {
     let cell = |position: f64| ((position + TRACK) / (2.0 * TRACK) * (CELLS - 1) as f64).round() as usize;
     let line = |row: &Row| {
         let mut track = vec!['·'; CELLS];
-        if row.figures.is_some() && !row.is_exact() {
+        if row.values.is_some() && !row.is_exact() {
             track[cell(-1.0)..=cell(1.0)].fill('─');
             (track[cell(-1.0)], track[cell(1.0)]) = ('├', '┤');
         } else {
@@ -119,7 +119,7 @@ pub(super) fn text(rows: &[Row]) -> Vec<String> {
         track[cell(row.position())] = if row.ok { '●' } else { '◆' };
         let (claim, track): (&str, String) = (&row.claim, track.into_iter().collect());
         let fill = " ".repeat(label_width - claim.chars().count());
-        format!("{claim}{fill}  {track}  {:>12}  {}", row.seen(), row.bound())
+        format!("{claim}{fill}  {track}  {:>12}  {}", row.measured(), row.bound())
     };
     rows.iter().map(line).collect()
 }
@@ -128,13 +128,13 @@ pub(super) fn text(rows: &[Row]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn row(seen: f64, low: f64, high: f64) -> Row {
-        Row { claim: "c".into(), figures: Some((seen, [low, high])), ok: (low..=high).contains(&seen) }
+    fn row(measured: f64, low: f64, high: f64) -> Row {
+        Row { claim: "c".into(), values: Some((measured, [low, high])), ok: (low..=high).contains(&measured) }
     }
 
     #[test]
     fn position_is_relative_to_the_bounds() {
-        let position = |seen, low, high| row(seen, low, high).position();
+        let position = |measured, low, high| row(measured, low, high).position();
         assert_eq!((position(1.0, 1.0, 3.0), position(2.0, 1.0, 3.0), position(3.0, 1.0, 3.0)), (-1.0, 0.0, 1.0));
         assert_eq!((position(9.0, 1.0, 3.0), position(f64::NAN, 1.0, 3.0)), (2.0, 2.0));
         assert_eq!((position(0.0, 0.0, 0.0), position(1.0, 0.0, 0.0), position(-1.0, 0.0, 0.0)), (0.0, 2.0, -2.0));

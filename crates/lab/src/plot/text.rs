@@ -1,6 +1,6 @@
 use super::canvas::Canvas;
 use super::svg::HUES;
-use super::{Curve, Look, Plot};
+use super::{Curve, Plot, Style};
 
 const WIDTH: usize = 72;
 const HEIGHT: usize = 18;
@@ -15,8 +15,8 @@ impl Plot {
         let mut canvas = Canvas::new(WIDTH, HEIGHT);
         for curve in &self.curves {
             let positions: Vec<[f64; 2]> = curve.points.iter().filter_map(|p| Some([x.at(p.x)?, y.at(p.y)?])).collect();
-            if curve.look != Look::Published {
-                positions.windows(2).for_each(|pair| canvas.line(pair[0], pair[1], curve.look == Look::Theory));
+            if curve.style != Style::Published {
+                positions.windows(2).for_each(|pair| canvas.line(pair[0], pair[1], curve.style == Style::Theory));
             }
             if let Some(mark) = mark(curve) {
                 positions.into_iter().for_each(|at| canvas.mark(at, mark));
@@ -58,17 +58,17 @@ fn bottom_axis(ticks: &[(f64, String)]) -> (String, String) {
 }
 
 fn mark(curve: &Curve) -> Option<char> {
-    match curve.look {
-        Look::Seen => Some(MEASURED_MARKS[curve.hue % HUES]),
-        Look::Published => Some(PUBLISHED_MARKS[curve.hue % HUES]),
-        Look::Line | Look::Theory => None,
+    match curve.style {
+        Style::Measured => Some(MEASURED_MARKS[curve.hue % HUES]),
+        Style::Published => Some(PUBLISHED_MARKS[curve.hue % HUES]),
+        Style::Line | Style::Theory => None,
     }
 }
 
 fn sample(curve: &Curve) -> String {
-    match (curve.look, mark(curve)) {
-        (Look::Seen, Some(mark)) => format!("─{mark}─"),
-        (Look::Theory, _) => "╌╌╌".into(),
+    match (curve.style, mark(curve)) {
+        (Style::Measured, Some(mark)) => format!("─{mark}─"),
+        (Style::Theory, _) => "╌╌╌".into(),
         (_, Some(mark)) => format!(" {mark} "),
         _ => "───".into(),
     }

@@ -1,5 +1,5 @@
 use super::report::{Figure, Summary};
-use crate::plot::{Axis, Curve, Look, Picture, Plot, Point};
+use crate::plot::{Axis, Curve, Picture, Plot, Point, Style};
 use bruit_sim::sort_by_key;
 use std::collections::BTreeSet;
 
@@ -96,7 +96,7 @@ fn plot(cells: &[Summary], key: &str, others: &[&String], name: &str, y: &str) -
         let name = label(cell);
         match curves.iter_mut().find(|curve| curve.name == name) {
             Some(curve) => curve.points.push(point),
-            None => curves.push(Curve { name, look: Look::Seen, hue: curves.len(), points: vec![point] }),
+            None => curves.push(Curve { name, style: Style::Measured, hue: curves.len(), points: vec![point] }),
         }
     }
     curves.iter_mut().for_each(|curve| curve.points.sort_by(|a, b| a.x.total_cmp(&b.x)));

@@ -5,7 +5,7 @@ use crate::lab::paper::command_line;
 use crate::output;
 use anyhow::{Context, Result, anyhow};
 use bruit_lab::experiment::Setup;
-use bruit_lab::plot::figure;
+use bruit_lab::plot::format_number;
 use bruit_lab::sweep::picture;
 use bruit_lab::sweep::report::{Figure, Summary, report as summaries};
 use std::process::ExitCode;
@@ -85,8 +85,8 @@ fn runs_of(runs: u64, unfinished: u64) -> String {
 fn format_mean(of: Figure, runs: u64) -> String {
     let Some(mean) = of.mean else { return "never".to_owned() };
     // Round the error to two significant digits.
-    let short = |error: f64| format!("{error:.1e}").parse().map_or_else(|_| String::new(), figure);
+    let short = |error: f64| format!("{error:.1e}").parse().map_or_else(|_| String::new(), format_number);
     let error = of.error.map_or(String::new(), |error| format!(" ±{}", short(error)));
     let some = if of.runs == runs { String::new() } else { format!(" ({} of {runs})", of.runs) };
-    format!("{}{error}{some}", figure(mean))
+    format!("{}{error}{some}", format_number(mean))
 }

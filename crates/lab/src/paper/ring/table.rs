@@ -2,7 +2,7 @@
 
 use super::scheme::{Jump, Scheme};
 use super::{BATCHES, Batch, Row, SCHEMES, Size, TRACK_ONE_IN};
-use crate::plot::{Axis, Curve, Look, Plot};
+use crate::plot::{Axis, Curve, Plot, Style};
 use std::time::Duration;
 
 /// The measurements of one scheme at one cluster size. Key counts are multiples of a node's fair share.
@@ -85,7 +85,8 @@ impl Table {
             self.nodes.iter().zip(measured).map(|(n, measured)| (f64::from(*n), metric(measured))).collect::<Vec<_>>()
         };
         let drawn = self.rows().filter(|(scheme, _)| scheme.name != Jump::NAME).enumerate();
-        let curves = drawn.map(|(hue, (scheme, measured))| Curve::new(scheme.name, Look::Seen, hue, points(measured))).collect();
+        let curves =
+            drawn.map(|(hue, (scheme, measured))| Curve::new(scheme.name, Style::Measured, hue, points(measured))).collect();
         Plot { title: title.into(), x: Axis::log10("nodes"), y, curves }
     }
 }

@@ -4,7 +4,7 @@ const MIN_INTEGER: f64 = 1_000.0;
 const MIN_DECIMAL: f64 = 0.001;
 
 /// Formats a number compactly, with about four significant digits: `0.1757`, `16.92`, `12,345`, `3.6e-6`, or `∞` for infinity.
-pub fn figure(x: f64) -> String {
+pub fn format_number(x: f64) -> String {
     let size = x.abs();
     match size {
         _ if x.is_nan() => "none".into(),
@@ -61,7 +61,7 @@ mod tests {
             (f64::NAN, "none"),
         ];
         for (x, text) in cases {
-            assert_eq!(figure(x), text);
+            assert_eq!(format_number(x), text);
         }
         assert_eq!(superscript(-14), "⁻¹⁴");
     }
