@@ -1,16 +1,16 @@
-/// What a node did, in messages unless said otherwise.
+/// Cumulative counters of a multicast node, in messages unless stated otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Items sent for the first time to somebody.
+    /// Items sent to a peer for the first time.
     pub data: u64,
-    /// Items sent again: asked for, or not acknowledged.
+    /// Items retransmitted because they were requested or not acknowledged.
     pub repairs: u64,
-    /// Messages sent without an item: acknowledgements, requests, session messages, joins.
+    /// Control messages sent: acknowledgements, requests, session messages and joins.
     pub control: u64,
-    /// Messages heard without an item.
+    /// Control messages received.
     pub heard: u64,
-    /// Requests for an item, each counted once whoever it went to.
+    /// Repair requests, each counted once regardless of the number of recipients.
     pub requests: u64,
-    /// Items and sends given up for want of room, and items that no cache had any more.
+    /// Items and sends dropped because a limit was reached, and items that were no longer in any cache.
     pub dropped: u64,
 }

@@ -1,27 +1,31 @@
-//! Multicast without gossip, over anyone's items: what the epidemics are held against.
+//! Multicast without gossip, generic over the item type. These protocols are the baselines for the epidemic ones.
 //!
 //! [`Mail`] is direct mail (Demers et al. 1987, "Epidemic algorithms for replicated database maintenance", section 1.2), also
-//! called centralized multicast: whoever has an item sends it to every peer that it knows, so its load and the time that it
-//! takes grow with their number. What is lost, or sent while a node is away, nobody repairs, but for the sender itself in
-//! [acknowledged](mail::Ack) mode, which hears as many acknowledgements as there are peers: the *ACK implosion*.
+//! called centralized multicast. The origin sends an item to every peer, so its load and the latency grow linearly with their
+//! number. An item that is lost, or sent while a node is down, is repaired only in [acknowledged](mail::Ack) mode, in which the
+//! sender receives one acknowledgement per peer: the *ACK implosion*.
 //!
-//! [`Tree`] is multicast along a spanning tree: each node passes an item on to at most a fan-out of children, so load is
-//! constant and time logarithmic. What a node fails to pass on its whole subtree lacks, until [`Repair`] serves it:
+//! [`Tree`] multicasts along a spanning tree. Each node forwards an item to a bounded number of children, so load is constant
+//! and latency logarithmic. If a node fails to forward an item, its whole subtree misses it until [`Repair`] recovers it:
 //!
-//! | [`Repair`] | who notices | who repairs | after |
+//! | [`Repair`] | loss is detected by | loss is repaired by | based on |
 //! |---|---|---|---|
-//! | `None` | nobody | nobody | |
-//! | `Ack` | the parent, by its children's bitmaps | the parent, from its cache | RMTP: Lin, Paul 1996, "RMTP: a reliable multicast transport protocol" |
-//! | `Nak` | who lacks it, by a later item or a session message | whoever is nearest and has it | SRM: Floyd et al. 1997, "A reliable multicast framework for light-weight sessions and application level framing" |
+//! | `None` | - | - | |
+//! | `Ack` | the parent, from its children's bitmaps | the parent, from its cache | RMTP |
+//! | `Nak` | the receiver, from a later item or a session message | the nearest node with the item | SRM |
 //!
-//! How the tree is made is [`Build`]: computed by each node from its table of peers, or joined parent by parent. Whoever is
-//! down in the membership is in no tree any more.
+//! The sources are Lin, Paul 1996, "RMTP: a reliable multicast transport protocol", and for SRM, Floyd et al. 1997, "A reliable
+//! multicast framework for light-weight sessions and application level framing".
 //!
-//! Sends are [paced](Pace): a node says a burst, then waits. So a sender that crashes in the middle of its loop has served
-//! some, and not the rest.
+//! [`Build`] selects whether each node computes the tree from its peer table or joins it by requesting a parent. A node that the
+//! membership protocol declares down is removed from all trees.
+//!
+//! Sends are [paced](Pace): a node sends a burst, then waits. A sender that crashes partway through its send loop has therefore
+//! reached only some of its peers.
 
 mod config;
 mod counters;
+mod deprecated;
 pub mod mail;
 mod pace;
 pub mod tree;

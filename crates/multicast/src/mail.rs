@@ -9,26 +9,26 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a sender makes sure.
+/// The retransmission settings for acknowledged mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// When it sends again to who has not acknowledged, counted from the end of its first round. After each further one it
-    /// waits twice as long, up to sixteen times this: what is only late on a slow link must not be sent all the time.
+    /// The delay from the end of the first round to the first retransmission. It doubles after each further round, up to sixteen
+    /// times this value, so that items that are merely delayed on a slow link are not retransmitted constantly.
     pub every: Duration,
-    /// In how many more rounds.
+    /// The maximum number of retransmission rounds.
     pub tries: u32,
-    /// Peers that it waits for at most; who is beyond is sent the item once.
+    /// The maximum number of peers whose acknowledgement is awaited. Further peers are sent the item only once.
     pub audience: usize,
 }
 
-/// The rules of direct mail.
+/// The settings for direct mail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// How fast a node sends.
+    /// The send rate.
     pub pace: Pace,
-    /// The most items on their way at once; what comes while so many are is dropped and counted.
+    /// The maximum number of items in flight. Further items are dropped and counted.
     pub queue: usize,
-    /// Whether items are acknowledged.
+    /// The retransmission settings, or `None` if items are not acknowledged.
     pub ack: Option<Ack>,
 }
 
@@ -39,46 +39,48 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         self.pace.check()?;
-        Invalid::unless((1..=1 << 16).contains(&self.queue), "from 1 to 65,536 items may be on their way")?;
+        Invalid::unless((1..=1 << 16).contains(&self.queue), "the queue must hold from 1 to 65,536 items")?;
         let Some(Ack { every, tries, audience }) = self.ack else { return Ok(()) };
-        Invalid::unless(!every.is_zero(), "rounds must be apart")?;
-        Invalid::unless((1..=1000).contains(&tries), "from 1 to 1,000 more rounds")?;
-        Invalid::unless((1..=1 << 20).contains(&audience), "from 1 to 1,048,576 peers are waited for")
+        Invalid::unless(!every.is_zero(), "the retransmission interval must be greater than zero")?;
+        Invalid::unless((1..=1000).contains(&tries), "the number of retransmission rounds must be from 1 to 1,000")?;
+        Invalid::unless((1..=1 << 20).contains(&audience), "the audience must be from 1 to 1,048,576 peers")
     }
 }
 
-/// What copies of [`Mail`] say to each other.
+/// The messages of the [`Mail`] protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Id, Item> {
-    /// An item, and whether it is to be acknowledged.
+    /// An item, and whether an acknowledgement is requested.
     Item(Item, bool),
-    /// This one came.
+    /// An acknowledgement of the item with this id.
     Got(Id),
 }
 
-/// How often the pause between rounds doubles.
-const DOUBLINGS: u32 = 4;
-/// Copies that may be sent again for each acknowledgement, and the most that are saved up: where a sender's own link is what
-/// loses them, more of them would only lose more.
-const PER_GOT: usize = 2;
-const MAX_AGAIN: usize = 256;
+/// The maximum number of times that the delay between rounds doubles.
+const MAX_DOUBLINGS: u32 = 4;
+/// The retransmissions earned per acknowledgement, and the most that can be accumulated. If the sender's own link causes the
+/// loss, retransmitting more would only make it worse.
+const CREDIT_PER_ACK: usize = 2;
+const MAX_RETRANSMIT_CREDIT: usize = 256;
 const ITEM: u8 = 0;
-const WANTED: u8 = 1;
-const GOT: u8 = 2;
+const ITEM_WITH_ACK: u8 = 1;
+const ACK: u8 = 2;
 
 impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Item(item, wanted) => {
-                out.push(if *wanted { WANTED } else { ITEM });
+            Message::Item(item, wants_ack) => {
+                out.push(if *wants_ack { ITEM_WITH_ACK } else { ITEM });
                 item.encode(out);
             }
             Message::Got(id) => {
-                out.push(GOT);
+                out.push(ACK);
                 id.encode(out);
             }
         }
@@ -86,8 +88,8 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
-            tag @ (ITEM | WANTED) => Message::Item(Item::decode(input)?, tag == WANTED),
-            GOT => Message::Got(Id::decode(input)?),
+            tag @ (ITEM | ITEM_WITH_ACK) => Message::Item(Item::decode(input)?, tag == ITEM_WITH_ACK),
+            ACK => Message::Got(Id::decode(input)?),
             _ => return Err(Malformed::UNKNOWN),
         })
     }
@@ -100,106 +102,113 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     }
 }
 
-/// The names of its timers.
+/// The timers of [`Mail`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The next burst.
+    /// Sends the next burst.
     Pace,
-    /// The next round to who has not acknowledged.
+    /// Starts the next retransmission round, to the peers that have not acknowledged.
     Again,
 }
 
-/// What it tells.
+/// The events that [`Mail`] emits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Item> {
-    /// This item is news here.
+    /// An item was received for the first time.
     News {
-        /// Which.
+        /// The item.
         item: Item,
-        /// Who handed it over; nobody that is known by an id, if none.
+        /// The peer that sent the item, or `None` if its id is unknown.
         via: Option<PeerId>,
-        /// The how manieth hop of it this was, from 1; 255 for more, or where that is not known.
+        /// The hop count, which is always 1 for direct mail.
         hop: u8,
     },
 }
 
-/// An item on its way.
+/// An item in flight.
 #[derive(Debug)]
-struct Letter<Id> {
+struct Outgoing<Id> {
     id: Id,
-    /// Who was served last in this round: rounds go by id, so a table that changes meanwhile makes nobody be served twice.
-    at: PeerId,
-    /// How many rounds are over.
+    /// The last peer served in this round. Rounds proceed in id order, so a change to the peer table causes no duplicates.
+    last_peer: PeerId,
+    /// The number of completed rounds.
     rounds: u32,
-    /// Its round is over, and the next begins when the timer was due so many times.
-    rests: u32,
-    /// Who has not acknowledged.
+    /// The number of retransmission timer ticks until the next round. Zero while a round is in progress.
+    wait_ticks: u32,
+    /// The peers that have not acknowledged.
     waiting: BTreeSet<PeerId>,
 }
 
-/// Direct mail over the items of `S`: whoever has an item sends it to every peer, and nobody passes it on.
+/// Direct mail for the items of `S`: the origin sends an item to every peer, and receivers do not forward it.
 #[derive(Debug)]
 pub struct Mail<S: Set> {
     config: Arc<Config>,
     set: S,
-    letters: VecDeque<Letter<S::Id>>,
+    outgoing: VecDeque<Outgoing<S::Id>>,
     pacing: bool,
-    /// Copies that may be sent again now.
-    again: usize,
+    /// The number of retransmissions currently allowed.
+    retransmit_credit: usize,
     counters: Counters,
 }
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Mail<S>>;
 
 impl<S: Set> Mail<S> {
-    /// One node, with what it has.
+    /// Creates a node that initially holds the items in `set`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If `config` is invalid.
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
-        Ok(Mail { config, set, letters: VecDeque::new(), pacing: false, again: MAX_AGAIN, counters: Counters::default() })
+        Ok(Mail {
+            config,
+            set,
+            outgoing: VecDeque::new(),
+            pacing: false,
+            retransmit_credit: MAX_RETRANSMIT_CREDIT,
+            counters: Counters::default(),
+        })
     }
 
-    /// Takes an item and begins to send it to all peers; whether there was room in the queue.
+    /// Stores an item and starts sending it to all peers. Returns `false`, without sending, if the queue is full.
     pub fn send(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
         let id = S::id(&item);
         self.set.insert(item);
-        if self.letters.len() == self.config.queue {
+        if self.outgoing.len() == self.config.queue {
             self.counters.dropped += 1;
             return false;
         }
-        self.letters.push_back(Letter { id, at: PeerId::NONE, rounds: 0, rests: 0, waiting: BTreeSet::new() });
+        self.outgoing.push_back(Outgoing { id, last_peer: PeerId::NONE, rounds: 0, wait_ticks: 0, waiting: BTreeSet::new() });
         self.burst(cx);
         true
     }
 
-    /// What it has.
+    /// Returns the node's items.
     pub fn set(&self) -> &S {
         &self.set
     }
 
-    /// What it has, for whoever owns more of it than mail does. What comes in this way is sent to nobody.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not sent.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// What is on its way, the oldest first: not sent to all yet, or not acknowledged by all that are waited for.
+    /// Returns the ids of the items in flight, oldest first: those not yet sent to every peer, or awaiting acknowledgements.
     pub fn sending(&self) -> impl Iterator<Item = S::Id> {
-        self.letters.iter().map(|letter| letter.id)
+        self.outgoing.iter().map(|entry| entry.id)
     }
 
-    /// Items on their way.
+    /// Returns the number of items in flight.
     pub fn queued(&self) -> usize {
-        self.letters.len()
+        self.outgoing.len()
     }
 
-    /// Peers that have not acknowledged what they were sent, over all items.
+    /// Returns the number of outstanding acknowledgements, summed over all items.
     pub fn waiting(&self) -> usize {
-        self.letters.iter().map(|letter| letter.waiting.len()).sum()
+        self.outgoing.iter().map(|entry| entry.waiting.len()).sum()
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
@@ -209,7 +218,7 @@ impl<S: Set> Mail<S> {
             return;
         }
         for _ in 0..self.config.pace.burst {
-            if !self.serve(cx) {
+            if !self.send_next(cx) {
                 return;
             }
             if !self.pacing {
@@ -219,26 +228,26 @@ impl<S: Set> Mail<S> {
         }
     }
 
-    /// Sends the first item that does not rest to the next peer in line; whether there was one.
-    fn serve(&mut self, cx: Cx<'_, '_, S>) -> bool {
-        while let Some(i) = self.letters.iter().position(|letter| letter.rests == 0) {
-            let letter = &mut self.letters[i];
-            let Some((peer, item)) = letter.next(cx).and_then(|peer| Some((peer, self.set.get(letter.id)?))) else {
+    /// Sends the oldest item with a round in progress to its next peer. Returns `false` if there is nothing to send.
+    fn send_next(&mut self, cx: Cx<'_, '_, S>) -> bool {
+        while let Some(i) = self.outgoing.iter().position(|entry| entry.wait_ticks == 0) {
+            let entry = &mut self.outgoing[i];
+            let Some((peer, item)) = entry.next(cx).and_then(|peer| Some((peer, self.set.get(entry.id)?))) else {
                 self.end_round(cx, i, PeerId::NONE);
                 continue;
             };
-            let first = letter.rounds == 0;
-            if !first && self.again == 0 {
-                // The next round serves those that this one leaves out.
-                let at = letter.at;
-                self.end_round(cx, i, at);
+            let first = entry.rounds == 0;
+            if !first && self.retransmit_credit == 0 {
+                // Out of credit. The next round continues with the peers that this one skips.
+                let last_peer = entry.last_peer;
+                self.end_round(cx, i, last_peer);
                 continue;
             }
-            letter.at = peer;
-            self.again -= usize::from(!first);
+            entry.last_peer = peer;
+            self.retransmit_credit -= usize::from(!first);
             if first && let Some(ack) = self.config.ack {
-                if letter.waiting.len() < ack.audience {
-                    letter.waiting.insert(peer);
+                if entry.waiting.len() < ack.audience {
+                    entry.waiting.insert(peer);
                 } else {
                     self.counters.dropped += 1;
                 }
@@ -250,46 +259,46 @@ impl<S: Set> Mail<S> {
         false
     }
 
-    /// The next round begins behind this peer.
-    fn end_round(&mut self, cx: Cx<'_, '_, S>, i: usize, at: PeerId) {
-        let letter = &self.letters[i];
-        let ack = self.config.ack.filter(|ack| letter.rounds < ack.tries && !letter.waiting.is_empty());
+    /// Ends the current round of item `i`. Its next round, if any, starts after the peer `last_peer`.
+    fn end_round(&mut self, cx: Cx<'_, '_, S>, i: usize, last_peer: PeerId) {
+        let entry = &self.outgoing[i];
+        let ack = self.config.ack.filter(|ack| entry.rounds < ack.tries && !entry.waiting.is_empty());
         let Some(ack) = ack else {
-            self.counters.dropped += letter.waiting.len() as u64;
-            self.letters.remove(i);
+            self.counters.dropped += entry.waiting.len() as u64;
+            self.outgoing.remove(i);
             return;
         };
-        // A timer that runs already is due too early to count.
-        let runs = self.letters.iter().any(|letter| letter.rests > 0);
-        if !runs {
+        // If the timer is already running, its next tick comes too early to count as a full interval.
+        let timer_running = self.outgoing.iter().any(|entry| entry.wait_ticks > 0);
+        if !timer_running {
             cx.set(Timer::Again, ack.every);
         }
-        let letter = &mut self.letters[i];
-        let rests = (1 << letter.rounds.min(DOUBLINGS)) + u32::from(runs);
-        (letter.at, letter.rests, letter.rounds) = (at, rests, letter.rounds + 1);
+        let entry = &mut self.outgoing[i];
+        let wait_ticks = (1 << entry.rounds.min(MAX_DOUBLINGS)) + u32::from(timer_running);
+        (entry.last_peer, entry.wait_ticks, entry.rounds) = (last_peer, wait_ticks, entry.rounds + 1);
     }
 
-    fn on_got(&mut self, from: Origin, id: S::Id) {
+    fn on_ack(&mut self, from: Origin, id: S::Id) {
         self.counters.heard += 1;
-        self.again = (self.again + PER_GOT).min(MAX_AGAIN);
-        let Some(i) = self.letters.iter().position(|letter| letter.id == id) else { return };
-        let letter = &mut self.letters[i];
+        self.retransmit_credit = (self.retransmit_credit + CREDIT_PER_ACK).min(MAX_RETRANSMIT_CREDIT);
+        let Some(i) = self.outgoing.iter().position(|entry| entry.id == id) else { return };
+        let entry = &mut self.outgoing[i];
         if let Some(peer) = from.peer {
-            letter.waiting.remove(&peer);
+            entry.waiting.remove(&peer);
         }
-        if letter.rests > 0 && letter.waiting.is_empty() {
-            self.letters.remove(i);
+        if entry.wait_ticks > 0 && entry.waiting.is_empty() {
+            self.outgoing.remove(i);
         }
     }
 }
 
-impl<Id: Copy> Letter<Id> {
-    /// Who is to be served next in this round.
+impl<Id: Copy> Outgoing<Id> {
+    /// Returns the next peer to serve in this round.
     fn next<S: Set>(&self, cx: &Context<'_, Mail<S>>) -> Option<PeerId> {
         if self.rounds == 0 {
-            cx.peers.next(self.at).filter(|peer| *peer > self.at)
+            cx.peers.next(self.last_peer).filter(|peer| *peer > self.last_peer)
         } else {
-            self.waiting.range((Excluded(self.at), Unbounded)).next().copied()
+            self.waiting.range((Excluded(self.last_peer), Unbounded)).next().copied()
         }
     }
 }
@@ -303,8 +312,8 @@ impl<S: Set> Protocol for Mail<S> {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         match message {
-            Message::Item(item, wanted) => {
-                if wanted {
+            Message::Item(item, wants_ack) => {
+                if wants_ack {
                     self.counters.control += 1;
                     cx.reply(from.path, Message::Got(S::id(&item)));
                 }
@@ -312,7 +321,7 @@ impl<S: Set> Protocol for Mail<S> {
                     cx.notify(Event::News { item, via: from.peer, hop: 1 });
                 }
             }
-            Message::Got(id) => self.on_got(from, id),
+            Message::Got(id) => self.on_ack(from, id),
         }
     }
 
@@ -320,10 +329,10 @@ impl<S: Set> Protocol for Mail<S> {
         match timer {
             Timer::Pace => self.pacing = false,
             Timer::Again => {
-                self.again = self.again.max(self.config.pace.burst as usize);
-                self.letters.iter_mut().for_each(|letter| letter.rests = letter.rests.saturating_sub(1));
+                self.retransmit_credit = self.retransmit_credit.max(self.config.pace.burst as usize);
+                self.outgoing.iter_mut().for_each(|entry| entry.wait_ticks = entry.wait_ticks.saturating_sub(1));
                 if let Some(ack) = self.config.ack
-                    && self.letters.iter().any(|letter| letter.rests > 0)
+                    && self.outgoing.iter().any(|entry| entry.wait_ticks > 0)
                 {
                     cx.set(Timer::Again, ack.every);
                 }
@@ -334,8 +343,8 @@ impl<S: Set> Protocol for Mail<S> {
 
     fn on_peer(&mut self, _: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if matches!(change, Change::Down | Change::Left) {
-            for letter in &mut self.letters {
-                letter.waiting.remove(&peer);
+            for entry in &mut self.outgoing {
+                entry.waiting.remove(&peer);
             }
         }
     }

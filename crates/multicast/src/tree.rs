@@ -9,7 +9,7 @@ mod stream;
 
 use crate::config::{Build, Repair, Root, Scope};
 use crate::counters::Counters;
-use bruit_kit::{Edges, Invalid, Ring, Set};
+use bruit_kit::{Edges, Invalid, Set, SpanningTree};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol};
 use join::Joined;
 use nak::Naks;
@@ -21,49 +21,49 @@ pub use config::Config;
 pub use message::Message;
 pub use stream::{Key, Report};
 
-/// The names of its timers.
+/// The timers of [`Tree`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The next burst.
+    /// Sends the next burst.
     Pace,
-    /// Acknowledgements.
+    /// Sends acknowledgements and polls unresponsive neighbours.
     Beat,
-    /// The next request, repair or session message.
+    /// Sends the next repair request, repair or session message.
     Delay,
-    /// Nobody has taken it as a child yet.
+    /// Retries a join that no parent has accepted.
     Join,
 }
 
-/// What it tells.
+/// The events that [`Tree`] emits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Item> {
-    /// This item is news here.
+    /// An item was received for the first time.
     News {
-        /// Which.
+        /// The item.
         item: Item,
-        /// Who handed it over; nobody that is known by an id, if none.
+        /// The peer that sent the item, or `None` if its id is unknown.
         via: Option<PeerId>,
-        /// The how manieth hop of it this was, from 1; 255 for more, or where that is not known.
+        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
         hop: u8,
     },
 }
 
-/// Sends to come.
+/// A queued transmission of one item to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Send {
+struct Transmission {
     to: PeerId,
     key: Key,
     seq: u64,
-    /// Sent again, to be passed on so many hops more.
-    again: Option<u8>,
+    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
+    repair_hops: Option<u8>,
 }
 
-/// How many hops anything goes, whatever the tables of those on its way.
+/// The maximum number of hops for any message, even if peer tables disagree along its path.
 const MAX_HOPS: u8 = 64;
-/// How far ahead of what is known the number of an item may be.
-const JUMP: u64 = 1 << 20;
-/// Among the newest so many, what is repaired was lost on a link.
-const RECENT: u64 = 8;
+/// The maximum distance by which a sequence number may exceed the highest known one.
+const MAX_SEQ_JUMP: u64 = 1 << 20;
+/// A repaired item among this many newest ones is assumed to have been lost on a link.
+const RECENT_ITEMS: u64 = 8;
 
 /// Multicast of the items of `S` along a spanning tree.
 #[derive(Debug)]
@@ -71,13 +71,13 @@ pub struct Tree<S: Set> {
     config: Arc<Config>,
     me: PeerId,
     set: S,
-    /// Of its own stream; zero before it first publishes.
+    /// The generation of the local stream. Zero until the node first publishes.
     life: u32,
-    /// In order of age.
+    /// The known streams, oldest first.
     streams: Vec<Stream<S::Id>>,
-    outbox: VecDeque<Send>,
+    outbox: VecDeque<Transmission>,
     pacing: bool,
-    beating: bool,
+    ack_timer_set: bool,
     naks: Naks,
     joined: Joined,
     counters: Counters,
@@ -86,18 +86,18 @@ pub struct Tree<S: Set> {
 type Cx<'a, 'b, S> = &'a mut Context<'b, Tree<S>>;
 
 impl<S: Set> Tree<S> {
-    /// The node `me`, with what it has.
+    /// Creates the node `me`, which initially holds the items in `set`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If `config` is invalid.
     pub fn new(me: PeerId, config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
         let (naks, joined, counters) = (Naks::default(), Joined::default(), Counters::default());
         let (streams, outbox) = (Vec::new(), VecDeque::new());
-        Ok(Tree { config, me, set, life: 0, streams, outbox, pacing: false, beating: false, naks, joined, counters })
+        Ok(Tree { config, me, set, life: 0, streams, outbox, pacing: false, ack_timer_set: false, naks, joined, counters })
     }
 
-    /// Takes an item and begins to pass it on; its number in this node's stream.
+    /// Stores an item and starts multicasting it. Returns its sequence number in the local stream.
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> u64 {
         if self.life == 0 {
             self.life = cx.rng.bits() as u32 | 1;
@@ -111,50 +111,53 @@ impl<S: Set> Tree<S> {
         stream.advance(seq, self.config.window);
         stream.put(seq, id);
         (stream.hop, stream.dirty) = (0, true);
-        self.pass_on(cx, key, seq, None);
+        self.forward(cx, key, seq, None);
         self.begin_sessions(cx);
-        self.beat_soon(cx);
+        self.schedule_acks(cx);
         seq
     }
 
-    /// What it has.
+    /// Returns the node's items.
     pub fn set(&self) -> &S {
         &self.set
     }
 
-    /// What it has, for whoever owns more of it than the tree does. What comes in this way is passed on to nobody.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not forwarded.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// What waits to be passed on to a neighbour, in its order; an item for each send of it.
+    /// Returns the ids of the items queued for neighbours, in order, once for each queued transmission.
     pub fn sending(&self) -> impl Iterator<Item = S::Id> {
         self.outbox.iter().filter_map(|send| self.streams[self.find(send.key)?].get(send.seq))
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// Who passes on to it what `origin` publishes, by this node's table of peers.
+    /// Returns the local node's parent in the tree for `origin`, according to the peer table `peers`.
     pub fn parent(&self, peers: &dyn Peers, origin: PeerId) -> Option<PeerId> {
         self.edges(peers, origin).up
     }
 
-    /// To whom it passes on what `origin` publishes, by this node's table of peers.
+    /// Returns the local node's children in the tree for `origin`, according to the peer table `peers`.
     pub fn children(&self, peers: &dyn Peers, origin: PeerId) -> Vec<PeerId> {
         self.edges(peers, origin).down
     }
 
-    /// Whether nothing waits to be sent, asked for or acknowledged.
+    /// Returns `true` if nothing is waiting to be sent, requested or acknowledged.
     pub fn is_quiet(&self) -> bool {
-        self.outbox.is_empty() && !self.beating && self.naks.is_empty() && self.streams.iter().all(|s| s.session.is_none())
+        self.outbox.is_empty() && !self.ack_timer_set && self.naks.is_empty() && self.streams.iter().all(|s| s.session.is_none())
     }
 
-    /// What it holds: places of windows, children, sends, requests.
-    pub fn holds(&self) -> usize {
-        self.streams.iter().map(Stream::holds).sum::<usize>() + self.outbox.len() + self.naks.len() + self.joined.children.len()
+    /// Returns the number of entries held in memory: window slots, neighbours, queued transmissions and requests.
+    pub fn tracked_entries(&self) -> usize {
+        self.streams.iter().map(Stream::tracked_entries).sum::<usize>()
+            + self.outbox.len()
+            + self.naks.len()
+            + self.joined.children.len()
     }
 
     fn edges(&self, peers: &dyn Peers, origin: PeerId) -> Edges {
@@ -163,16 +166,16 @@ impl<S: Set> Tree<S> {
             Build::Computed(Root::Given(root)) => root,
             Build::Joined(_) => return Edges { up: self.joined.parent(), down: self.joined.children.clone() },
         };
-        Ring { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
+        SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
     }
 
-    /// All neighbours in a tree, but for one.
-    fn neighbours(&self, cx: Cx<'_, '_, S>, origin: PeerId, but: Option<PeerId>) -> Vec<PeerId> {
+    /// Returns the parent and children in the tree for `origin`, other than `except`.
+    fn neighbours(&self, cx: Cx<'_, '_, S>, origin: PeerId, except: Option<PeerId>) -> Vec<PeerId> {
         let Edges { up, down } = self.edges(cx.peers, origin);
-        up.into_iter().chain(down).filter(|peer| Some(*peer) != but).collect()
+        up.into_iter().chain(down).filter(|peer| Some(*peer) != except).collect()
     }
 
-    /// Whether all origins have one tree, in which items go up as well as down.
+    /// Returns `true` if all origins share one tree, in which items travel up as well as down.
     fn is_shared(&self) -> bool {
         self.config.build != Build::Computed(Root::Origin)
     }
@@ -185,14 +188,14 @@ impl<S: Set> Tree<S> {
         self.streams.iter().position(|stream| stream.key == key)
     }
 
-    /// A stream, made if it is new; where it is.
+    /// Returns the index of a stream, creating the stream if necessary.
     fn open(&mut self, key: Key) -> usize {
         if let Some(i) = self.find(key) {
             return i;
         }
         if self.streams.len() == self.config.streams {
             let own = self.own();
-            // One of a single stream is its own only if it publishes: then the other is not kept.
+            // Evict the oldest remote stream. The local stream is evicted only if the limit is a single stream.
             let oldest = self.streams.iter().position(|stream| stream.key != own).unwrap_or(0);
             let gone = self.streams.remove(oldest).key;
             self.naks.forget(gone);
@@ -202,14 +205,15 @@ impl<S: Set> Tree<S> {
         self.streams.len() - 1
     }
 
-    /// The stream that a message is about, known to go so far now; whether that was news. None if it cannot be.
-    fn learn(&mut self, cx: Cx<'_, '_, S>, from: Origin, key: Key, highest: u64) -> Option<(usize, bool)> {
+    /// Records that a stream extends to `highest`. Returns the stream's index and whether it grew, or `None` if the sequence
+    /// number is rejected as implausible.
+    fn observe_seq(&mut self, cx: Cx<'_, '_, S>, from: Origin, key: Key, highest: u64) -> Option<(usize, bool)> {
         let known = self.find(key).map_or(0, |i| self.streams[i].highest());
         if key == self.own() && highest > known {
             cx.reject(from, "a number of mine that I did not give");
             return None;
         }
-        if known > 0 && highest > known.saturating_add(JUMP) {
+        if known > 0 && highest > known.saturating_add(MAX_SEQ_JUMP) {
             cx.reject(from, "a number too far ahead");
             return None;
         }
@@ -218,62 +222,74 @@ impl<S: Set> Tree<S> {
         Some((i, highest > known))
     }
 
-    fn on_item(&mut self, cx: Cx<'_, '_, S>, from: Origin, (key, seq, hop): (Key, u64, u8), item: S::Item, again: Option<u8>) {
-        let Some((i, _)) = self.learn(cx, from, key, seq) else { return };
+    fn on_item(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        (key, seq, hop): (Key, u64, u8),
+        item: S::Item,
+        repair_hops: Option<u8>,
+    ) {
+        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
         let stream = &mut self.streams[i];
-        let news = !stream.has(seq);
+        let is_new = !stream.has(seq);
         stream.dirty = true;
-        if let Some(side) = stream.sides.iter_mut().find(|side| Some(side.peer) == from.peer && side.next == seq) {
-            side.next += 1;
+        if let Some(neighbour) =
+            stream.neighbours.iter_mut().find(|neighbour| Some(neighbour.peer) == from.peer && neighbour.next == seq)
+        {
+            neighbour.next += 1;
         }
-        if again.is_none() && key.origin != self.me {
+        if repair_hops.is_none() && key.origin != self.me {
             stream.hop = hop;
         }
-        if news {
+        if is_new {
             stream.put(seq, S::id(&item));
             if self.set.insert(item.clone()) {
                 cx.notify(Event::News { item, via: from.peer, hop });
             }
         }
-        self.answered(cx, key, seq, again.is_some());
-        match again.filter(|left| *left > 0) {
+        self.on_item_received(cx, key, seq, repair_hops.is_some());
+        match repair_hops.filter(|left| *left > 0) {
             Some(left) => {
                 let to = self.neighbours(cx, key.origin, from.peer);
-                to.into_iter().for_each(|to| self.enqueue(Send { to, key, seq, again: Some(left - 1) }));
+                to.into_iter().for_each(|to| self.enqueue(Transmission { to, key, seq, repair_hops: Some(left - 1) }));
                 self.burst(cx);
             }
-            None if news && (again.is_none() || self.is_repaired_below(i, seq)) => self.pass_on(cx, key, seq, from.peer),
+            None if is_new && (repair_hops.is_none() || self.should_forward_repair(i, seq)) => {
+                self.forward(cx, key, seq, from.peer)
+            }
             None => {}
         }
-        self.ask_for_gaps(cx, i);
-        self.beat_soon(cx);
+        self.request_gaps(cx, i);
+        self.schedule_acks(cx);
     }
 
     fn repairs_group(&self) -> bool {
         matches!(self.config.repair, Repair::Nak { scope: Scope::Group, .. })
     }
 
-    /// Whether an item that was just repaired here is passed on at once.
-    fn is_repaired_below(&self, i: usize, seq: u64) -> bool {
+    /// Returns `true` if an item that was just repaired should be forwarded immediately.
+    fn should_forward_repair(&self, i: usize, seq: u64) -> bool {
         if matches!(self.config.repair, Repair::Ack { .. }) {
-            // What one lost, all below it lack. Who lacks older ones was away, and they may have them all: they are asked.
-            return seq + RECENT > self.streams[i].highest();
+            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items was down, and its subtree may
+            // already have them, so the children are polled instead.
+            return seq + RECENT_ITEMS > self.streams[i].highest();
         }
-        // A repair for the whole group was heard by all that it concerns.
+        // A repair sent to the whole group has already reached every node that needs it.
         !self.repairs_group()
     }
 
-    /// Sends an item on, to children and in a shared tree to the parent, but not to where it came from.
-    fn pass_on(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
+    /// Forwards an item to the children and, in a shared tree, to the parent, except to the peer that it came from.
+    fn forward(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
         let Edges { up, down } = self.edges(cx.peers, key.origin);
         let up = up.filter(|_| self.is_shared());
         for to in up.into_iter().chain(down).filter(|to| Some(*to) != via) {
-            self.enqueue(Send { to, key, seq, again: None });
+            self.enqueue(Transmission { to, key, seq, repair_hops: None });
         }
         self.burst(cx);
     }
 
-    fn enqueue(&mut self, send: Send) {
+    fn enqueue(&mut self, send: Transmission) {
         if self.outbox.len() < self.config.queue {
             self.outbox.push_back(send);
         } else {
@@ -293,23 +309,23 @@ impl<S: Set> Tree<S> {
         cx.set(Timer::Pace, self.config.pace.every);
     }
 
-    fn send(&mut self, cx: Cx<'_, '_, S>, Send { to, key, seq, again }: Send) {
+    fn send(&mut self, cx: Cx<'_, '_, S>, Transmission { to, key, seq, repair_hops }: Transmission) {
         let stream = self.find(key).map(|i| &self.streams[i]);
         let item = stream.and_then(|stream| Some((stream.hop.saturating_add(1), self.set.get(stream.get(seq)?)?)));
         let Some((hop, item)) = item else {
             self.counters.dropped += 1;
             return;
         };
-        let message = match again {
+        let message = match repair_hops {
             Some(left) => Message::Repair(key, seq, hop, item, left),
             None => Message::Data(key, seq, hop, item),
         };
-        *if again.is_some() { &mut self.counters.repairs } else { &mut self.counters.data } += 1;
+        *if repair_hops.is_some() { &mut self.counters.repairs } else { &mut self.counters.data } += 1;
         cx.send(to, message);
     }
 
-    /// Says something that is no item.
-    fn say(&mut self, cx: Cx<'_, '_, S>, to: PeerId, message: Message<S::Item>) {
+    /// Sends a control message.
+    fn send_control(&mut self, cx: Cx<'_, '_, S>, to: PeerId, message: Message<S::Item>) {
         self.counters.control += 1;
         cx.send(to, message);
     }
@@ -328,7 +344,7 @@ impl<S: Set> Protocol for Tree<S> {
         self.counters.heard += u64::from(!matches!(message, Message::Data(..) | Message::Repair(..)));
         match message {
             Message::Data(key, seq, hop, item) => {
-                self.part_from_strangers(cx, from);
+                self.part_from_non_neighbour(cx, from);
                 self.on_item(cx, from, (key, seq, hop), item, None);
             }
             Message::Repair(key, seq, hop, item, left) => {
@@ -336,7 +352,7 @@ impl<S: Set> Protocol for Tree<S> {
                 self.on_item(cx, from, (key, seq, hop), item, Some(left));
             }
             Message::Session(key, highest, round, hop) => self.on_session(cx, from, (key, highest, round), hop),
-            Message::Report(key, report, answers) => self.on_report(cx, from, key, &report, answers),
+            Message::Report(key, report, is_reply) => self.on_report(cx, from, key, &report, is_reply),
             Message::Nak(key, seq, hops, left) => self.on_nak(cx, from, (key, seq), hops, left),
             Message::Join => self.on_join(cx, from),
             Message::Welcome(path) => self.on_welcome(cx, from, path),
@@ -351,7 +367,7 @@ impl<S: Set> Protocol for Tree<S> {
                 self.pacing = false;
                 self.burst(cx);
             }
-            Timer::Beat => self.on_beat(cx),
+            Timer::Beat => self.on_ack_timer(cx),
             Timer::Delay => self.on_delay(cx),
             Timer::Join => self.join(cx),
         }
@@ -361,19 +377,19 @@ impl<S: Set> Protocol for Tree<S> {
         if matches!(change, Change::Changed | Change::Suspected) {
             return;
         }
-        // What it acknowledged, it may have in another life.
+        // Forget the peer's acknowledgements, because they may be from a previous generation.
         for stream in &mut self.streams {
-            stream.sides.retain(|side| side.peer != peer);
-            stream.placed = false;
+            stream.neighbours.retain(|neighbour| neighbour.peer != peer);
+            stream.neighbours_current = false;
         }
         if change != Change::Up {
             self.outbox.retain(|send| send.to != peer);
-            self.lose(cx, peer);
-            self.speak_for(cx, peer);
+            self.on_peer_lost(cx, peer);
+            self.announce_for_origin(cx, peer);
         } else if self.joined.parent().is_none() {
             self.join(cx);
         }
         self.begin_sessions(cx);
-        self.beat_soon(cx);
+        self.schedule_acks(cx);
     }
 }

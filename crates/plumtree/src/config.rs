@@ -1,41 +1,44 @@
 use bruit_kit::Invalid;
 use std::time::Duration;
 
-/// The settings of a tree. Nodes of one cluster may differ in any.
+/// The settings for [`Plumtree`](crate::Plumtree). They may differ between the nodes of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The shortest time between two announcements to a neighbour: what comes meanwhile is announced together.
+    /// The minimum interval between announcements to a neighbour. Items that arrive in between are announced together.
     pub announce: Duration,
-    /// How long an item may take that was announced, until it is asked for: the paper's first timeout. It must be longer than the
-    /// slowest way through the tree lags behind the fastest beside it, or links are grafted in vain: 1 s is enough for 14 hops of
+    /// The paper's first timeout: how long a node waits for an announced item before requesting it. It must exceed the lag of the
+    /// slowest path in the tree behind the fastest path outside it, or links are grafted needlessly. 1 s is enough for 14 hops of
     /// 70 ms.
     pub graft: Duration,
-    /// How long it may take then, until the next is asked: the second timeout, a round trip.
+    /// The paper's second timeout, about one round trip: how long a node waits for a requested item before trying the next peer.
     pub again: Duration,
-    /// In a good tree of n nodes no two are further apart than twice log2 n hops. An item that came by more, and so many on top,
-    /// shortens it: the link on which a shorter way was announced becomes eager, the other one lazy. The paper has a fixed
-    /// difference instead, by which trees of many senders are changed for ever.
+    /// The number of hops tolerated beyond 2 log2 n, the diameter of a good tree of n nodes. An item that exceeds this triggers
+    /// an optimisation: the link that announced a shorter path becomes eager, and the delivering link lazy. The paper uses a
+    /// fixed hop difference instead, under which a tree with many senders never settles.
     pub slack: u8,
 }
 
 impl Config {
-    /// The most neighbours that are served: a turn says one item to each. Of a larger table the first are.
-    pub const LINKS: u32 = 32;
-    /// Items that a neighbour may announce and nobody else does: of five neighbours 80 names of 64 bytes, 5 KiB.
-    pub const ALONE: usize = 16;
-    /// The most names in a message: 48 of 21 bytes fit into the smallest packet.
-    pub const NAMES: usize = 48;
+    /// The maximum number of neighbours served, since one turn sends an item to each. Of a larger table, the first are used.
+    pub const MAX_LINKS: u32 = 32;
+    /// The maximum number of missing items announced by only one neighbour, per neighbour. With five neighbours that is 80
+    /// entries of 64 bytes, or 5 KiB.
+    pub const MAX_UNCONFIRMED: usize = 16;
+    /// The maximum number of ids per message: 48 entries of 21 bytes fit in the smallest packet.
+    pub const MAX_IDS: usize = 48;
 
-    /// For a network in which news is mostly everywhere within this time: an item may be three times as late until it is asked for.
+    /// Returns settings for a network in which most items reach every node within `span`. The graft timeout is three times that.
     pub fn within(span: Duration) -> Config {
         Config { announce: span / 3, graft: span * 3, again: span, ..Config::default() }
     }
 
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
-        Invalid::unless(!self.announce.is_zero(), "announcements must be apart")?;
-        Invalid::unless(!self.graft.is_zero() && !self.again.is_zero(), "an item takes some time")
+        Invalid::unless(!self.announce.is_zero(), "the announcement interval must be greater than zero")?;
+        Invalid::unless(!self.graft.is_zero() && !self.again.is_zero(), "the graft timeouts must be greater than zero")
     }
 }
 

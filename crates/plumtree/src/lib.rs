@@ -1,30 +1,34 @@
-//! Epidemic broadcast trees over anyone's items, after Leitão, Pereira, Rodrigues 2007, "Epidemic broadcast trees" (Plumtree).
+//! Plumtree, generic over the item type (Leitão, Pereira, Rodrigues 2007, "Epidemic broadcast trees").
 //!
 //! ```text
-//!                 eager link: the item                        came first this way: stays eager
-//!   neighbour ─────────────────────────────> [`Plumtree`] ──> came before: prune, the link is lazy from now on
-//!             ─────────────────────────────>             ──> not here `graft` later: graft, the link is eager again
-//!                 lazy link: its name
+//!                 eager link: the item                    ──> first copy: the link stays eager
+//!   neighbour ─────────────────────────────> [`Plumtree`] ──> duplicate: prune, the link becomes lazy
+//!             ─────────────────────────────>              ──> still missing after `graft`: graft, the link becomes eager
+//!                 lazy link: the item's id
 //! ```
 //!
-//! Neighbours are the table of peers that it is lent: a partial view, whose links both ends know. Each link is eager at first; what
-//! arrives first decides which remain so, and they are a spanning tree. It needs no table of all members, keeps nothing for an
-//! item but its name, and repairs itself as soon as an announcement comes without its item.
+//! The neighbours are the protocol's peers: a partial view with symmetric links. Every link starts out eager, and the links that
+//! deliver first stay eager and form a spanning tree. The protocol needs no full member list, stores only the id of an item, and
+//! repairs the tree whenever an announced item fails to arrive.
 //!
-//! Where this departs from the paper:
+//! Differences from the paper:
 //!
-//! * **Announcements of several items are one message.** The first is said at once; what follows within [`Config::announce`] waits
-//!   and is said together.
-//! * **One item at a time shapes the tree.** Of several that are under way at once each comes first by another way. Where all prune, some
-//!   nodes lose all their ways, and wait for the graft.
-//! * **Long ways are shortened, and no others**: see [`Config::slack`].
-//! * **Whoever loses a branch** makes another one at once, instead of missing an item first. Who has lost all of them tells everybody.
-//! * **A graft that is not answered** goes to the next that announced the item, and round again, four times.
-//! * **Links are bounded**, and so is what a neighbour announces that nobody else does: [`Config::LINKS`], [`Config::ALONE`].
+//! * **Announcements are batched.** The first is sent immediately, and those that follow within [`Config::announce`] are sent
+//!   together.
+//! * **Only one item at a time shapes the tree.** Concurrent items arrive first over different paths. If all of them pruned, some
+//!   nodes would lose every eager link and have to wait for a graft.
+//! * **Only long paths are optimised.** [`Config::slack`] sets the threshold.
+//! * **A node that loses an eager link** grafts another immediately, rather than after missing an item. A node with no eager
+//!   links left publishes to all its neighbours.
+//! * **An unanswered graft** is retried with the next peer that announced the item, for four rounds.
+//! * **State is bounded**: links by [`Config::MAX_LINKS`], and ids that only one neighbour announced by
+//!   [`Config::MAX_UNCONFIRMED`].
 //!
-//! What is lost on every way, announcements as well, this does not find: events compare digests with their neighbours for that.
+//! An item is not recovered if all its copies and announcements are lost. The events protocol covers that case by comparing
+//! digests with its neighbours.
 
 mod config;
+mod deprecated;
 mod message;
 mod missing;
 mod plumtree;

@@ -1,16 +1,16 @@
 use crate::config::Config;
 use bruit_proto::{Malformed, Reader, Wire};
 
-/// What copies of [`Plumtree`](crate::Plumtree) say to each other.
+/// The messages of the [`Plumtree`](crate::Plumtree) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Id, Item> {
-    /// GOSSIP: an item, and the how manieth hop of it this is.
+    /// GOSSIP: an item and its hop count.
     Gossip(Item, u8),
-    /// IHAVE: what I have, and the how manieth hop of each it would be.
+    /// IHAVE: the ids of items that the sender has, each with the hop count that it would arrive with.
     Have(Vec<(Id, u8)>),
-    /// GRAFT: send me items from now on, and these, which are the how manieth hop.
+    /// GRAFT: makes the link eager and requests the listed items, each with its announced hop count.
     Graft(Vec<(Id, u8)>),
-    /// PRUNE: tell me their names alone.
+    /// PRUNE: makes the link lazy, so that it carries only ids.
     Prune,
 }
 
@@ -19,24 +19,24 @@ const HAVE: u8 = 1;
 const GRAFT: u8 = 2;
 const PRUNE: u8 = 3;
 
-fn put_names<Id: Wire>(out: &mut Vec<u8>, tag: u8, names: &[(Id, u8)]) {
-    out.extend([tag, names.len() as u8]);
-    for (id, hop) in names {
+fn put_ids<Id: Wire>(out: &mut Vec<u8>, tag: u8, ids: &[(Id, u8)]) {
+    out.extend([tag, ids.len() as u8]);
+    for (id, hop) in ids {
         out.push(*hop);
         id.encode(out);
     }
 }
 
-fn names<Id: Wire>(input: &mut Reader<'_>) -> Result<Vec<(Id, u8)>, Malformed> {
+fn ids<Id: Wire>(input: &mut Reader<'_>) -> Result<Vec<(Id, u8)>, Malformed> {
     let n = usize::from(input.u8()?);
-    if n > Config::NAMES {
+    if n > Config::MAX_IDS {
         return Err(Malformed("too many names"));
     }
-    let name = |_| {
+    let entry = |_| {
         let hop = input.u8()?;
         Ok((Id::decode(input)?, hop))
     };
-    (0..n).map(name).collect()
+    (0..n).map(entry).collect()
 }
 
 impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
@@ -46,8 +46,8 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
                 out.extend([GOSSIP, *hop]);
                 item.encode(out);
             }
-            Message::Have(names) => put_names(out, HAVE, names),
-            Message::Graft(names) => put_names(out, GRAFT, names),
+            Message::Have(ids) => put_ids(out, HAVE, ids),
+            Message::Graft(ids) => put_ids(out, GRAFT, ids),
             Message::Prune => out.push(PRUNE),
         }
     }
@@ -58,8 +58,8 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
                 let hop = input.u8()?;
                 Message::Gossip(Item::decode(input)?, hop)
             }
-            HAVE => Message::Have(names(input)?),
-            GRAFT => Message::Graft(names(input)?),
+            HAVE => Message::Have(ids(input)?),
+            GRAFT => Message::Graft(ids(input)?),
             PRUNE => Message::Prune,
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -68,7 +68,7 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn size(&self) -> usize {
         match self {
             Message::Gossip(item, _) => 2 + item.size(),
-            Message::Have(names) | Message::Graft(names) => 2 + names.iter().map(|(id, _)| 1 + id.size()).sum::<usize>(),
+            Message::Have(ids) | Message::Graft(ids) => 2 + ids.iter().map(|(id, _)| 1 + id.size()).sum::<usize>(),
             Message::Prune => 1,
         }
     }

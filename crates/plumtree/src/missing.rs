@@ -1,23 +1,22 @@
 use crate::config::Config;
-use bruit_kit::Few;
+use bruit_kit::InlineVec;
 use bruit_proto::{PeerId, Time};
 
-/// Items that were announced and have not come, each with who announced it.
+/// The items that were announced but have not arrived, each with the peers that announced it.
 #[derive(Debug)]
 pub(crate) struct Missing<Id>(Vec<Entry<Id>>);
 
 #[derive(Debug)]
 struct Entry<Id> {
     id: Id,
-    /// When it is asked for.
+    /// The time of the next request.
     due: Time,
-    asked: u8,
-    /// Who has it, and the how manieth hop it would be; whom to ask next first.
-    from: Few<(PeerId, u8)>,
+    attempts: u8,
+    /// The announcing peers with their hop counts, in the order in which they will be tried.
+    from: InlineVec<(PeerId, u8)>,
 }
 
-/// How often each that announced an item is asked for it: where a twentieth of all packets is lost, all are in vain once in 10,000
-/// times.
+/// The number of times that an item is requested from each announcing peer. At 5% packet loss, all attempts fail once in 10,000.
 const ROUNDS: usize = 4;
 
 impl<Id> Default for Missing<Id> {
@@ -31,55 +30,55 @@ impl<Id: Copy + PartialEq> Missing<Id> {
         self.0.iter().map(|entry| entry.from.len()).sum()
     }
 
-    /// When to ask next.
+    /// Returns the time of the next request.
     pub(crate) fn next(&self) -> Option<Time> {
         self.0.iter().map(|entry| entry.due).min()
     }
 
-    /// Notes who has an item that is not here; false if this one announces too much that nobody else does.
+    /// Records that a peer has a missing item. Returns `false` if the peer has too many announcements that no other confirms.
     pub(crate) fn announce(&mut self, id: Id, peer: PeerId, hop: u8, due: Time) -> bool {
         if let Some(entry) = self.0.iter_mut().find(|entry| entry.id == id) {
-            if entry.from.len() < Config::LINKS as usize && !entry.from.iter().any(|from| from.0 == peer) {
+            if entry.from.len() < Config::MAX_LINKS as usize && !entry.from.iter().any(|from| from.0 == peer) {
                 entry.from.push((peer, hop));
             }
             return true;
         }
-        let alone = |entry: &&Entry<Id>| entry.from.len() == 1 && entry.from[0].0 == peer;
-        if self.0.iter().filter(alone).count() >= Config::ALONE {
+        let unconfirmed = |entry: &&Entry<Id>| entry.from.len() == 1 && entry.from[0].0 == peer;
+        if self.0.iter().filter(unconfirmed).count() >= Config::MAX_UNCONFIRMED {
             return false;
         }
-        let mut from = Few::default();
+        let mut from = InlineVec::default();
         from.push((peer, hop));
-        self.0.push(Entry { id, due, asked: 0, from });
+        self.0.push(Entry { id, due, attempts: 0, from });
         true
     }
 
-    /// An item came. The way of the fewest hops that was announced before it, if any was.
-    pub(crate) fn came(&mut self, id: Id) -> Option<(PeerId, u8)> {
+    /// Removes an item that has arrived. Returns the announcement with the fewest hops, if it had been announced.
+    pub(crate) fn remove(&mut self, id: Id) -> Option<(PeerId, u8)> {
         let i = self.0.iter().position(|entry| entry.id == id)?;
         self.0.remove(i).from.into_iter().min_by_key(|from| from.1)
     }
 
-    /// Whom to ask for what now. Each is asked for again at `again`, until all that have it were asked twice.
-    pub(crate) fn due(&mut self, now: Time, again: Time) -> Vec<(PeerId, (Id, u8))> {
-        let mut ask = Vec::new();
+    /// Returns the requests that are due, and reschedules each item for `retry_at` until all its peers have had [`ROUNDS`] tries.
+    pub(crate) fn due(&mut self, now: Time, retry_at: Time) -> Vec<(PeerId, (Id, u8))> {
+        let mut requests = Vec::new();
         self.0.retain_mut(|entry| {
             if entry.due > now {
                 return true;
             }
-            if usize::from(entry.asked) >= ROUNDS * entry.from.len() {
+            if usize::from(entry.attempts) >= ROUNDS * entry.from.len() {
                 return false;
             }
             let next = entry.from.remove(0);
             entry.from.push(next);
-            ask.push((next.0, (entry.id, next.1)));
-            (entry.due, entry.asked) = (again, entry.asked + 1);
+            requests.push((next.0, (entry.id, next.1)));
+            (entry.due, entry.attempts) = (retry_at, entry.attempts + 1);
             true
         });
-        ask
+        requests
     }
 
-    /// Nobody is asked who is gone.
+    /// Removes the announcements of a peer that has failed or left.
     pub(crate) fn forget(&mut self, peer: PeerId) {
         self.0.retain_mut(|entry| {
             entry.from.retain_mut(|from| from.0 != peer);

@@ -7,76 +7,76 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// The names of its timers.
+/// The timers of [`Plumtree`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// What came since the last announcement is announced.
+    /// Announces the items received since the last announcement.
     Announce,
-    /// An item that was announced has not come.
+    /// Requests announced items that have not arrived.
     Graft,
 }
 
-/// What it tells.
+/// The events that [`Plumtree`] emits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Item> {
-    /// This item is news here.
+    /// An item was received for the first time.
     News {
-        /// Which.
+        /// The item.
         item: Item,
-        /// Who handed it over; nobody that is known by an id, if none.
+        /// The peer that sent the item, or `None` if its id is unknown.
         via: Option<PeerId>,
-        /// The how manieth hop of it this was, from 1; 255 for more.
+        /// The hop count, starting at 1 and saturating at 255.
         hop: u8,
     },
 }
 
-/// What a node did, in messages unless said otherwise.
+/// Cumulative counters of a [`Plumtree`] node, in messages unless stated otherwise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Items sent, on eager links and to those who asked.
+    /// Items sent, on eager links or on request.
     pub data: u64,
-    /// Items that came and were here.
+    /// Received items that the node already had.
     pub duplicates: u64,
-    /// Announcements, of one item or several.
+    /// Announcements sent, each for one or more items.
     pub announcements: u64,
-    /// Links made eager: an item did not come, or would have come by fewer hops.
+    /// Links made eager, because an item did not arrive or a shorter path was announced.
     pub grafts: u64,
-    /// Links made lazy: an item came a second time, or by too many hops.
+    /// Links made lazy, because an item arrived twice or over too many hops.
     pub prunes: u64,
-    /// Names not noted, because a neighbour announces too much that nobody else does.
+    /// Announced ids that were ignored because a neighbour exceeded [`Config::MAX_UNCONFIRMED`].
     pub dropped: u64,
 }
 
-/// Multicast of the items of `S` along a tree that they make themselves.
+/// Multicast of the items of `S` along a self-organising tree.
 #[derive(Debug)]
 pub struct Plumtree<S: Set> {
     config: Arc<Config>,
     set: S,
-    /// Neighbours that are told names alone. All others are told items.
+    /// The neighbours that receive only ids. All others receive the items.
     lazy: Vec<PeerId>,
-    /// What came since the last announcement: its name, the next hop's number, and who knows it.
-    news: Vec<(S::Id, u8, Option<PeerId>)>,
-    /// Announcements are made at the timer's next ring, not at once.
-    pausing: bool,
+    /// The items to announce, each as its id, the next hop count, and the peer that it came from.
+    to_announce: Vec<(S::Id, u8, Option<PeerId>)>,
+    /// Whether announcements are deferred until the timer fires.
+    batching: bool,
     missing: Missing<S::Id>,
-    /// The lot of the item that shapes the tree, and for how long no later one does with a higher lot.
+    /// The rank of the item that shapes the tree, and the time until which no item of a higher rank replaces it.
     shaping: Option<(u64, Time)>,
-    /// When an item came last.
-    came: Time,
+    /// The arrival time of the last new item.
+    last_arrival: Time,
     counters: Counters,
 }
 
-/// An item shapes the tree for so many times as long as it may take to come. Shaped more often, trees of busy clusters are torn; more
-/// seldom, what was grafted for lost packets stays longer, and costs copies.
-const SHAPED: u32 = 10;
+/// How long one item shapes the tree, in graft timeouts. With a shorter period, the trees of busy clusters break apart. With a
+/// longer one, links grafted because of packet loss stay eager for longer and cause duplicates.
+const SHAPING_TIMEOUTS: u32 = 10;
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Plumtree<S>>;
 
 impl<S: Set<Id: Hash>> Plumtree<S> {
-    /// One node, with what it has.
+    /// Creates a node that initially holds the items in `set`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If `config` is invalid.
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
         let (missing, counters) = (Missing::default(), Counters::default());
@@ -84,86 +84,87 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
             config,
             set,
             lazy: Vec::new(),
-            news: Vec::new(),
-            pausing: false,
+            to_announce: Vec::new(),
+            batching: false,
             missing,
             shaping: None,
-            came: Time::ZERO,
+            last_arrival: Time::ZERO,
             counters,
         })
     }
 
-    /// Takes an item and sends it on its way; whether it was news.
+    /// Stores an item and broadcasts it if it is new. Returns `true` if it was new.
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
-        let news = self.set.insert(item.clone());
-        if news {
-            // Whose branches are all gone is in no tree: it tells everybody, instead of waiting to be asked.
+        let is_new = self.set.insert(item.clone());
+        if is_new {
+            // A node without eager links is not in the tree, so it pushes to all neighbours instead of waiting for a graft.
             if links(cx.peers).all(|peer| self.lazy.contains(&peer)) {
                 self.lazy.clear();
             }
-            self.pass_on(cx, &item, None, 1);
+            self.forward(cx, &item, None, 1);
         }
-        news
+        is_new
     }
 
-    /// What it has.
+    /// Returns the node's items.
     pub fn set(&self) -> &S {
         &self.set
     }
 
-    /// What it has, for whoever owns more of it than the tree does. What comes in this way is passed on to nobody.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not forwarded.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// What is still to be announced.
-    pub fn telling(&self) -> impl Iterator<Item = S::Id> {
-        self.news.iter().map(|news| news.0)
+    /// Returns the ids of the items that have not been announced yet.
+    pub fn unannounced(&self) -> impl Iterator<Item = S::Id> {
+        self.to_announce.iter().map(|entry| entry.0)
     }
 
-    /// Whether nothing is to be announced or asked for.
+    /// Returns `true` if nothing is waiting to be announced or requested.
     pub fn is_quiet(&self) -> bool {
-        self.news.is_empty() && self.missing.len() == 0
+        self.to_announce.is_empty() && self.missing.len() == 0
     }
 
-    /// Whether this neighbour is told items, and not their names alone.
+    /// Returns `true` if this neighbour is sent items rather than only their ids.
     pub fn is_eager(&self, peer: PeerId) -> bool {
         !self.lazy.contains(&peer)
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// What it holds: lazy links, names to announce, names announced.
-    pub fn holds(&self) -> usize {
-        self.lazy.len() + self.news.len() + self.missing.len()
+    /// Returns the number of entries held in memory: lazy links, ids to announce, and announcements of missing items.
+    pub fn tracked_entries(&self) -> usize {
+        self.lazy.len() + self.to_announce.len() + self.missing.len()
     }
 
-    /// "Eager push" to the neighbours of the tree, "lazy push" to the others.
-    fn pass_on(&mut self, cx: Cx<'_, '_, S>, item: &S::Item, via: Option<PeerId>, hop: u8) {
+    /// Forwards an item by eager push to the neighbours in the tree, and by lazy push to the others.
+    fn forward(&mut self, cx: Cx<'_, '_, S>, item: &S::Item, via: Option<PeerId>, hop: u8) {
         for peer in links(cx.peers).filter(|peer| Some(*peer) != via && !self.lazy.contains(peer)) {
             cx.send(peer, Message::Gossip(item.clone(), hop));
             self.counters.data += 1;
         }
-        self.news.push((S::id(item), hop, via));
-        if !self.pausing || self.news.len() == Config::NAMES {
+        self.to_announce.push((S::id(item), hop, via));
+        if !self.batching || self.to_announce.len() == Config::MAX_IDS {
             self.announce(cx);
         }
     }
 
-    /// Tells lazy neighbours what came, but for what they told themselves; the next time not before a pause.
+    /// Announces pending items to the lazy neighbours, except to the one that sent each, and starts the announcement interval.
     fn announce(&mut self, cx: Cx<'_, '_, S>) {
-        let news = std::mem::take(&mut self.news);
+        let to_announce = std::mem::take(&mut self.to_announce);
         for peer in links(cx.peers).filter(|peer| self.lazy.contains(peer)) {
-            let names: Vec<(S::Id, u8)> = news.iter().filter(|news| news.2 != Some(peer)).map(|news| (news.0, news.1)).collect();
-            if !names.is_empty() {
+            let ids: Vec<(S::Id, u8)> =
+                to_announce.iter().filter(|entry| entry.2 != Some(peer)).map(|entry| (entry.0, entry.1)).collect();
+            if !ids.is_empty() {
                 self.counters.announcements += 1;
-                cx.send(peer, Message::Have(names));
+                cx.send(peer, Message::Have(ids));
             }
         }
-        self.pausing = true;
+        self.batching = true;
         cx.set(Timer::Announce, self.config.announce);
     }
 
@@ -177,18 +178,18 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         }
     }
 
-    /// Whether an item changes links. Of those that are under way at once it is one alone, the same for all nodes: each comes first
-    /// by another way, and together they would prune all ways to some nodes.
+    /// Returns `true` if this item may change links. Only one concurrent item may, the same on all nodes: they arrive first
+    /// over different paths, and together they would prune every path to some nodes.
     fn shapes(&mut self, now: Time, id: S::Id) -> bool {
-        let lot = lot(id);
-        let is_alone = now.since(self.came) > self.config.graft;
-        if is_alone || self.shaping.is_none_or(|(least, until)| lot < least || until <= now) {
-            self.shaping = Some((lot, now + self.config.graft * SHAPED));
+        let rank = rank(id);
+        let was_idle = now.since(self.last_arrival) > self.config.graft;
+        if was_idle || self.shaping.is_none_or(|(lowest, until)| rank < lowest || until <= now) {
+            self.shaping = Some((rank, now + self.config.graft * SHAPING_TIMEOUTS));
         }
-        self.shaping.is_some_and(|shaping| shaping.0 == lot)
+        self.shaping.is_some_and(|shaping| shaping.0 == rank)
     }
 
-    /// The first copy makes its link a branch of the tree, each further one makes its link none.
+    /// Handles an item. The first copy makes its link eager, and a duplicate prunes its link.
     fn on_gossip(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
         let id = S::id(&item);
         let shapes = self.shapes(cx.now, id);
@@ -199,12 +200,14 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
             }
             return;
         }
-        self.came = cx.now;
+        self.last_arrival = cx.now;
         cx.notify(Event::News { item: item.clone(), via: from.peer, hop });
-        from.peer.into_iter().for_each(|peer| self.make_eager(peer));
+        if let Some(peer) = from.peer {
+            self.make_eager(peer);
+        }
         let is_far = shapes && u32::from(hop) > 2 * cx.peers.cluster_size().max(1).ilog2() + u32::from(self.config.slack);
-        let shorter = self.missing.came(id).filter(|(peer, announced)| is_far && Some(*peer) != from.peer && *announced < hop);
-        self.pass_on(cx, &item, from.peer, hop.saturating_add(1));
+        let shorter = self.missing.remove(id).filter(|(peer, announced)| is_far && Some(*peer) != from.peer && *announced < hop);
+        self.forward(cx, &item, from.peer, hop.saturating_add(1));
         if let Some((peer, _)) = shorter {
             self.graft(cx, peer, Vec::new());
             self.prune(cx, from);
@@ -212,75 +215,77 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     }
 
     fn prune(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
-        from.peer.into_iter().for_each(|peer| self.make_lazy(cx.peers, peer));
+        if let Some(peer) = from.peer {
+            self.make_lazy(cx.peers, peer);
+        }
         self.counters.prunes += 1;
         cx.reply(from.path, Message::Prune);
     }
 
-    fn graft(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, names: Vec<(S::Id, u8)>) {
+    fn graft(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, ids: Vec<(S::Id, u8)>) {
         self.make_eager(peer);
         self.counters.grafts += 1;
-        cx.send(peer, Message::Graft(names));
+        cx.send(peer, Message::Graft(ids));
     }
 
-    fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, names: Vec<(S::Id, u8)>) {
+    fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<(S::Id, u8)>) {
         let Some(peer) = from.peer.filter(|peer| cx.peers.contains(*peer)) else { return };
         let due = cx.now + self.config.graft;
-        for (id, hop) in names {
+        for (id, hop) in ids {
             if !self.set.has(id) && !self.missing.announce(id, peer, hop, due) {
                 self.counters.dropped += 1;
             }
         }
-        self.wait(cx);
+        self.set_graft_timer(cx);
     }
 
-    fn wait(&self, cx: Cx<'_, '_, S>) {
+    fn set_graft_timer(&self, cx: Cx<'_, '_, S>) {
         if let Some(next) = self.missing.next() {
             cx.set(Timer::Graft, next.since(cx.now));
         }
     }
 
-    /// Asks for what was announced and has not come; what one is asked for goes together.
+    /// Requests announced items that have not arrived, batched by peer.
     fn on_missing(&mut self, cx: Cx<'_, '_, S>) {
-        let mut ask: BTreeMap<PeerId, Vec<(S::Id, u8)>> = BTreeMap::new();
-        for (peer, name) in self.missing.due(cx.now, cx.now + self.config.again) {
-            ask.entry(peer).or_default().push(name);
+        let mut requests: BTreeMap<PeerId, Vec<(S::Id, u8)>> = BTreeMap::new();
+        for (peer, entry) in self.missing.due(cx.now, cx.now + self.config.again) {
+            requests.entry(peer).or_default().push(entry);
         }
-        for (peer, names) in ask {
-            names.chunks(Config::NAMES).for_each(|names| self.graft(cx, peer, names.to_vec()));
+        for (peer, ids) in requests {
+            ids.chunks(Config::MAX_IDS).for_each(|ids| self.graft(cx, peer, ids.to_vec()));
         }
-        self.wait(cx);
+        self.set_graft_timer(cx);
     }
 
-    fn on_graft(&mut self, cx: Cx<'_, '_, S>, from: Origin, names: Vec<(S::Id, u8)>) {
+    fn on_graft(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<(S::Id, u8)>) {
         let Some(peer) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
         self.make_eager(peer);
-        for (item, hop) in names.into_iter().filter_map(|(id, hop)| Some((self.set.get(id)?, hop))) {
+        for (item, hop) in ids.into_iter().filter_map(|(id, hop)| Some((self.set.get(id)?, hop))) {
             self.counters.data += 1;
             cx.reply(from.path, Message::Gossip(item, hop));
         }
     }
 }
 
-/// What decides between items: drawn by their names, for it must not be one sender's that always wins, nor always the oldest.
-fn lot(id: impl Hash) -> u64 {
-    struct Lot(u64);
-    impl Hasher for Lot {
+/// Returns an item's rank. It is a hash of the id, so that neither one sender nor the oldest item always wins.
+fn rank(id: impl Hash) -> u64 {
+    struct RankHasher(u64);
+    impl Hasher for RankHasher {
         fn write(&mut self, bytes: &[u8]) {
-            self.0 = bytes.iter().fold(self.0, |lot, byte| mix(lot ^ u64::from(*byte)));
+            self.0 = bytes.iter().fold(self.0, |rank, byte| mix(rank ^ u64::from(*byte)));
         }
         fn finish(&self) -> u64 {
             self.0
         }
     }
-    let mut lot = Lot(0);
-    id.hash(&mut lot);
-    lot.finish()
+    let mut rank = RankHasher(0);
+    id.hash(&mut rank);
+    rank.finish()
 }
 
-/// The neighbours that are served.
+/// Returns the neighbours that are served.
 fn links(peers: &dyn Peers) -> impl Iterator<Item = PeerId> {
-    (0..peers.len().min(Config::LINKS)).map(|i| peers.get(i))
+    (0..peers.len().min(Config::MAX_LINKS)).map(|i| peers.get(i))
 }
 
 impl<S: Set<Id: Hash>> Protocol for Plumtree<S> {
@@ -293,17 +298,21 @@ impl<S: Set<Id: Hash>> Protocol for Plumtree<S> {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         match message {
             Message::Gossip(item, hop) => self.on_gossip(cx, from, item, hop),
-            Message::Have(names) => self.on_have(cx, from, names),
-            Message::Graft(names) => self.on_graft(cx, from, names),
-            Message::Prune => from.peer.into_iter().for_each(|peer| self.make_lazy(cx.peers, peer)),
+            Message::Have(ids) => self.on_have(cx, from, ids),
+            Message::Graft(ids) => self.on_graft(cx, from, ids),
+            Message::Prune => {
+                if let Some(peer) = from.peer {
+                    self.make_lazy(cx.peers, peer);
+                }
+            }
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Announce => {
-                self.pausing = false;
-                if !self.news.is_empty() {
+                self.batching = false;
+                if !self.to_announce.is_empty() {
                     self.announce(cx);
                 }
             }
@@ -311,8 +320,8 @@ impl<S: Set<Id: Hash>> Protocol for Plumtree<S> {
         }
     }
 
-    /// A neighbour's link is eager at first, so that a new one is tried; of one that is gone nothing is kept. Whoever loses a branch
-    /// makes another one at once, and not only when an item has not come.
+    /// Resets the state of a neighbour that joined or departed. A new link starts out eager, so that it is tried. If an eager
+    /// link is lost, another is grafted immediately, rather than after an item goes missing.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if matches!(change, Change::Changed | Change::Suspected) {
             return;

@@ -1,22 +1,22 @@
 use bruit_kit::Invalid;
 use std::time::Duration;
 
-/// Which way rumors go when two nodes are in contact.
+/// The direction in which rumors flow during a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
-    /// Who has a hot rumor contacts a peer and tells it. Costs nothing when there is none.
+    /// A node with a hot rumor contacts a peer and sends it. There is no traffic while no rumor is hot.
     Push,
-    /// Every node asks a peer for its hot rumors, each cycle.
+    /// Every node requests a peer's hot rumors in each cycle.
     Pull,
-    /// Both.
+    /// Each contact both pushes and pulls.
     PushPull,
-    /// Push while few know it, pull once many do, each where it is efficient: who hears a rumor within its first `hops` tells
-    /// it `copies` peers at once, in its next cycle and never again; every node asks a peer each cycle. With minimization, so
-    /// that only who lacks a rumor is told. Nearly the n - 1 tellings that there must be.
+    /// Push while few nodes have the rumor and pull once many do, using each where it is efficient. A node that receives a rumor
+    /// within its first `hops` hops sends it to `copies` peers, once, in its next cycle. Every node also pulls in each cycle.
+    /// Minimization is required, so that pulls transfer only missing rumors. Traffic is close to the minimum of n - 1 copies.
     PushThenPull {
-        /// Peers told at once.
+        /// The number of peers that each push goes to.
         copies: u32,
-        /// For so many hops.
+        /// The number of hops for which a rumor is pushed.
         hops: u8,
     },
 }
@@ -30,31 +30,31 @@ impl Exchange {
     }
 }
 
-/// When a node loses interest in a rumor.
+/// The rule by which a node stops spreading a rumor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// After `k` cycles with contacts that count against it.
+    /// Stop after `k` cycles with contacts that count against the rumor.
     Counter {
-        /// Only contacts count where the other side knew it already; else each does.
+        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every contact counts.
         feedback: bool,
-        /// How many.
+        /// The number of cycles.
         k: u32,
     },
-    /// With probability 1 / `k` at each contact that counts.
+    /// Stop with probability 1 / `k` at each contact that counts against the rumor.
     Coin {
-        /// Only contacts count where the other side knew it already; else each does.
+        /// If `true`, a contact counts only if the peer already had the rumor. Otherwise every contact counts.
         feedback: bool,
-        /// One over the probability.
+        /// The reciprocal of the probability.
         k: u32,
     },
-    /// When every peer is known to have it: whoever told it, and whoever confirmed it. For tables of few peers, such as a
-    /// partial view; of more than [`Config::LINKS`] the rest is not waited for.
+    /// Stop once every peer is known to have the rumor, because it sent or acknowledged it. This suits small peer sets, such as a
+    /// partial view. At most [`Config::LINKS`] peers are waited for.
     Linked,
 }
 
 impl Stop {
-    /// Whether the other side has to say what it knew.
-    pub(crate) fn listens(self) -> bool {
+    /// Returns `true` if receivers must report whether they already had the rumor.
+    pub(crate) fn needs_feedback(self) -> bool {
         match self {
             Stop::Counter { feedback, .. } | Stop::Coin { feedback, .. } => feedback,
             Stop::Linked => true,
@@ -62,32 +62,32 @@ impl Stop {
     }
 }
 
-/// The rules of one epidemic.
+/// The settings for rumor mongering.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The length of a cycle.
     pub every: Duration,
-    /// Which way rumors go.
+    /// The direction in which rumors flow.
     pub exchange: Exchange,
-    /// When a node loses interest.
+    /// The rule by which a node stops spreading a rumor.
     pub stop: Stop,
-    /// Whether a useful contact makes the counter begin again, as in the paper's tables.
+    /// Whether a useful contact resets the counter, as in the paper's tables.
     pub reset: bool,
-    /// How many peers a node contacts in a cycle, its fan-out. The paper's sites contact one.
+    /// The fan-out: the number of peers that a node contacts per cycle. The paper uses one.
     pub contacts: u32,
-    /// How many contacts a node takes in a cycle; all if none.
+    /// The connection limit: the number of contacts that a node accepts per cycle, unlimited if `None`.
     pub connections: Option<u32>,
-    /// How many other peers a node tries in a cycle after one that took no more.
+    /// The hunt limit: the number of additional peers that a node tries per cycle after being refused.
     pub hunt: u32,
-    /// Whether names and counters are compared before data goes.
+    /// Whether nodes compare ids and counters before they send data (minimization).
     pub minimize: bool,
-    /// The most rumors that are hot at once; of more, the oldest are dropped and counted.
+    /// The maximum number of hot rumors. Beyond it, the oldest are dropped and counted.
     pub capacity: usize,
 }
 
 impl Default for Config {
-    /// Push with feedback and a counter of 3, a cycle each 200 ms: the paper's table 1, where one node in a hundred is missed
-    /// and anti-entropy behind it serves the rest.
+    /// Returns push with feedback, a counter of 3 and a 200 ms cycle. This is table 1 of the paper: about one node in a hundred
+    /// is missed and is left to anti-entropy.
     fn default() -> Self {
         Config {
             every: Duration::from_millis(200),
@@ -104,11 +104,13 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The most peers that [`Stop::Linked`] waits for: eight times the usual partial view of 30.
+    /// The maximum number of peers that [`Stop::Linked`] waits for: eight times a typical partial view of 30.
     pub const LINKS: usize = 256;
 
+    /// Validates the settings.
+    ///
     /// # Errors
-    /// The first setting that is out of its bounds.
+    /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         let bound = Invalid::unless;
         let k = match self.stop {
@@ -116,15 +118,18 @@ impl Config {
             Stop::Linked => 1,
         };
         bound((1..=1000).contains(&k), "k must be from 1 to 1000")?;
-        bound(!self.every.is_zero(), "a cycle must take some time")?;
-        bound((1..=64).contains(&self.contacts), "a node contacts from 1 to 64 peers in a cycle")?;
-        bound(self.connections != Some(0), "a node must take at least one contact")?;
-        bound(self.hunt <= 64, "at most 64 peers are tried in a cycle")?;
-        bound(!self.minimize || matches!(self.stop, Stop::Counter { feedback: true, .. }), "minimization compares counters")?;
+        bound(!self.every.is_zero(), "the cycle length must be greater than zero")?;
+        bound((1..=64).contains(&self.contacts), "contacts must be from 1 to 64 peers per cycle")?;
+        bound(self.connections != Some(0), "the connection limit must be at least 1")?;
+        bound(self.hunt <= 64, "hunt must be at most 64 peers per cycle")?;
+        bound(
+            !self.minimize || matches!(self.stop, Stop::Counter { feedback: true, .. }),
+            "minimization requires a counter with feedback",
+        )?;
         if let Exchange::PushThenPull { copies, hops } = self.exchange {
-            bound((1..=64).contains(&copies) && hops < u8::MAX, "from 1 to 64 copies, for at most 254 hops")?;
-            bound(self.minimize, "push, then pull needs minimization")?;
+            bound((1..=64).contains(&copies) && hops < u8::MAX, "copies must be from 1 to 64, and hops at most 254")?;
+            bound(self.minimize, "push-then-pull requires minimization")?;
         }
-        bound((1..=1 << 20).contains(&self.capacity), "from 1 to 1,048,576 rumors may be hot")
+        bound((1..=1 << 20).contains(&self.capacity), "capacity must be from 1 to 1,048,576 hot rumors")
     }
 }

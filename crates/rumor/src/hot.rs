@@ -1,88 +1,98 @@
 use crate::config::{Config, Stop};
 use bruit_proto::{PeerId, Peers};
 
-/// So many cycles without an answer end a rumor: what never arrives, as where packets are larger than the path takes, must not be
-/// told for ever.
-const IN_VAIN: u32 = 64;
+/// The number of cycles without a reply after which a rumor is removed. A rumor that never arrives, for example because its
+/// packet exceeds the path MTU, must not be retransmitted forever.
+const MAX_UNANSWERED_CYCLES: u32 = 64;
 
-/// A rumor that this node passes on.
+/// A rumor that the local node is spreading.
 #[derive(Clone, Debug)]
 pub(crate) struct Hot<Id> {
     pub(crate) id: Id,
-    /// The cycle in which it was learned.
+    /// The cycle in which the rumor was received.
     pub(crate) since: u32,
-    /// How many others had passed it on before.
+    /// The number of hops that the rumor took to get here.
     pub(crate) hop: u8,
-    /// How far it is to removal.
+    /// The counter of [`Stop::Counter`]. The rumor is removed when it reaches `k`.
     pub(crate) counter: u32,
-    /// Since the last cycle somebody was told, or compared.
-    pub(crate) met: bool,
-    /// For one of them it was news.
+    /// Whether the rumor was sent to or compared with a peer in this cycle.
+    pub(crate) contacted: bool,
+    /// Whether the rumor was new to any peer contacted in this cycle.
     pub(crate) useful: bool,
-    /// Contacts that nobody answered, since the last answer.
-    pub(crate) vain: u32,
-    /// Who named it last while comparing: its question for more is not about this one.
-    pub(crate) named: PeerId,
-    /// Who is known to have it, sorted; kept for [`Stop::Linked`] alone.
-    #[expect(clippy::box_collection, reason = "8 bytes while nobody asks, where a Vec takes 24")]
-    told: Option<Box<Vec<PeerId>>>,
+    /// The number of contacts since the last reply.
+    pub(crate) unanswered: u32,
+    /// The peer that last offered this rumor in a comparison. The reply to that peer's pull omits it.
+    pub(crate) offered_by: PeerId,
+    /// The peers known to have the rumor, sorted. Only tracked for [`Stop::Linked`].
+    #[expect(clippy::box_collection, reason = "takes 8 bytes when unused, whereas a Vec takes 24")]
+    holders: Option<Box<Vec<PeerId>>>,
 }
 
 impl<Id> Hot<Id> {
     pub(crate) fn new(id: Id, since: u32, hop: u8) -> Self {
-        Hot { id, since, hop, counter: 0, met: false, useful: false, vain: 0, named: PeerId::NONE, told: None }
+        Hot {
+            id,
+            since,
+            hop,
+            counter: 0,
+            contacted: false,
+            useful: false,
+            unanswered: 0,
+            offered_by: PeerId::NONE,
+            holders: None,
+        }
     }
 
-    fn told(&self) -> &[PeerId] {
-        self.told.as_ref().map_or(&[], |told| told)
+    fn holders(&self) -> &[PeerId] {
+        self.holders.as_ref().map_or(&[], |holders| holders)
     }
 
-    /// Remembers that a peer has it, if that matters.
-    pub(crate) fn has(&mut self, peer: PeerId, stop: Stop, peers: &dyn Peers) {
+    /// Records that a peer has the rumor, if the stop rule needs that.
+    pub(crate) fn add_holder(&mut self, peer: PeerId, stop: Stop, peers: &dyn Peers) {
         if stop == Stop::Linked
-            && let Err(i) = self.told().binary_search(&peer)
-            && self.told().len() < Config::LINKS
+            && let Err(i) = self.holders().binary_search(&peer)
+            && self.holders().len() < Config::LINKS
             && peers.contains(peer)
         {
-            self.told.get_or_insert_default().insert(i, peer);
+            self.holders.get_or_insert_default().insert(i, peer);
         }
     }
 
-    /// A peer is gone, whatever it had.
+    /// Forgets a peer that has failed or left.
     pub(crate) fn forget(&mut self, peer: PeerId) {
-        if let Some(told) = &mut self.told {
-            told.retain(|told| *told != peer);
+        if let Some(holders) = &mut self.holders {
+            holders.retain(|holders| *holders != peer);
         }
     }
 
-    /// Whether a peer is known to have it.
-    pub(crate) fn is_with(&self, peer: PeerId) -> bool {
-        self.told().binary_search(&peer).is_ok()
+    /// Returns `true` if the peer is known to have the rumor.
+    pub(crate) fn is_held_by(&self, peer: PeerId) -> bool {
+        self.holders().binary_search(&peer).is_ok()
     }
 
-    /// A cycle is over: what its contacts say. Whether the rumor stays hot.
-    pub(crate) fn stays(&mut self, config: &Config, peers: &dyn Peers) -> bool {
-        if config.stop.listens() && self.vain >= IN_VAIN * config.contacts {
+    /// Applies the outcome of the finished cycle's contacts. Returns `true` if the rumor stays hot.
+    pub(crate) fn stays_hot(&mut self, config: &Config, peers: &dyn Peers) -> bool {
+        if config.stop.needs_feedback() && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts {
             return false;
         }
-        let (met, useful) = (std::mem::take(&mut self.met), std::mem::take(&mut self.useful));
+        let (contacted, useful) = (std::mem::take(&mut self.contacted), std::mem::take(&mut self.useful));
         match config.stop {
             Stop::Counter { k, .. } => {
                 if useful && config.reset {
                     self.counter = 0;
-                } else if met && !useful {
+                } else if contacted && !useful {
                     self.counter += 1;
                 }
                 self.counter < k
             }
-            // Its die was rolled at each contact.
+            // The coin was already flipped at each contact.
             Stop::Coin { .. } => true,
-            Stop::Linked => self.told().len() < Config::LINKS.min(peers.len() as usize),
+            Stop::Linked => self.holders().len() < Config::LINKS.min(peers.len() as usize),
         }
     }
 
-    /// A peer that is not known to have it.
+    /// Returns a peer that is not known to have the rumor.
     pub(crate) fn lacking(&self, peers: &dyn Peers) -> Option<PeerId> {
-        (0..peers.len()).map(|i| peers.get(i)).take(Config::LINKS + 1).find(|peer| !self.is_with(*peer))
+        (0..peers.len()).map(|i| peers.get(i)).take(Config::LINKS + 1).find(|peer| !self.is_held_by(*peer))
     }
 }

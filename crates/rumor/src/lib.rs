@@ -1,22 +1,23 @@
-//! Rumor mongering, after Demers et al. 1987 ("Epidemic algorithms for replicated database maintenance", section 1.4 and 2).
+//! Rumor mongering, from Demers et al. 1987 ("Epidemic algorithms for replicated database maintenance", sections 1.4 and 2).
 //!
-//! For one rumor a node is *susceptible* (has not heard it), *infective* (has, and passes it on: the rumor is hot with it) or
-//! *removed* (has, and does not pass it on any more). Once a cycle an infective node contacts a peer chosen at random; what it
-//! learns there moves it to removal. The literature's choices are [`Config`]'s fields:
+//! With respect to a rumor, a node is *susceptible* (has not received it), *infective* (has it and is spreading it; the rumor is
+//! *hot*) or *removed* (has it but no longer spreads it). Once per cycle, an infective node contacts a random peer, and the
+//! outcome of these contacts determines when it becomes removed. [`Config`] selects among the variants in the literature:
 //!
-//! | | |
+//! | choice | variants |
 //! |---|---|
 //! | direction | [`Exchange`]: push, pull, push-pull |
-//! | what counts against a rumor | every contact (*blind*), or only those where the other side knew it (*feedback*) |
-//! | when it stops | [`Stop`]: at `k` of these (*counter*), with probability 1/k at each (*coin*), or when all peers have it (*linked*) |
-//! | counter reset | a useful contact makes the counter begin again |
-//! | connection limit, hunting | how many contacts a node takes per cycle, and how often one that was refused tries another |
-//! | minimization | both sides compare names and counters first: data goes only where it lacks, and one of two counters moves |
+//! | contacts that count against a rumor | all (*blind*), or only those in which the peer already had it (*feedback*) |
+//! | stop rule | [`Stop`]: after `k` of these (*counter*), with probability 1/k each (*coin*), or once all have it (*linked*) |
+//! | counter reset | a useful contact resets the counter |
+//! | connection limit, hunting | the contacts that a node accepts per cycle, and the other peers that a refused node tries |
+//! | minimization | both sides compare ids and counters first: data is sent only if missing, and the smaller counter advances |
 //!
-//! A cycle is one step of the epidemic: what a node learned since its last one it passes on in its next, and until then
-//! whoever tells it again is told that it was news.
+//! A cycle is one step of the epidemic. A node starts spreading a rumor in the cycle after it received it. Until then, it
+//! reports the rumor as new to every peer that sends it.
 
 mod config;
+mod deprecated;
 mod hot;
 mod message;
 mod miss;

@@ -1,22 +1,22 @@
-/// What copies of [`Rumor`](crate::Rumor) say to each other.
+/// The messages of the [`Rumor`](crate::Rumor) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Id, Item> {
-    /// A rumor, and the how manieth hop of it this is.
+    /// A rumor and its hop count.
     Tell(Item, u8),
-    /// What became of one that was told: whether it was news.
+    /// Feedback on a rumor: `true` if it was new to the node that received it.
     Heard(Id, bool),
-    /// Tell me what is hot with you.
+    /// A pull request for the receiver's hot rumors.
     Ask,
-    /// This is hot with me, and so far is its counter; do you know it?
+    /// Offers a hot rumor by id, with the sender's counter.
     Have(Id, u32),
-    /// I know it too, and so far is my counter: the greatest number if it is not hot any more.
+    /// Declines an offer because the sender has the rumor. Carries its counter, or `u32::MAX` if the rumor is no longer hot.
     Known(Id, u32),
-    /// I do not: tell me.
+    /// Requests an offered rumor.
     Want(Id),
-    /// Do you take one more contact in this cycle?
+    /// Requests a contact in this cycle, under a connection limit.
     Call,
-    /// I do.
+    /// Accepts a [`Call`](Message::Call).
     Accept,
-    /// I do not.
+    /// Refuses a [`Call`](Message::Call) because the connection limit has been reached.
     Busy,
 }

@@ -1,41 +1,41 @@
 use crate::config::{Config, Exchange, Stop};
 use crate::hot::Hot;
 use crate::message::Message;
-use bruit_kit::{Few, Invalid, Set};
+use bruit_kit::{InlineVec, Invalid, Set};
 use bruit_proto::{Change, Context, MAX_PER_TURN, Origin, PeerId, Protocol};
 use std::sync::Arc;
 
-/// The names of its timers.
+/// The timers of [`Rumor`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// A cycle begins.
+    /// Starts the next cycle.
     Cycle,
 }
 
-/// What it tells.
+/// The events that [`Rumor`] emits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<Id, Item> {
-    /// This item is news here.
+    /// An item was received for the first time.
     News {
-        /// Which.
+        /// The item.
         item: Item,
-        /// Who handed it over; nobody that is known by an id, if none.
+        /// The peer that sent the item, or `None` if its id is unknown.
         via: Option<PeerId>,
-        /// The how manieth hop of it this was, from 1; 255 for more, or where that is not known.
+        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
         hop: u8,
     },
-    /// This node passes it on no more.
+    /// The local node has stopped spreading this rumor.
     Removed(Id),
 }
 
-/// What it did.
+/// Cumulative counters of a [`Rumor`] node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Items told: the paper's traffic.
+    /// Items sent, which the paper calls traffic.
     pub told: u64,
-    /// Times that it was told what it did not know when its cycle began; more than once in one cycle, each counts.
+    /// Received items that were unknown at the start of the cycle. Every copy received within that cycle counts.
     pub news: u64,
-    /// Rumors dropped while hot, for want of room.
+    /// Hot rumors dropped because the capacity was reached.
     pub dropped: u64,
 }
 
@@ -44,13 +44,13 @@ pub struct Counters {
 pub struct Rumor<S: Set> {
     config: Arc<Config>,
     set: S,
-    /// What is passed on, oldest first.
-    hot: Few<Hot<S::Id>>,
+    /// The hot rumors, oldest first.
+    hot: InlineVec<Hot<S::Id>>,
     cycle: u32,
-    /// What may be told before somebody answers, in halves of a rumor.
+    /// The budget for sending without a reply, in units of half a rumor.
     credit: u16,
     ticking: bool,
-    /// Kept where contacts are limited.
+    /// Present only under a connection limit.
     calls: Option<Box<Calls>>,
     counters: Counters,
 }
@@ -58,82 +58,83 @@ pub struct Rumor<S: Set> {
 /// The contacts of one cycle.
 #[derive(Debug, Default)]
 struct Calls {
-    /// How many were taken.
+    /// The number of inbound contacts accepted.
     taken: u32,
-    /// Who was called, and whether the answer is still awaited.
+    /// The peers called, each with whether its reply is still pending.
     called: Vec<(PeerId, bool)>,
 }
 
-/// Rumors told or named in one contact, the newest first: some packets, whoever asks.
-const PER_CONTACT: usize = 64;
+/// The maximum number of rumors sent or offered per contact, newest first. This limits the reply to any pull to a few packets.
+const MAX_RUMORS_PER_CONTACT: usize = 64;
 
-/// What may be told without an answer, in halves of a rumor: four contacts. An answer pays for one and a half more, so that a narrow
-/// link is not offered twice what it takes. Some are told in any case.
-const CREDIT: u16 = 2 * 4 * PER_CONTACT as u16;
-const PER_ANSWER: u16 = 3;
-const UNANSWERED: u16 = 4;
+/// The maximum budget for sending without a reply, in units of half a rumor: four full contacts. Each reply earns one and a half
+/// rumors, so that a narrow link is not offered twice its capacity. A few rumors per contact are sent even without credit.
+const MAX_CREDIT: u16 = 2 * 4 * MAX_RUMORS_PER_CONTACT as u16;
+const CREDIT_PER_REPLY: u16 = 3;
+const MIN_RUMORS_PER_CONTACT: u16 = 4;
 
-/// Rumors that end in one cycle, and copies that are flooded in one: half of what a turn may say. What is beyond waits for the next.
-const PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
+/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of a turn's limit. The rest wait.
+const MAX_RUMORS_PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Rumor<S>>;
 
 impl<S: Set> Rumor<S> {
-    /// One node, with what it has.
+    /// Creates a node that initially holds the items in `set`.
     ///
     /// # Errors
-    /// If `config` is out of its bounds.
+    /// If `config` is invalid.
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
         let calls = config.connections.map(|_| Box::default());
-        let (hot, counters) = (Few::default(), Counters::default());
-        Ok(Rumor { config, set, hot, cycle: 0, credit: CREDIT, ticking: false, calls, counters })
+        let (hot, counters) = (InlineVec::default(), Counters::default());
+        Ok(Rumor { config, set, hot, cycle: 0, credit: MAX_CREDIT, ticking: false, calls, counters })
     }
 
-    /// Begins a rumor, or makes one that is here hot again. Whether the item was news.
+    /// Starts spreading an item, or makes a known one hot again. Returns `true` if the item was new.
     pub fn start(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
         let id = S::id(&item);
-        let news = self.set.insert(item);
-        self.heat(cx, id, 0);
-        news
+        let is_new = self.set.insert(item);
+        self.make_hot(cx, id, 0);
+        is_new
     }
 
-    /// What it has.
+    /// Returns the node's items.
     pub fn set(&self) -> &S {
         &self.set
     }
 
-    /// What it has, for whoever owns more of it than rumors do. What comes in this way is passed on by nobody.
+    /// Returns the node's items for modification by their owner. Items inserted this way are not spread.
     pub fn set_mut(&mut self) -> &mut S {
         &mut self.set
     }
 
-    /// Whether it passes this on: *infective*. If not and it [has](Set::has) it, it is *removed*; else *susceptible*.
+    /// Returns `true` if the node is *infective* for `id`. If not, it is *removed* if it [has](Set::has) the item, and
+    /// *susceptible* otherwise.
     pub fn is_hot(&self, id: S::Id) -> bool {
         self.hot.iter().any(|hot| hot.id == id)
     }
 
-    /// What it passes on, the oldest first.
-    pub fn telling(&self) -> impl Iterator<Item = S::Id> {
+    /// Returns the ids of the hot rumors, oldest first.
+    pub fn hot_ids(&self) -> impl Iterator<Item = S::Id> {
         self.hot.iter().map(|hot| hot.id)
     }
 
-    /// Whether it passes nothing on.
+    /// Returns `true` if no rumor is hot.
     pub fn is_quiet(&self) -> bool {
         self.hot.is_empty()
     }
 
-    /// How many rumors it passes on.
+    /// Returns the number of hot rumors.
     pub fn hot(&self) -> usize {
         self.hot.len()
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    fn heat(&mut self, cx: Cx<'_, '_, S>, id: S::Id, hop: u8) {
+    fn make_hot(&mut self, cx: Cx<'_, '_, S>, id: S::Id, hop: u8) {
         self.hot.retain_mut(|hot| hot.id != id);
         if self.hot.len() == self.config.capacity {
             let dropped = self.hot.remove(0);
@@ -155,21 +156,21 @@ impl<S: Set> Rumor<S> {
         self.hot.iter_mut().find(|hot| hot.id == id)
     }
 
-    fn cool(&mut self, cx: Cx<'_, '_, S>, id: S::Id) {
+    fn remove_hot(&mut self, cx: Cx<'_, '_, S>, id: S::Id) {
         self.hot.retain_mut(|hot| hot.id != id);
         cx.notify(Event::Removed(id));
     }
 
-    /// What the contacts of the last cycle come to; then those of this one.
+    /// Applies the outcome of the last cycle's contacts, then starts the contacts of the new cycle.
     fn on_cycle(&mut self, cx: Cx<'_, '_, S>) {
-        let (config, mut over) = (&self.config, 0);
+        let (config, mut removed) = (&self.config, 0);
         self.hot.retain_mut(|hot| {
-            let stays = over == PER_CYCLE || hot.stays(config, cx.peers);
-            if !stays {
-                over += 1;
+            let stays_hot = removed == MAX_RUMORS_PER_CYCLE || hot.stays_hot(config, cx.peers);
+            if !stays_hot {
+                removed += 1;
                 cx.notify(Event::Removed(hot.id));
             }
-            stays
+            stays_hot
         });
         self.cycle = self.cycle.wrapping_add(1);
         if let Some(calls) = &mut self.calls {
@@ -183,10 +184,10 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// The first hops of [`Exchange::PushThenPull`]: many copies at once, of each rumor once.
+    /// Performs the push phase of [`Exchange::PushThenPull`]: sends each rumor to several peers, once.
     fn flood(&mut self, cx: Cx<'_, '_, S>) {
         let Exchange::PushThenPull { copies, hops } = self.config.exchange else { return };
-        for hot in self.hot.iter_mut().filter(|hot| hot.hop < hops).take(PER_CYCLE / copies as usize) {
+        for hot in self.hot.iter_mut().filter(|hot| hot.hop < hops).take(MAX_RUMORS_PER_CYCLE / copies as usize) {
             let (next, mut to) = (hot.hop + 1, Vec::new());
             hot.hop = u8::MAX;
             cx.pick(copies, &|_| false, &mut to);
@@ -197,36 +198,40 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Contacts so many peers, or asks them whether they take one more.
+    /// Contacts `contacts` peers. Under a connection limit, it first sends each of them a `Call`.
     fn call(&mut self, cx: Cx<'_, '_, S>, contacts: u32) {
         for peer in self.partners(cx, contacts) {
             if let Some(calls) = &mut self.calls {
                 calls.called.push((peer, true));
                 cx.send(peer, Message::Call);
             } else {
-                self.talk(cx, peer);
+                self.initiate(cx, peer);
             }
         }
     }
 
-    fn partners(&self, cx: Cx<'_, '_, S>, contacts: u32) -> Few<PeerId> {
+    fn partners(&self, cx: Cx<'_, '_, S>, contacts: u32) -> InlineVec<PeerId> {
         let linked = self.hot.first().filter(|_| self.config.stop == Stop::Linked);
-        let told = |peer| linked.is_some_and(|hot| hot.is_with(peer));
-        let skip = |peer| told(peer) || self.called().iter().any(|call| call.0 == peer);
-        let (mut out, mut many) = (Few::default(), Vec::new());
+        let has_rumor = |peer| linked.is_some_and(|hot| hot.is_held_by(peer));
+        let skip = |peer| has_rumor(peer) || self.called().iter().any(|call| call.0 == peer);
+        let (mut out, mut many) = (InlineVec::default(), Vec::new());
         if contacts == 1 {
-            cx.one(&skip).into_iter().for_each(|peer| out.push(peer));
+            if let Some(peer) = cx.pick_one(&skip) {
+                out.push(peer);
+            }
         } else {
             cx.pick(contacts, &skip, &mut many);
             many.into_iter().for_each(|peer| out.push(peer));
         }
-        if out.is_empty() {
-            linked.and_then(|hot| hot.lacking(cx.peers)).into_iter().for_each(|peer| out.push(peer));
+        if out.is_empty()
+            && let Some(peer) = linked.and_then(|hot| hot.lacking(cx.peers))
+        {
+            out.push(peer);
         }
         out
     }
 
-    /// An answer to a call, the first of that peer.
+    /// Marks a pending call as answered and returns its peer. Returns `None` for an unsolicited or duplicate reply.
     fn answered(&mut self, from: Origin) -> Option<PeerId> {
         let called = &mut self.calls.as_mut()?.called;
         let call = called.iter_mut().find(|call| call.1 && from.peer == Some(call.0))?;
@@ -234,13 +239,13 @@ impl<S: Set> Rumor<S> {
         Some(call.0)
     }
 
-    /// Whom this node called in this cycle, and whether the answer is still awaited.
+    /// Returns the peers called in this cycle, each with whether its reply is still pending.
     fn called(&self) -> &[(PeerId, bool)] {
         self.calls.as_ref().map_or(&[], |calls| &calls.called)
     }
 
-    /// The opener's half of a contact.
-    fn talk(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
+    /// Performs the initiator's half of a contact.
+    fn initiate(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
         if self.config.exchange.pushes() {
             self.offer(cx, peer, |cx, message| cx.send(peer, message));
         }
@@ -249,68 +254,72 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Says to a peer what is hot since before this cycle and was not named by it.
-    fn offer(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, mut say: impl FnMut(Cx<'_, '_, S>, Message<S::Id, S::Item>)) {
-        let mut cooled = Vec::new();
-        let answered = self.config.stop.listens() || self.config.minimize;
-        let most = if answered { PER_CONTACT.min((self.credit / 2).max(UNANSWERED).into()) } else { PER_CONTACT };
-        let hot = self.hot.iter_mut().rev().filter(|hot| hot.since != self.cycle && !hot.is_with(peer));
-        for (i, hot) in hot.take(PER_CONTACT).enumerate() {
-            // One that is kept back for want of answers goes unanswered, too.
-            hot.vain += 1;
-            if i >= most {
+    /// Sends or offers to a peer the rumors that were hot before this cycle, except those that the peer is known to have.
+    fn offer(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, mut send: impl FnMut(Cx<'_, '_, S>, Message<S::Id, S::Item>)) {
+        let mut removed = Vec::new();
+        let answered = self.config.stop.needs_feedback() || self.config.minimize;
+        let limit = if answered {
+            MAX_RUMORS_PER_CONTACT.min((self.credit / 2).max(MIN_RUMORS_PER_CONTACT).into())
+        } else {
+            MAX_RUMORS_PER_CONTACT
+        };
+        let hot = self.hot.iter_mut().rev().filter(|hot| hot.since != self.cycle && !hot.is_held_by(peer));
+        for (i, hot) in hot.take(MAX_RUMORS_PER_CONTACT).enumerate() {
+            // A rumor that is withheld for lack of credit also counts as unanswered.
+            hot.unanswered += 1;
+            if i >= limit {
                 continue;
             }
             self.credit = self.credit.saturating_sub(2);
             if self.config.minimize {
-                if std::mem::take(&mut hot.named) != peer {
-                    say(cx, Message::Have(hot.id, hot.counter));
+                if std::mem::take(&mut hot.offered_by) != peer {
+                    send(cx, Message::Have(hot.id, hot.counter));
                 }
             } else if let Some(item) = self.set.get(hot.id) {
                 self.counters.told += 1;
-                say(cx, Message::Tell(item, hot.hop.saturating_add(1)));
-                if !self.config.stop.listens() && counts(self.config.stop, hot, cx) {
-                    cooled.push(hot.id);
+                send(cx, Message::Tell(item, hot.hop.saturating_add(1)));
+                if !self.config.stop.needs_feedback() && count_contact(self.config.stop, hot, cx) {
+                    removed.push(hot.id);
                 }
             }
         }
-        cooled.into_iter().for_each(|id| self.cool(cx, id));
+        removed.into_iter().for_each(|id| self.remove_hot(cx, id));
     }
 
-    fn on_tell(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
+    fn on_rumor(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
         let id = S::id(&item);
         let first = self.set.insert(item.clone());
         if first {
             cx.notify(Event::News { item, via: from.peer, hop });
-            self.heat(cx, id, hop);
+            self.make_hot(cx, id, hop);
         }
         let (cycle, stop) = (self.cycle, self.config.stop);
         let hot = self.hot_mut(id);
-        let news = first || hot.as_ref().is_some_and(|hot| hot.since == cycle);
+        let is_new = first || hot.as_ref().is_some_and(|hot| hot.since == cycle);
         if let (Some(hot), Some(peer)) = (hot, from.peer) {
-            hot.has(peer, stop, cx.peers);
+            hot.add_holder(peer, stop, cx.peers);
         }
-        self.counters.news += u64::from(news);
-        if self.config.stop.listens() && !self.config.minimize {
-            cx.reply(from.path, Message::Heard(id, news));
+        self.counters.news += u64::from(is_new);
+        if self.config.stop.needs_feedback() && !self.config.minimize {
+            cx.reply(from.path, Message::Heard(id, is_new));
         }
     }
 
-    fn on_heard(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, news: bool) {
+    fn on_feedback(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, is_new: bool) {
         let stop = self.config.stop;
         let Some(hot) = self.hot_mut(id) else { return };
-        hot.vain = 0;
+        hot.unanswered = 0;
         if let Some(peer) = from.peer {
-            hot.has(peer, stop, cx.peers);
+            hot.add_holder(peer, stop, cx.peers);
         }
-        if news {
-            (hot.met, hot.useful) = (true, true);
-        } else if counts(stop, hot, cx) {
-            self.cool(cx, id);
+        if is_new {
+            (hot.contacted, hot.useful) = (true, true);
+        } else if count_contact(stop, hot, cx) {
+            self.remove_hot(cx, id);
         }
     }
 
-    /// Both have it: the one whose counter is smaller moves on, both if they are equal.
+    /// Handles an offer. If both nodes have the rumor, the smaller counter advances, or both if they are equal.
     fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, theirs: u32) {
         if !self.set.has(id) {
             return cx.reply(from.path, Message::Want(id));
@@ -320,22 +329,22 @@ impl<S: Set> Rumor<S> {
         if hot.since == cycle {
             return cx.reply(from.path, Message::Heard(id, true));
         }
-        hot.named = from.peer.unwrap_or_default();
+        hot.offered_by = from.peer.unwrap_or_default();
         cx.reply(from.path, Message::Known(id, hot.counter));
         self.compare(id, theirs);
     }
 
     fn compare(&mut self, id: S::Id, theirs: u32) {
         if let Some(hot) = self.hot_mut(id) {
-            (hot.met, hot.vain) = (hot.met || hot.counter <= theirs, 0);
+            (hot.contacted, hot.unanswered) = (hot.contacted || hot.counter <= theirs, 0);
         }
     }
 
     fn on_want(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id) {
-        // The hops of a rumor that is not hot any more are of no use to anyone.
+        // The hop count is not kept once a rumor is no longer hot.
         let mut hop = u8::MAX;
         if let Some(hot) = self.hot_mut(id) {
-            (hot.met, hot.useful, hot.vain) = (true, true, 0);
+            (hot.contacted, hot.useful, hot.unanswered) = (true, true, 0);
             hop = hot.hop.saturating_add(1);
         }
         if let Some(item) = self.set.get(id) {
@@ -345,20 +354,20 @@ impl<S: Set> Rumor<S> {
     }
 
     fn on_call(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
-        let mut takes = true;
-        if let (Some(calls), Some(most)) = (&mut self.calls, self.config.connections) {
-            takes = calls.taken < most;
-            calls.taken += u32::from(takes);
+        let mut accepts = true;
+        if let (Some(calls), Some(limit)) = (&mut self.calls, self.config.connections) {
+            accepts = calls.taken < limit;
+            calls.taken += u32::from(accepts);
         }
-        // A cycle of one's own begins the count again.
+        // The count of accepted contacts is reset by the local cycle, so its timer must be running.
         self.tick(cx);
-        cx.reply(from.path, if takes { Message::Accept } else { Message::Busy });
+        cx.reply(from.path, if accepts { Message::Accept } else { Message::Busy });
     }
 }
 
-/// A contact counts against a rumor; whether that was its last.
-fn counts<S: Set>(stop: Stop, hot: &mut Hot<S::Id>, cx: Cx<'_, '_, S>) -> bool {
-    hot.met = true;
+/// Counts a contact against a rumor. Returns `true` if the coin flip removes the rumor.
+fn count_contact<S: Set>(stop: Stop, hot: &mut Hot<S::Id>, cx: Cx<'_, '_, S>) -> bool {
+    hot.contacted = true;
     matches!(stop, Stop::Coin { k, .. } if cx.rng.below(k) == 0)
 }
 
@@ -375,11 +384,11 @@ impl<S: Set> Protocol for Rumor<S> {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         if matches!(message, Message::Heard(..) | Message::Known(..) | Message::Want(_)) {
-            self.credit = CREDIT.min(self.credit + PER_ANSWER);
+            self.credit = MAX_CREDIT.min(self.credit + CREDIT_PER_REPLY);
         }
         match message {
-            Message::Tell(item, hop) => self.on_tell(cx, from, item, hop),
-            Message::Heard(id, news) => self.on_heard(cx, from, id, news),
+            Message::Tell(item, hop) => self.on_rumor(cx, from, item, hop),
+            Message::Heard(id, is_new) => self.on_feedback(cx, from, id, is_new),
             Message::Ask => self.offer(cx, from.peer.unwrap_or_default(), |cx, message| cx.reply(from.path, message)),
             Message::Have(id, counter) => self.on_have(cx, from, id, counter),
             Message::Known(id, counter) => self.compare(id, counter),
@@ -387,12 +396,12 @@ impl<S: Set> Protocol for Rumor<S> {
             Message::Call => self.on_call(cx, from),
             Message::Accept => {
                 if let Some(peer) = self.answered(from) {
-                    self.talk(cx, peer);
+                    self.initiate(cx, peer);
                 }
             }
             Message::Busy => {
-                let most = self.config.contacts + self.config.hunt;
-                if self.answered(from).is_some() && (self.called().len() as u32) < most {
+                let limit = self.config.contacts + self.config.hunt;
+                if self.answered(from).is_some() && (self.called().len() as u32) < limit {
                     self.call(cx, 1);
                 }
             }

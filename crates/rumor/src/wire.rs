@@ -2,7 +2,7 @@ use crate::message::Message;
 use bruit_proto::{Malformed, Reader, Wire, put_varint};
 
 const TELL: u8 = 0;
-const NEWS: u8 = 1;
+const NEW: u8 = 1;
 const OLD: u8 = 2;
 const ASK: u8 = 3;
 const HAVE: u8 = 4;
@@ -14,17 +14,19 @@ const BUSY: u8 = 9;
 
 impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn encode(&self, out: &mut Vec<u8>) {
-        let mut named = |tag, id: &Id, counter: Option<u32>| {
+        let mut put_id = |tag, id: &Id, counter: Option<u32>| {
             out.push(tag);
             id.encode(out);
-            counter.into_iter().for_each(|counter| put_varint(out, counter.into()));
+            if let Some(counter) = counter {
+                put_varint(out, counter.into());
+            }
         };
         match self {
-            Message::Heard(id, true) => named(NEWS, id, None),
-            Message::Heard(id, false) => named(OLD, id, None),
-            Message::Have(id, counter) => named(HAVE, id, Some(*counter)),
-            Message::Known(id, counter) => named(KNOWN, id, Some(*counter)),
-            Message::Want(id) => named(WANT, id, None),
+            Message::Heard(id, true) => put_id(NEW, id, None),
+            Message::Heard(id, false) => put_id(OLD, id, None),
+            Message::Have(id, counter) => put_id(HAVE, id, Some(*counter)),
+            Message::Known(id, counter) => put_id(KNOWN, id, Some(*counter)),
+            Message::Want(id) => put_id(WANT, id, None),
             Message::Tell(item, hop) => {
                 out.extend([TELL, *hop]);
                 item.encode(out);
@@ -42,7 +44,7 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
                 let hop = input.u8()?;
                 Message::Tell(Item::decode(input)?, hop)
             }
-            NEWS => Message::Heard(Id::decode(input)?, true),
+            NEW => Message::Heard(Id::decode(input)?, true),
             OLD => Message::Heard(Id::decode(input)?, false),
             ASK => Message::Ask,
             HAVE => Message::Have(Id::decode(input)?, counter(input)?),

@@ -1,36 +1,36 @@
 use bruit_node::Now;
 use bruit_proto::{Time, Wall};
 
-/// A node's clocks: an epoch of its own, a rate of its own, a wall clock that may be wrong.
+/// The monotonic and wall clocks of one node. Each node has its own epoch and drift rate, and its wall clock may be offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock {
-    /// The virtual instant since which the rate holds, in microseconds.
+    /// The virtual time of the last adjustment, in microseconds.
     since: u64,
-    /// The monotonic time then.
+    /// The monotonic time at `since`, in microseconds.
     mono: u64,
-    /// The wall clock then, in microseconds since 1970.
+    /// The wall clock at `since`, in microseconds since the Unix epoch.
     wall: i64,
-    /// Microseconds gained in a second.
+    /// The drift rate, in microseconds gained per second.
     ppm: i32,
 }
 
-/// What the wall clocks say at virtual time zero, when they are right: 2025-01-01.
+/// The reading of an accurate wall clock at virtual time zero: 2025-01-01.
 pub(crate) const WALL_START: i64 = 1_735_689_600_000_000;
 
 impl Clock {
-    /// A clock that says `mono` at `at` and whose wall clock is right.
+    /// Creates a clock that reads `mono` at virtual time `at` and has an accurate wall clock.
     pub(crate) fn new(at: u64, mono: u64) -> Clock {
         Clock { since: at, mono, wall: WALL_START + at as i64, ppm: 0 }
     }
 
-    /// What it says at a virtual instant, which is not before the last change.
+    /// Reads both clocks at virtual time `at`, which must not precede the last adjustment.
     pub(crate) fn read(&self, at: u64) -> Now {
         let elapsed = self.elapsed(at);
         let wall = self.wall + elapsed as i64;
         Now { mono: Time(self.mono + elapsed), wall: Wall(wall.max(0) as u64 / 1_000) }
     }
 
-    /// The first virtual instant at which the monotonic clock says `mono` or more.
+    /// Returns the earliest virtual time at which the monotonic clock reads at least `mono`.
     pub(crate) fn when(&self, mono: Time) -> u64 {
         let wanted = mono.0.saturating_sub(self.mono);
         let rate = (1_000_000 + i64::from(self.ppm)) as u128;
@@ -38,25 +38,25 @@ impl Clock {
         self.since.saturating_add(u64::try_from(span).unwrap_or(u64::MAX))
     }
 
-    /// From `at` on the clock gains `ppm` microseconds in a second.
+    /// Makes the clocks gain `ppm` microseconds per second from `at` on.
     pub(crate) fn drift(&mut self, at: u64, ppm: i32) {
-        self.settle(at);
+        self.rebase(at);
         self.ppm = ppm.clamp(-500_000, 500_000);
     }
 
-    /// At `at` the wall clock is moved by so many milliseconds; the monotonic one never is.
+    /// Steps the wall clock by `milliseconds` at `at`. The monotonic clock is unaffected.
     pub(crate) fn step(&mut self, at: u64, milliseconds: i64) {
-        self.settle(at);
+        self.rebase(at);
         self.wall += milliseconds * 1_000;
     }
 
-    /// A new process on the same host: an epoch of its own, the wall clock goes on.
-    pub(crate) fn reborn(&mut self, at: u64, mono: u64) {
-        self.settle(at);
+    /// Gives the monotonic clock a new epoch, for a new process on the same host. The wall clock keeps running.
+    pub(crate) fn restart(&mut self, at: u64, mono: u64) {
+        self.rebase(at);
         self.mono = mono;
     }
 
-    fn settle(&mut self, at: u64) {
+    fn rebase(&mut self, at: u64) {
         let elapsed = self.elapsed(at);
         self.wall += elapsed as i64;
         self.mono += elapsed;
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_deadline_is_reached_at_its_instant_and_not_before() {
+    fn deadline_is_reached_exactly_on_time() {
         for ppm in [-500, -37, 0, 1, 499] {
             let mut clock = Clock::new(1_000, 77_000_000);
             clock.drift(5_000, ppm);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_monotonic_clock_does_not_notice_a_step() {
+    fn wall_clock_step_does_not_affect_monotonic_clock() {
         let mut clock = Clock::new(0, 5);
         clock.step(2_000_000, -86_400_000);
         let now = clock.read(3_000_000);

@@ -1,50 +1,50 @@
-/// A node that crashes in the middle of a loop of sends: what it says after so many of them nobody hears.
+/// A fault that crashes a node partway through a send loop. Packets after a given number of sends are discarded.
 pub struct CrashMidSend<M> {
-    /// Which node; nobody is the last there can be.
+    /// The node to crash, or `u32::MAX` once that node has been replaced.
     pub(crate) node: u32,
-    /// How many sends are left.
+    /// The number of sends left before the crash.
     left: u32,
-    /// Whether a message is a send of the loop.
+    /// Selects the messages that count as sends of the loop.
     counts: fn(&M) -> bool,
-    unsaid: u64,
+    suppressed: u64,
 }
 
 impl<M> CrashMidSend<M> {
-    /// `node` crashes after `left` of the messages that `counts` accepts.
+    /// Creates a fault that crashes `node` after it has sent `left` messages for which `counts` returns `true`.
     pub fn new(node: u32, left: u32, counts: fn(&M) -> bool) -> CrashMidSend<M> {
-        CrashMidSend { node, left, counts, unsaid: 0 }
+        CrashMidSend { node, left, counts, suppressed: 0 }
     }
 
-    /// How many of the packets that its node said in a turn, in their order, are said before it crashes.
+    /// Returns how many of the packets of one turn, taken in order, are sent before the crash.
     pub(crate) fn let_through<'a>(&mut self, packets: impl Iterator<Item = &'a [M]>) -> usize
     where
         M: 'a,
     {
-        let mut said = 0;
+        let mut sent = 0;
         for packet in packets {
             let sends = packet.iter().filter(|message| (self.counts)(message)).count() as u32;
             match self.left.checked_sub(sends).filter(|_| self.left > 0) {
-                Some(left) => (self.left, said) = (left, said + 1),
-                None => (self.left, self.unsaid) = (0, self.unsaid + u64::from(sends)),
+                Some(left) => (self.left, sent) = (left, sent + 1),
+                None => (self.left, self.suppressed) = (0, self.suppressed + u64::from(sends)),
             }
         }
-        said
+        sent
     }
 
-    /// Another node is at the place of one, and does not crash.
+    /// Disarms the fault if it targets `node`, so that the node's replacement does not crash.
     pub(crate) fn replaced(&mut self, node: u32) {
         if self.node == node {
             self.node = u32::MAX;
         }
     }
 
-    /// Whether its node crashes now.
+    /// Returns `true` once the node has used up its sends.
     pub(crate) fn has_crashed(&self) -> bool {
         self.left == 0
     }
 
-    /// Sends that its node counts and that nobody hears.
-    pub fn unsaid(&self) -> u64 {
-        self.unsaid
+    /// Returns the number of counted sends that were discarded because of the crash.
+    pub fn suppressed(&self) -> u64 {
+        self.suppressed
     }
 }

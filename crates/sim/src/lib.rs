@@ -1,14 +1,15 @@
-//! The deterministic simulator: any [`Protocol`](bruit_proto::Protocol) in virtual time. One seed decides everything.
+//! A deterministic simulator that runs any [`Protocol`](bruit_proto::Protocol) in virtual time. A run depends only on its seed.
 //!
-//! | engine | runs | for |
+//! | engine | runs | used for |
 //! |---|---|---|
-//! | [`World`] | complete nodes, with packets, streams, disks and clocks | tests of programs, and of bruit under faults |
-//! | [`Solo`] | one protocol in timed events, without a codec | up to ten million nodes |
-//! | [`Cycles`](cycles::Cycles) | one protocol in synchronous rounds | the tables of the literature |
+//! | [`World`] | complete nodes, with packets, streams, disks and clocks | testing applications, and bruit under faults |
+//! | [`Solo`] | one protocol, event-driven, without encoding | up to ten million nodes |
+//! | [`Cycles`](cycles::Cycles) | one protocol in synchronous rounds | reproducing published tables |
 
 mod clock;
 mod crash_mid_send;
 pub mod cycles;
+mod deprecated;
 mod links;
 mod overlay;
 pub mod runner;
@@ -18,9 +19,10 @@ mod wheel;
 mod world;
 
 pub use crash_mid_send::CrashMidSend;
-pub use links::{Bandwidth, Burst, Delay, Links, Medium, Uplink};
-pub use solo::{Order, Solo, Stalls, Weight, Witness};
+pub use deprecated::*;
+pub use links::{Bandwidth, Burst, Delay, LinkModel, Links, Uplink};
+pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 #[doc(hidden)]
 pub use sort::sort_by_key;
 pub use wheel::{Entry, Wheel};
-pub use world::{Birth, Disk, Told, Traffic, World, id, name};
+pub use world::{Disk, NodeEvent, ProcessStart, Traffic, World, id, name};

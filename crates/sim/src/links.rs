@@ -1,8 +1,8 @@
-//! What lies between the nodes: latency, loss, duplicates, bandwidth, cuts.
+//! The network model: latency, loss, duplication, bandwidth and partitions.
 //!
-//! Every latency is a floor and a distribution above it, so that a bucket of the wheel may be as wide as the floor.
+//! Every latency is a fixed floor plus a random part, so a bucket of the event queue can be as wide as the floor.
 
-mod medium;
+mod model;
 mod regions;
 
 use bruit_proto::Rng;
@@ -10,82 +10,82 @@ use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-pub use medium::{Medium, Uplink};
+pub use model::{LinkModel, Uplink};
 
-/// How latencies are distributed above the floor, on the scale of [`Links::spread_us`].
+/// The distribution of latency above the floor, scaled by [`Links::spread_us`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Delay {
-    /// From 0 to the spread, all alike; constant if the spread is 0.
+    /// Uniform from 0 to the spread. Latency is constant if the spread is 0.
     #[default]
     Uniform,
-    /// The same, drawn once for each two nodes.
+    /// Uniform from 0 to the spread, but fixed for each pair of nodes.
     Pairs,
-    /// The spread is the mean.
+    /// Exponential, with the spread as its mean.
     Exponential,
-    /// The spread is the median.
+    /// Log-normal, with the spread as its median.
     LogNormal {
         /// The standard deviation of the logarithm, in thousandths.
         sigma_permille: u32,
     },
-    /// What lies between eight regions of the world, from 2 to 220 ms, and uniformly up to the spread. Where a node is, its
-    /// number says.
+    /// The latency between eight geographic regions, from 2 to 220 ms, plus uniform jitter up to the spread. A node's index
+    /// determines its region.
     Regions,
 }
 
-/// Losses in bursts, by a node's way out: a good state that loses nothing and a bad one (Gilbert 1960, Elliott 1963).
+/// Burst loss on a node's uplink, which alternates between a lossless good state and a bad state (Gilbert 1960, Elliott 1963).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Burst {
     /// Datagrams lost in the bad state, in parts per million.
     pub loss_ppm: u32,
-    /// How many packets the bad state lasts, on average.
+    /// The mean duration of the bad state, in packets.
     pub length: u32,
-    /// How many the good state lasts.
+    /// The mean duration of the good state, in packets.
     pub every: u32,
 }
 
-/// A node's way out: datagrams leave it one after another, and those that find its queue full are lost.
+/// The capacity of a node's uplink. Datagrams are transmitted one at a time, and dropped if the queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Bandwidth {
-    /// Kilobits in a second.
+    /// The rate, in kilobits per second.
     pub kbit: u32,
-    /// Bytes that the queue holds, the datagram that is leaving included.
+    /// The queue capacity in bytes, including the datagram being transmitted.
     pub queue: u32,
 }
 
-/// What every link does. Probabilities are in parts per million, latencies in microseconds.
+/// The properties of all links. Probabilities are in parts per million, latencies in microseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Links {
-    /// The shortest latency; at least 100.
+    /// The minimum latency, at least 100.
     pub floor_us: u32,
-    /// The scale of what a latency has above the floor.
+    /// The scale of the random part of the latency, which is added to the floor.
     pub spread_us: u32,
-    /// How it is distributed.
+    /// The distribution of the random part of the latency.
     #[serde(skip_serializing_if = "is_uniform")]
     pub delay: Delay,
-    /// Losses that come in bursts, besides.
+    /// Additional loss that occurs in bursts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub burst: Option<Burst>,
-    /// How fast datagrams leave a node; at once if not set. Streams are not slowed.
+    /// The uplink capacity of each node, unlimited if `None`. It applies to datagrams only.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<Bandwidth>,
-    /// Packets lost: datagrams are gone, streams wait for the retransmission.
+    /// The packet loss rate. A lost datagram is gone; a lost stream segment is retransmitted after a timeout.
     pub loss_ppm: u32,
-    /// Datagrams lost besides; streams do not notice.
+    /// An additional loss rate for datagrams only.
     pub udp_loss_ppm: u32,
-    /// Datagrams that arrive twice.
+    /// The rate of datagrams that are delivered twice.
     pub duplicate_ppm: u32,
-    /// Datagrams held back by up to [`reorder_us`](Links::reorder_us), so that later ones overtake them.
+    /// The rate of datagrams that are delayed by up to [`reorder_us`](Links::reorder_us), so that later ones overtake them.
     pub reorder_ppm: u32,
-    /// The longest time that a datagram is held back.
+    /// The maximum extra delay of a reordered datagram.
     pub reorder_us: u32,
-    /// The largest datagram payload that passes: Ethernet's 1,500 less 28 of IP and UDP. Larger ones vanish.
+    /// The largest datagram payload in bytes; larger ones are dropped. The default is Ethernet's 1,500 less 28 for IP and UDP.
     pub mtu: usize,
 }
 
 impl Default for Links {
-    /// One data centre: half a millisecond to two, nothing lost.
+    /// Models a single data centre: 0.5 to 2 ms of latency and no loss.
     fn default() -> Self {
         Links {
             floor_us: 500,
@@ -104,30 +104,30 @@ impl Default for Links {
 }
 
 impl Links {
-    /// The longest latency of a packet that is not held back.
+    /// Returns the maximum latency of a packet that is not reordered.
     pub fn longest(&self) -> Duration {
-        // One in 2^46 is longer, and none of these is drawn.
+        // One latency in 2^46 would be longer, but the sampler never draws those.
         Duration::from_micros(u64::from(self.floor_us) + self.exceeded(1.0 / (1_u64 << 46) as f64))
     }
 
-    /// Whether a datagram is lost.
-    pub(crate) fn loses_datagram(&self, dice: &mut Rng) -> bool {
-        roll(dice, self.loss_ppm) | roll(dice, self.udp_loss_ppm)
+    /// Draws whether a datagram is lost.
+    pub(crate) fn loses_datagram(&self, rng: &mut Rng) -> bool {
+        chance(rng, self.loss_ppm) | chance(rng, self.udp_loss_ppm)
     }
 
-    /// Whether a segment of a stream is lost.
-    pub(crate) fn loses_segment(&self, dice: &mut Rng) -> bool {
-        roll(dice, self.loss_ppm)
+    /// Draws whether a stream segment is lost.
+    pub(crate) fn loses_segment(&self, rng: &mut Rng) -> bool {
+        chance(rng, self.loss_ppm)
     }
 
-    /// How long a datagram is held back besides, in microseconds.
-    pub(crate) fn held_back(&self, dice: &mut Rng) -> u64 {
-        if roll(dice, self.reorder_ppm) { u64::from(dice.below(self.reorder_us + 1)) } else { 0 }
+    /// Draws the extra delay of a datagram due to reordering, in microseconds.
+    pub(crate) fn reorder_delay(&self, rng: &mut Rng) -> u64 {
+        if chance(rng, self.reorder_ppm) { u64::from(rng.below(self.reorder_us + 1)) } else { 0 }
     }
 
-    /// Whether a datagram arrives twice.
-    pub(crate) fn doubles(&self, dice: &mut Rng) -> bool {
-        roll(dice, self.duplicate_ppm)
+    /// Draws whether a datagram is delivered twice.
+    pub(crate) fn duplicates(&self, rng: &mut Rng) -> bool {
+        chance(rng, self.duplicate_ppm)
     }
 }
 
@@ -135,12 +135,12 @@ fn is_uniform(delay: &Delay) -> bool {
     *delay == Delay::Uniform
 }
 
-/// A chance of zero costs no number, so that switching one fault on does not shift the dice of another run without it.
-fn roll(dice: &mut Rng, ppm: u32) -> bool {
-    ppm > 0 && dice.chance(ppm)
+/// Returns `true` with probability `ppm`. A disabled fault consumes no random number, so it does not shift the other draws.
+fn chance(rng: &mut Rng, ppm: u32) -> bool {
+    ppm > 0 && rng.chance(ppm)
 }
 
-/// Which directed pairs of nodes are cut: a matrix of bits.
+/// A bit matrix of the directed links that are cut.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cuts {
     n: usize,
@@ -181,44 +181,44 @@ impl Cuts {
     }
 }
 
-/// What a host is doing, as its neighbours' kernels see it.
+/// The state of a host, as seen from the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HostStatus {
-    /// A process listens.
+    /// A process is listening.
     Up,
-    /// The host is there, its process is not: dials are refused.
+    /// The host is reachable but runs no process, so connections are refused.
     Down,
-    /// Nothing answers.
+    /// The host does not respond.
     Gone,
 }
 
-/// Everything between the nodes. It changes on the edges of buckets only, so every node sees the same in one bucket.
+/// The network state. It changes only at bucket boundaries, so all nodes see the same state within a bucket.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Network {
-    pub(crate) links: Medium,
+    pub(crate) links: LinkModel,
     pub(crate) cuts: Cuts,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
-    /// Nothing arrives at a host before this, in microseconds: it waits, and comes all at once.
+    /// For each host, the time in microseconds until which inbound packets are held. They then arrive all at once.
     pub(crate) clogs: Vec<u64>,
-    /// How many links of IP multicast there are, of which host `i` is on number `i` modulo this; none: no multicast.
+    /// The number of IP multicast segments. Host `i` is on segment `i % segments`. Zero disables multicast.
     pub(crate) segments: u32,
 }
 
-/// The group of all links: one with a router between them needs one address.
+/// The multicast group address. Segments are separated by routers, so they can all use the same one.
 pub(crate) const GROUP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(239, 77, 0, 1)), PORT + 1);
 
 /// The port that nodes listen on.
 pub(crate) const PORT: u16 = 7946;
 
 impl Network {
-    /// Where node `i` is: 10.0.0.1 is node 0.
+    /// Returns the address of node `i`. Node 0 is 10.0.0.1.
     pub(crate) fn address(&self, i: u32) -> SocketAddr {
         let [_, a, b, c] = (i + 1).to_be_bytes();
         SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, a, b, c)), self.ports[i as usize])
     }
 
-    /// Who is at an address, if that is a host of this world and its present port.
+    /// Returns the host at `address`, if there is one and the port is its current one.
     pub(crate) fn node_at(&self, address: SocketAddr) -> Option<u32> {
         let IpAddr::V4(ip) = address.ip() else { return None };
         let [10, a, b, c] = ip.octets() else { return None };
@@ -226,15 +226,15 @@ impl Network {
         (self.ports.get(i as usize) == Some(&address.port())).then_some(i)
     }
 
-    /// Who hears what host `i` says to the group: who listens on its link, and in its region if there are any.
-    pub(crate) fn hearers(&self, i: u32) -> impl Iterator<Item = u32> {
+    /// Returns the receivers of a multicast from host `i`: the running hosts on its segment and, with regions, in its region.
+    pub(crate) fn multicast_receivers(&self, i: u32) -> impl Iterator<Item = u32> {
         let on_link = move |to: &u32| self.segments > 0 && to % self.segments == i % self.segments;
         let near = move |to: &u32| self.links.delay != Delay::Regions || regions::region(*to) == regions::region(i);
         let up = |to: &u32| self.hosts[*to as usize] == HostStatus::Up;
         (0..self.hosts.len() as u32).filter(move |to| *to != i && on_link(to) && near(to) && up(to))
     }
 
-    /// Whether segments pass both ways between two hosts.
+    /// Returns `true` if TCP segments can travel in both directions between two hosts.
     pub(crate) fn connects(&self, a: u32, b: u32) -> bool {
         self.hosts[b as usize] != HostStatus::Gone && !self.cuts.has(a, b) && !self.cuts.has(b, a)
     }

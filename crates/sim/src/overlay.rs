@@ -1,53 +1,53 @@
-use bruit_proto::{Nobody, PeerId, Peers, Upto};
+use bruit_proto::{NoPeers, PeerId, PeerRange, Peers};
 
-/// Hears every message that reaches a node: from which, to which, what.
+/// A callback that receives the sender, the receiver and the message for every delivered message.
 pub(crate) type Tap<M> = Box<dyn FnMut(u32, u32, &M)>;
 
-/// Whom each node may talk to.
+/// A topology that defines the peers of each node.
 pub trait Overlay {
-    /// What one node sees.
+    /// The peers of one node.
     type View<'a>: Peers
     where
         Self: 'a;
 
-    /// How many nodes there are.
+    /// Returns the number of nodes.
     fn len(&self) -> u32;
 
-    /// What node `i` sees, whose id is `i + 1`.
+    /// Returns the peers of node `i`, whose id is `i + 1`.
     fn view(&self, i: u32) -> Self::View<'_>;
 
-    /// Whether there are none.
+    /// Returns `true` if there are no nodes.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// Everybody sees everybody else.
+/// A complete graph: every node is a peer of every other.
 #[derive(Clone, Copy, Debug)]
 pub struct Complete(pub u32);
 
 impl Overlay for Complete {
-    type View<'a> = Upto;
+    type View<'a> = PeerRange;
 
     fn len(&self) -> u32 {
         self.0
     }
-    fn view(&self, i: u32) -> Upto {
-        Upto { n: self.0, me: PeerId(u64::from(i) + 1) }
+    fn view(&self, i: u32) -> PeerRange {
+        PeerRange { n: self.0, me: PeerId(u64::from(i) + 1) }
     }
 }
 
-/// Nobody sees anybody: for protocols that bring their own membership.
+/// An overlay in which no node has peers, for protocols that maintain their own membership.
 #[derive(Clone, Copy, Debug)]
-pub struct Alone(pub u32);
+pub struct Isolated(pub u32);
 
-impl Overlay for Alone {
-    type View<'a> = Nobody;
+impl Overlay for Isolated {
+    type View<'a> = NoPeers;
 
     fn len(&self) -> u32 {
         self.0
     }
-    fn view(&self, _: u32) -> Nobody {
-        Nobody
+    fn view(&self, _: u32) -> NoPeers {
+        NoPeers
     }
 }

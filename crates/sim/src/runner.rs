@@ -1,12 +1,13 @@
-//! Whole runs side by side. Inside a run nothing knows of it: each thread makes its own world.
+//! Runs independent simulations in parallel. Each thread builds its own world, so parallelism cannot affect a run.
 
 use std::any::Any;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::sync_channel;
 
-/// Runs `run` for every number, on so many threads; `done` hears of each as it ends, and may stop the rest by saying no.
-/// The results that there are, by number.
+/// Calls `run` for every number on `threads` threads, and returns the completed results, sorted by number.
+///
+/// `done` is called as each run finishes. If it returns `false`, no further runs are started.
 pub fn each<T: Send + 'static>(
     numbers: Range<u64>,
     threads: usize,
@@ -15,18 +16,18 @@ pub fn each<T: Send + 'static>(
 ) -> Vec<(u64, T)> {
     let mut results = Vec::new();
     on_threads(numbers, threads, &|number| Box::new(run(number)), &mut |number, result| {
-        let result: T = *result.downcast().expect("what `run` returned");
-        let go_on = done(number, &result);
+        let result: T = *result.downcast().expect("the result has the type that `run` returns");
+        let proceed = done(number, &result);
         results.insert(results.partition_point(|(before, _)| *before < number), (number, result));
-        go_on
+        proceed
     });
     results
 }
 
-/// A result of any type, so that threads and their channel are compiled once and not for each study.
+/// A type-erased result, so that the thread and channel code is compiled once rather than for each study.
 type Erased = Box<dyn Any + Send>;
 
-#[expect(clippy::disallowed_methods, reason = "whole runs that share nothing; each is decided by its seed alone")]
+#[expect(clippy::disallowed_methods, reason = "runs share no state, and each depends only on its seed")]
 fn on_threads(
     numbers: Range<u64>,
     threads: usize,
@@ -38,8 +39,8 @@ fn on_threads(
         let (sender, receiver) = sync_channel(0);
         for _ in 0..threads.max(1) {
             let (sender, next) = (sender.clone(), &next);
-            let mut mine = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|n| *n < numbers.end);
-            scope.spawn(move || mine.all(|number| sender.send((number, run(number))).is_ok()));
+            let mut claimed = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|n| *n < numbers.end);
+            scope.spawn(move || claimed.all(|number| sender.send((number, run(number))).is_ok()));
         }
         drop(sender);
         for (number, result) in receiver {
@@ -50,9 +51,9 @@ fn on_threads(
     });
 }
 
-/// Runs `run` for each of these at once, each on a thread of its own.
-#[expect(clippy::disallowed_methods, reason = "shards of one world, which wait for each other at each bucket's end")]
-pub(crate) fn side_by_side<T: Send>(items: impl IntoIterator<Item = T>, run: impl Fn(T) + Sync) {
+/// Calls `run` for all items in parallel, each on its own thread.
+#[expect(clippy::disallowed_methods, reason = "the shards of a simulation synchronise at the end of each bucket")]
+pub(crate) fn in_parallel<T: Send>(items: impl IntoIterator<Item = T>, run: impl Fn(T) + Sync) {
     std::thread::scope(|scope| {
         let run = &run;
         for item in items {
@@ -66,14 +67,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_come_by_number_whatever_the_threads() {
+    fn results_are_sorted_for_any_thread_count() {
         let one = each(3..40, 1, |n| n * n, |_, _| true);
         assert_eq!(one, each(3..40, 3, |n| n * n, |_, _| true));
         assert_eq!(one.len(), 37);
     }
 
     #[test]
-    fn stops_when_told() {
+    fn stops_when_done_returns_false() {
         assert!(each(0..1_000_000, 2, |n| n, |n, _| n < 10).len() < 20);
     }
 }

@@ -1,121 +1,121 @@
-//! One protocol alone in timed events, up to ten million nodes: its own messages, no codec, no book, no streams.
+//! An event-driven engine for a single protocol on up to ten million nodes, without encoding, address book or streams.
 //!
-//! The same state machine on the same wheel and over the same [`Links`] as a [`World`](crate::World) of whole nodes, which
-//! it is not: a dial is refused at once, nothing arrives twice, and a packet holds as many messages as there are. A bucket
-//! of the wheel is no wider than the shortest latency, so within it no node hears of another's doings, and the order of the
-//! nodes, even on several threads, cannot matter: [`state_hash`](Solo::state_hash) says so.
+//! It runs the same state machine on the same event queue and [`Links`] as a [`World`](crate::World), with simplifications:
+//! connections are refused immediately, nothing is duplicated, and a packet holds any number of messages. A bucket is no wider
+//! than the minimum latency, so nodes cannot affect each other within it. The order in which they run, even on several
+//! threads, is therefore irrelevant, which tests verify with [`state_hash`](Solo::state_hash).
 
 mod alarms;
 mod effect_sink;
 mod index;
-mod scale;
+mod meter;
+mod observer;
 mod shard;
 mod stall;
-mod witness;
 
 use crate::crash_mid_send::CrashMidSend;
-use crate::links::{Links, Medium};
-use crate::overlay::{Alone, Overlay, Tap};
-use crate::runner::side_by_side;
+use crate::links::{LinkModel, Links};
+use crate::overlay::{Isolated, Overlay, Tap};
+use crate::runner::in_parallel;
 use bruit_kit::Roster;
 use bruit_proto::{Context, Protocol, Rng, Time, Wire, mix};
 use index::Index;
-use scale::Scale;
+use meter::Meter;
 use shard::{Host, Shard};
 use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
-pub use scale::Weight;
+pub use meter::SentTraffic;
+pub use observer::Observer;
 pub use shard::Order;
 pub use stall::Stalls;
-pub use witness::Witness;
 
-/// The widest bucket, in microseconds.
-const WIDEST: u32 = 1_000;
+/// The maximum bucket width, in microseconds.
+const MAX_BUCKET_WIDTH: u32 = 1_000;
 
-/// Hears what nodes tell their users: when, which node, what.
-type Ear<E> = Box<dyn FnMut(Time, u32, E)>;
+/// A callback that receives the time, the node and the event for every protocol event.
+type Listener<E> = Box<dyn FnMut(Time, u32, E)>;
 
-/// What all nodes share and none changes.
+/// The read-only state shared by all nodes.
 struct Common<O> {
     seed: u64,
     overlay: O,
     index: Index,
-    medium: Medium,
-    /// Microseconds in a bucket.
+    model: LinkModel,
+    /// The bucket width, in microseconds.
     width: u64,
     order: Order,
-    /// Nothing passes between the nodes below this and the others.
+    /// The partition boundary: nodes with a lower index cannot communicate with the rest.
     split: Option<u32>,
     stalls: Option<Stalls>,
 }
 
 impl<O> Common<O> {
-    /// Whether the way between two nodes is not cut.
+    /// Returns `true` if two nodes are on the same side of the partition, or there is no partition.
     fn passes(&self, from: u32, to: u32) -> bool {
         self.split.is_none_or(|at| (from < at) == (to < at))
     }
 
-    /// The dice of one packet: the sender's number and how many it has sent decide them.
-    fn dice(&self, from: u32, count: u32) -> Rng {
+    /// Returns the RNG for one packet, derived from the sender's index and its packet count.
+    fn packet_rng(&self, from: u32, count: u32) -> Rng {
         Rng::seeded(self.seed ^ mix(u64::from(from) << 32 | u64::from(count)))
     }
 }
 
-/// N nodes that run one protocol and see what `O` shows them.
-pub struct Solo<P: Protocol, O = Alone> {
+/// N nodes that run one protocol, with peers defined by the overlay `O`.
+pub struct Solo<P: Protocol, O = Isolated> {
     shards: Vec<Shard<P>>,
     common: Common<O>,
     tap: Option<Tap<P::Message>>,
-    ear: Option<Ear<P::Event>>,
+    listener: Option<Listener<P::Event>>,
     now: u64,
 }
 
 impl<P: Protocol> Solo<P> {
-    /// Nodes that bring their own membership, all started at time zero: the `i`-th has the id `i + 1`.
+    /// Creates nodes that maintain their own membership and starts them at time zero. Node `i` has the id `i + 1`.
     pub fn new(seed: u64, nodes: Vec<P>) -> Self {
-        Solo::build(seed, Links::default(), Alone(nodes.len() as u32), Index::Dense, 1, nodes.into_iter())
+        Solo::build(seed, Links::default(), Isolated(nodes.len() as u32), Index::Dense, 1, nodes.into_iter())
     }
 
-    /// As [`new`](Solo::new), of nodes whose ids are hashes: the `i`-th has the `i`-th id of the roster.
+    /// Like [`new`](Solo::new), for nodes whose ids are hashes. Node `i` has the `i`-th id of the roster.
     ///
     /// # Panics
-    /// If they are not as many as it has ids.
-    pub fn of(seed: u64, links: Links, roster: Arc<Roster>, nodes: Vec<P>) -> Self {
+    /// If the number of nodes differs from the number of ids.
+    pub fn with_roster(seed: u64, links: Links, roster: Arc<Roster>, nodes: Vec<P>) -> Self {
         Solo::sharded(seed, links, roster, 1, nodes)
     }
 
-    /// As [`of`](Solo::of), in so many shards, which [`run_on_threads`](Solo::run_on_threads) runs side by side.
+    /// Like [`with_roster`](Solo::with_roster), split into shards that [`run_on_threads`](Solo::run_on_threads) runs in parallel.
     ///
     /// # Panics
-    /// As `of`, or if there are no shards.
+    /// If the number of nodes differs from the number of ids, or `shards` is zero.
     pub fn sharded(seed: u64, links: Links, roster: Arc<Roster>, shards: u32, nodes: Vec<P>) -> Self {
-        assert_eq!(roster.len(), nodes.len(), "a node for each id");
-        Solo::build(seed, links, Alone(nodes.len() as u32), Index::Roster(roster), shards, nodes.into_iter())
+        assert_eq!(roster.len(), nodes.len(), "the roster must have one id per node");
+        Solo::build(seed, links, Isolated(nodes.len() as u32), Index::Roster(roster), shards, nodes.into_iter())
     }
 }
 
 impl<P: Protocol, O: Overlay> Solo<P, O> {
-    /// A node for each place of `overlay`, with the ids that it says, all started at time zero; in so many shards, which
-    /// [`run_on_threads`](Solo::run_on_threads) runs side by side.
+    /// Creates a node for each index of `overlay` and starts all of them at time zero. The nodes are split into shards that
+    /// [`run_on_threads`](Solo::run_on_threads) runs in parallel.
     ///
     /// # Panics
-    /// If there are no shards, or the shortest latency is below 100 µs.
-    pub fn over(seed: u64, links: Links, overlay: O, shards: u32, make: impl FnMut(u32) -> P) -> Self {
+    /// If `shards` is zero, or the minimum latency is below 100 µs.
+    pub fn with_overlay(seed: u64, links: Links, overlay: O, shards: u32, make: impl FnMut(u32) -> P) -> Self {
         let n = overlay.len();
         Solo::build(seed, links, overlay, Index::Dense, shards, (0..n).map(make))
     }
 
     fn build(seed: u64, links: Links, overlay: O, index: Index, shards: u32, mut nodes: impl Iterator<Item = P>) -> Self {
-        assert!(links.floor_us >= 100, "a latency of at least 100 µs keeps buckets worth their while");
-        let (n, width) = (overlay.len(), u64::from(links.floor_us.min(WIDEST)));
+        assert!(links.floor_us >= 100, "the minimum latency must be at least 100 µs, or buckets become too narrow");
+        let (n, width) = (overlay.len(), u64::from(links.floor_us.min(MAX_BUCKET_WIDTH)));
         let common = Common {
             seed: mix(seed),
             overlay,
             index,
-            medium: Medium::new(links),
+            model: LinkModel::new(links),
             width,
             order: Order::Nodes,
             split: None,
@@ -127,40 +127,40 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
             let mut hosts = Vec::with_capacity((end - first) as usize);
             for i in first..end {
                 let rng = Rng::named(seed, common.index.id(i), "root");
-                hosts.push(Host::new(nodes.next().expect("a protocol for each place"), rng));
+                hosts.push(Host::new(nodes.next().expect("there is one protocol per node"), rng));
             }
             Shard::new(first, size, hosts, &common)
         };
         let shards = (0..shards).map(shard).collect();
-        let mut solo = Solo { shards, common, tap: None, ear: None, now: 0 };
+        let mut solo = Solo { shards, common, tap: None, listener: None, now: 0 };
         for i in 0..n {
             solo.command(i, |p, cx| p.on_start(cx));
         }
         solo
     }
 
-    /// Messages heard and wake-ups so far.
+    /// Returns the number of message deliveries and timer wake-ups so far.
     pub fn events(&self) -> u64 {
         self.shards.iter().map(|shard| shard.events).sum()
     }
 
-    /// The protocols of all nodes.
+    /// Returns the protocol of every node.
     pub fn protocols(&self) -> impl Iterator<Item = &P> {
         self.shards.iter().flat_map(|shard| shard.hosts.iter().map(|host| &host.protocol))
     }
 
-    /// The protocol of the `i`-th node.
+    /// Returns the protocol of node `i`.
     pub fn protocol(&self, i: u32) -> &P {
         let shard = &self.shards[self.shard_of(i)];
         &shard.hosts[(i - shard.first) as usize].protocol
     }
 
-    /// In which order the nodes of a bucket live through it from now on. Nothing may change by it; a test says so.
+    /// Sets the order in which nodes run within a bucket. It must not affect the outcome, which a test verifies.
     pub fn set_order(&mut self, order: Order) {
         self.common.order = order;
     }
 
-    /// A hash over what every node is: its protocol, its dice, its timers, what it has sent.
+    /// Returns a hash of every node's state: its protocol, RNG, timers and packet count.
     pub fn state_hash(&self) -> u64
     where
         P: Debug,
@@ -171,146 +171,150 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         })
     }
 
-    /// What links do from now on, with the same shortest latency.
+    /// Changes the link properties.
     ///
     /// # Panics
-    /// If that is another: buckets are as wide as it is.
+    /// If the minimum latency changes, because it determines the bucket width.
     pub fn set_links(&mut self, links: Links) {
-        assert_eq!(links.floor_us, self.common.medium.floor_us, "the shortest latency stays as it is");
-        let medium = Medium::new(links);
-        self.shards.iter_mut().for_each(|shard| shard.remember(medium.remembers()));
-        self.common.medium = medium;
+        assert_eq!(links.floor_us, self.common.model.floor_us, "the minimum latency cannot change");
+        let model = LinkModel::new(links);
+        self.shards.iter_mut().for_each(|shard| shard.set_stateful_links(model.is_stateful()));
+        self.common.model = model;
     }
 
-    /// Loses so many packets in a million from now on.
-    pub fn lose(&mut self, loss_ppm: u32) {
-        self.set_links(Links { loss_ppm, ..Links::clone(&self.common.medium) });
+    /// Sets the packet loss rate, in parts per million.
+    pub fn set_loss(&mut self, loss_ppm: u32) {
+        self.set_links(Links { loss_ppm, ..Links::clone(&self.common.model) });
     }
 
-    /// From now on nothing that is sent passes between the nodes below `at` and the others; none heals it.
+    /// Partitions the nodes with an index below `at` from the rest, for packets sent from now on. `None` heals the partition.
     pub fn split(&mut self, at: Option<u32>) {
         self.common.split = at;
     }
 
-    /// Switches a node off, or on again: it hears and does nothing, and keeps what it knows. What was due meanwhile it does
-    /// when it is on again.
+    /// Takes a node down or brings it back up. A node that is down receives nothing and runs no timers, but keeps its state.
+    /// Overdue timers fire when it comes back up.
     pub fn set_up(&mut self, i: u32, up: bool) {
         let shard = self.shard_of(i);
         self.shards[shard].set_up(self.now, i, up);
     }
 
-    /// Another node at the place of the `i`-th, which is given back: switched on and just started, with the dice of the place.
-    /// Before a witness.
-    pub fn replace(&mut self, witness: &mut impl Witness<P>, i: u32, protocol: P) -> P {
+    /// Replaces node `i` and returns the old protocol. The new node is up and inherits the RNG. Its start is reported to
+    /// `observer`.
+    pub fn replace(&mut self, observer: &mut impl Observer<P>, i: u32, protocol: P) -> P {
         let shard = self.shard_of(i);
         let old = self.shards[shard].replace(i, protocol);
-        self.command_before(witness, i, |p, cx| p.on_start(cx));
+        self.command_observed(observer, i, |p, cx| p.on_start(cx));
         old
     }
 
-    /// From now on a node crashes in the middle of what it says.
+    /// Arms a fault that crashes a node partway through a send loop.
     pub fn arm(&mut self, mid_send: CrashMidSend<P::Message>) {
         let shard = self.shard_of(mid_send.node);
         self.shards[shard].mid_send = Some(mid_send);
     }
 
-    /// The crash that is armed, if any.
+    /// Returns the armed crash fault, if any.
     pub fn mid_send(&self) -> Option<&CrashMidSend<P::Message>> {
         self.shards.iter().find_map(|shard| shard.mid_send.as_ref())
     }
 
-    /// Makes some nodes slow from a moment on.
+    /// Schedules periodic I/O stalls on some nodes.
     ///
     /// # Panics
-    /// If blocks do not begin and end with buckets.
+    /// If the stalls do not begin and end on bucket boundaries.
     pub fn stall(&mut self, stalls: Stalls) {
-        assert!(stalls.fits(self.common.width), "blocks last whole buckets of {} us", self.common.width);
-        self.shards.iter_mut().for_each(Shard::may_stand);
+        assert!(stalls.fits(self.common.width), "stalls must align with buckets of {} us", self.common.width);
+        self.shards.iter_mut().for_each(Shard::enable_stalls);
         self.common.stalls = Some(stalls);
     }
 
-    /// Whether a node is on.
+    /// Returns `true` if node `i` is up.
     pub fn is_up(&self, i: u32) -> bool {
         let shard = &self.shards[self.shard_of(i)];
         shard.hosts[(i - shard.first) as usize].up
     }
 
-    /// Virtual time so far.
+    /// Returns the current virtual time.
     pub fn now(&self) -> Time {
         Time(self.now)
     }
 
-    /// Whom each may talk to.
+    /// Returns the overlay, which defines each node's peers.
     pub fn overlay(&mut self) -> &mut O {
         &mut self.common.overlay
     }
 
-    /// Weighs what is sent from now on, by a protocol whose tags are none of Core's. Until then a message counts as 30 bytes
-    /// where bandwidth matters.
-    pub fn weigh(&mut self)
+    /// Starts counting the encoded size of sent messages, for a protocol whose tags are outside the range of the core stack.
+    /// Until this is called, bandwidth limits count each message as 30 bytes.
+    pub fn measure_bytes(&mut self)
     where
         P::Message: Wire,
     {
-        self.shards.iter_mut().for_each(|shard| shard.scale = Some(Scale::new()));
+        self.shards.iter_mut().for_each(|shard| shard.meter = Some(Meter::new()));
     }
 
-    /// What was sent since [`weigh`](Solo::weigh).
-    pub fn weight(&self) -> Weight {
-        self.shards.iter().filter_map(|shard| shard.scale.as_ref()).fold(Weight::default(), |sum, scale| sum + scale.weight)
+    /// Returns the traffic sent since [`measure_bytes`](Solo::measure_bytes) was called.
+    pub fn sent_traffic(&self) -> SentTraffic {
+        self.shards
+            .iter()
+            .filter_map(|shard| shard.meter.as_ref())
+            .fold(SentTraffic::default(), |sum, meter| sum + meter.sent_traffic)
     }
 
-    /// From now on `tap` hears every message that reaches a node: from which, to which, what.
+    /// Calls `tap` with the sender, the receiver and the message for every message delivered from now on.
     pub fn tap(&mut self, tap: impl FnMut(u32, u32, &P::Message) + 'static) {
         self.tap = Some(Box::new(tap));
     }
 
-    /// From now on `ear` hears what nodes tell their users: when, which node, what.
-    pub fn listen(&mut self, ear: impl FnMut(Time, u32, P::Event) + 'static) {
-        self.ear = Some(Box::new(ear));
-        self.shards.iter_mut().for_each(|shard| shard.told = Some(Vec::new()));
+    /// Calls `listener` with the time, the node and the event for every protocol event from now on.
+    pub fn listen(&mut self, listener: impl FnMut(Time, u32, P::Event) + 'static) {
+        self.listener = Some(Box::new(listener));
+        self.shards.iter_mut().for_each(|shard| shard.emitted = Some(Vec::new()));
     }
 
-    /// A command from outside to the `i`-th node, with its typed result.
+    /// Runs a command on node `i` and returns its result.
     pub fn command<R>(&mut self, i: u32, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
-        self.command_before(&mut (), i, f)
+        self.command_observed(&mut (), i, f)
     }
 
-    /// As [`command`](Solo::command), before a witness.
-    pub fn command_before<R>(
+    /// Like [`command`](Solo::command), but reports to `observer`.
+    pub fn command_observed<R>(
         &mut self,
-        witness: &mut impl Witness<P>,
+        observer: &mut impl Observer<P>,
         i: u32,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
     ) -> R {
         let shard = self.shard_of(i);
-        let result = self.shards[shard].command(&self.common, self.now, i, witness, f);
-        self.hear();
+        let result = self.shards[shard].command(&self.common, self.now, i, observer, f);
+        self.flush_events();
         self.exchange();
         result
     }
 
-    /// Lets virtual time pass; whole buckets, which are as wide as the shortest latency and at most a millisecond.
+    /// Advances virtual time by whole buckets. A bucket is as wide as the minimum latency, up to a millisecond.
     pub fn run(&mut self, span: Duration) {
         let mut tap = self.tap.take();
-        self.run_before(&mut tap, span);
+        self.run_observed(&mut tap, span);
         self.tap = tap;
     }
 
-    /// As [`run`](Solo::run), before a witness; the tap hears nothing of it.
-    pub fn run_before(&mut self, witness: &mut impl Witness<P>, span: Duration) {
+    /// Like [`run`](Solo::run), but reports to `observer` instead of the tap.
+    pub fn run_observed(&mut self, observer: &mut impl Observer<P>, span: Duration) {
         for _ in 0..span.as_micros() as u64 / self.common.width {
             for shard in &mut self.shards {
-                shard.bucket(&self.common, self.now, witness);
+                shard.bucket(&self.common, self.now, observer);
             }
-            self.hear();
+            self.flush_events();
             self.exchange();
             self.now += self.common.width;
         }
     }
 
-    /// As [`run`](Solo::run), each shard on a thread of its own; the tap hears nothing of it, the ear all at the end, shard by shard.
+    /// Like [`run`](Solo::run), with one thread per shard. The tap is not called, and the listener receives all events at the
+    /// end, shard by shard.
     ///
-    /// After each bucket every shard hands every other what it has for it, and waits for what they have.
+    /// After each bucket, every shard sends its outbound packets to the other shards and waits for theirs.
     pub fn run_on_threads(&mut self, span: Duration)
     where
         P: Send,
@@ -322,40 +326,40 @@ impl<P: Protocol, O: Overlay> Solo<P, O> {
         let (common, first) = (&self.common, self.now);
         let buckets = span.as_micros() as u64 / common.width;
         let n = self.shards.len();
-        let mut ways: Vec<_> = (0..n).map(|_| (Vec::new(), Vec::new())).collect();
+        let mut channels: Vec<_> = (0..n).map(|_| (Vec::new(), Vec::new())).collect();
         for (from, to) in (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to) {
             let (sender, receiver) = sync_channel(1);
-            ways[from].0.push((to, sender));
-            ways[to].1.push(receiver);
+            channels[from].0.push((to, sender));
+            channels[to].1.push(receiver);
         }
-        side_by_side(self.shards.iter_mut().zip(ways), |(shard, (senders, receivers))| {
+        in_parallel(self.shards.iter_mut().zip(channels), |(shard, (senders, receivers))| {
             for start in (0..buckets).map(|k| first + k * common.width) {
                 shard.bucket(common, start, &mut ());
                 for (to, sender) in &senders {
-                    sender.send(shard.take_for(*to)).expect("every shard lives through every bucket");
+                    sender.send(shard.take_for(*to)).expect("every shard runs every bucket");
                 }
                 for receiver in &receivers {
-                    shard.hear(receiver.recv().expect("every shard lives through every bucket"));
+                    shard.receive(receiver.recv().expect("every shard runs every bucket"));
                 }
             }
         });
         self.now += buckets * self.common.width;
-        self.hear();
+        self.flush_events();
     }
 
-    /// Tells the ear what nodes told.
-    fn hear(&mut self) {
-        let Some(ear) = &mut self.ear else { return };
-        let told = self.shards.iter_mut().flat_map(|shard| shard.told.iter_mut().flat_map(|told| told.drain(..)));
-        told.for_each(|(at, i, event)| ear(at, i, event));
+    /// Passes buffered protocol events to the listener.
+    fn flush_events(&mut self) {
+        let Some(listener) = &mut self.listener else { return };
+        let emitted = self.shards.iter_mut().flat_map(|shard| shard.emitted.iter_mut().flat_map(|emitted| emitted.drain(..)));
+        emitted.for_each(|(at, i, event)| listener(at, i, event));
     }
 
-    /// Hands what shards have for each other across.
+    /// Moves packets between shards.
     fn exchange(&mut self) {
         let n = self.shards.len();
         for (from, to) in (0..n).flat_map(|from| (0..n).map(move |to| (from, to))).filter(|(from, to)| from != to) {
             let entries = self.shards[from].take_for(to);
-            self.shards[to].hear(entries);
+            self.shards[to].receive(entries);
         }
     }
 

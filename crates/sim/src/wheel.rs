@@ -1,44 +1,44 @@
-//! The calendar queue: what is to happen in virtual time, bucket by bucket (Brown 1988, "Calendar queues").
+//! A calendar queue of future events in virtual time, processed bucket by bucket (Brown 1988, "Calendar queues").
 //!
-//! A bucket is no wider than the smallest latency between two nodes, so nothing that happens in it can cause anything
-//! else in it at another node: its entries may be taken node by node. Inside a bucket the order is by
-//! (node, time, source, the source's own count). That order is total and does not depend on the order of insertion.
+//! A bucket is no wider than the minimum latency between two nodes, so an event cannot cause another in the same bucket at
+//! a different node, and a bucket can be processed node by node. Its entries are sorted by (node, time, source, the source's
+//! sequence number). That order is total and independent of the insertion order.
 //!
-//! Buckets are lists of chunks from a free list: memory follows the most that was ever pending, and nothing is
-//! allocated per entry once that is reached.
+//! Buckets are linked lists of chunks from a free list. Memory use follows the peak number of pending entries, and once that
+//! peak is reached, nothing is allocated per entry.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Buckets that the wheel holds; what lies beyond waits in a heap. At half a millisecond each: 8 seconds.
+/// The number of buckets in the wheel: 8 seconds at half a millisecond each. Later entries wait in a heap.
 const SLOTS: usize = 1 << 14;
-/// Entries in a chunk.
+/// The number of entries per chunk.
 const CHUNK: usize = 32;
 const NONE: u32 = u32::MAX;
 
-/// Something to happen.
+/// A scheduled event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry<T> {
-    /// When, in microseconds of virtual time.
+    /// The virtual time of the event, in microseconds.
     pub at: u64,
-    /// To which node.
+    /// The destination node.
     pub to: u32,
-    /// From which node.
+    /// The source node.
     pub from: u32,
-    /// A number that `from` gives once.
+    /// A sequence number that is unique per source node.
     pub count: u32,
-    /// What.
+    /// The payload.
     pub item: T,
 }
 
 impl<T> Entry<T> {
-    /// What the entries of one bucket are ordered by.
+    /// Returns the key by which entries are sorted within a bucket.
     pub fn key(&self) -> (u32, u64, u32, u32) {
         (self.to, self.at, self.from, self.count)
     }
 }
 
-/// An entry beyond the horizon, the earliest first.
+/// An entry beyond the wheel's horizon, ordered so that the heap yields the earliest first.
 struct Far<T>(Entry<T>);
 
 impl<T> Far<T> {
@@ -75,7 +75,7 @@ struct Chunk<T> {
 /// A queue of entries in virtual time.
 pub struct Wheel<T> {
     width: u64,
-    /// The first bucket that was not taken yet, counted from time zero.
+    /// The first bucket not yet taken, counted from time zero.
     cursor: u64,
     heads: Vec<u32>,
     busy: Vec<u64>,
@@ -86,12 +86,12 @@ pub struct Wheel<T> {
 }
 
 impl<T> Wheel<T> {
-    /// An empty queue with buckets of `width` microseconds, at time zero.
+    /// Creates an empty queue at time zero, with buckets of `width` microseconds.
     ///
     /// # Panics
     /// If `width` is zero.
     pub fn new(width: u64) -> Self {
-        assert!(width > 0, "a bucket has a width");
+        assert!(width > 0, "the bucket width must be positive");
         Wheel {
             width,
             cursor: 0,
@@ -104,22 +104,22 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Microseconds in a bucket.
+    /// Returns the bucket width, in microseconds.
     pub fn width(&self) -> u64 {
         self.width
     }
 
-    /// The earliest instant that an entry may have now: the end of the last bucket taken.
+    /// Returns the earliest time that a new entry may have: the end of the last bucket taken.
     pub fn edge(&self) -> u64 {
         self.cursor * self.width
     }
 
-    /// Entries that wait.
+    /// Returns the number of pending entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether nothing waits.
+    /// Returns `true` if no entry is pending.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -127,12 +127,12 @@ impl<T> Wheel<T> {
     /// Adds an entry.
     ///
     /// # Panics
-    /// If its bucket was taken already: a cause would follow its effect.
+    /// If the entry's bucket has already been taken, which would violate causality.
     pub fn push(&mut self, entry: Entry<T>) {
         let bucket = entry.at / self.width;
         assert!(
             bucket >= self.cursor,
-            "an entry at {} µs, and the bucket before {} was taken",
+            "cannot schedule an entry at {} µs: the bucket before {} µs was taken",
             entry.at,
             self.cursor * self.width
         );
@@ -144,19 +144,19 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Fills `out` with the entries of the next bucket that has any, in order, if it starts before `end`; its start.
+    /// Fills `out` with the sorted entries of the next non-empty bucket that starts before `end`, and returns its start time.
     ///
-    /// Without one, the wheel moves on to `end`, a whole number of buckets.
+    /// If there is no such bucket, the wheel advances to `end`, rounded down to a bucket boundary, and returns `None`.
     pub fn take(&mut self, end: u64, out: &mut Vec<Entry<T>>) -> Option<u64> {
         out.clear();
         let last = end / self.width;
-        self.draw_near(last);
+        self.promote_far(last);
         let Some(bucket) = self.next_busy().filter(|b| *b < last) else {
             self.cursor = self.cursor.max(last);
             return None;
         };
         self.cursor = bucket + 1;
-        self.empty((bucket % SLOTS as u64) as usize, out);
+        self.drain_slot((bucket % SLOTS as u64) as usize, out);
         self.len -= out.len();
         out.sort_unstable_by_key(Entry::key);
         Some(bucket * self.width)
@@ -182,7 +182,7 @@ impl<T> Wheel<T> {
         chunk
     }
 
-    fn empty(&mut self, slot: usize, out: &mut Vec<Entry<T>>) {
+    fn drain_slot(&mut self, slot: usize, out: &mut Vec<Entry<T>>) {
         let mut head = std::mem::replace(&mut self.heads[slot], NONE);
         self.busy[slot / 64] &= !(1 << (slot % 64));
         while head != NONE {
@@ -194,24 +194,24 @@ impl<T> Wheel<T> {
         }
     }
 
-    /// Brings entries into the wheel that are not beyond the horizon any more; an empty wheel moves on to them.
-    fn draw_near(&mut self, last: u64) {
+    /// Moves entries that are now within the horizon from the heap into the wheel. An empty wheel first skips ahead to them.
+    fn promote_far(&mut self, last: u64) {
         if let Some(first) = self.far.peek()
             && self.far.len() == self.len
         {
             self.cursor = self.cursor.max((first.0.at / self.width).min(last));
         }
         while self.far.peek().is_some_and(|f| f.0.at / self.width < self.cursor + SLOTS as u64) {
-            let Far(entry) = self.far.pop().expect("it was just seen");
+            let Far(entry) = self.far.pop().expect("the entry was just peeked");
             self.place(entry.at / self.width, entry);
         }
     }
 
-    /// The first bucket from the cursor on that has entries in the wheel.
+    /// Returns the first non-empty bucket of the wheel at or after the cursor.
     fn next_busy(&self) -> Option<u64> {
         let start = (self.cursor % SLOTS as u64) as usize;
         let words = self.busy.len();
-        // The word of the cursor is looked at twice: first from the cursor on, at last up to it.
+        // The cursor's word is scanned twice: first the bits from the cursor on, and finally those before it.
         for i in 0..=words {
             let word = (start / 64 + i) % words;
             let mask = match i {
@@ -237,7 +237,7 @@ mod tests {
 
     const WIDTH: u64 = 500;
 
-    /// Whatever is pushed and however far ahead, the wheel gives it back as one heap of (bucket, key) would.
+    /// However far ahead entries are scheduled, the wheel yields them in the same order as a heap keyed by (bucket, key).
     #[test]
     fn agrees_with_a_heap() {
         for seed in 0..60 {
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_order_inside_a_bucket_is_not_that_of_insertion() {
+    fn bucket_order_is_independent_of_insertion_order() {
         let entries = [(3, 1, 0), (1, 1, 4), (2, 0, 9), (1, 1, 3)];
         let run = |order: &[usize]| {
             let mut wheel = Wheel::new(WIDTH);
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_what_was_pending() {
+    fn memory_is_bounded_by_peak_pending_entries() {
         let mut wheel = Wheel::new(WIDTH);
         let mut out = Vec::new();
         for round in 0..10_000u64 {
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "was taken")]
-    fn the_past_is_closed() {
+    fn scheduling_in_the_past_panics() {
         let mut wheel = Wheel::new(WIDTH);
         wheel.take(10 * WIDTH, &mut Vec::new());
         wheel.push(Entry { at: 0, to: 0, from: 0, count: 0, item: () });

@@ -4,16 +4,16 @@ use crate::config::{Build, Repair};
 use bruit_kit::Set;
 use bruit_proto::{Duration, Origin, PeerId};
 
-/// How long a node waits for a parent to answer, before it begins again at the top.
-const PATIENCE: Duration = Duration::from_millis(500);
+/// How long a node waits for a prospective parent to reply before it starts again from the root.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A place in a tree that is joined: kept, not computed.
+/// The local node's position in a joined tree.
 #[derive(Debug, Default)]
 pub(super) struct Joined {
-    /// Who is above, the nearest first. None at the top, and while it has no parent.
+    /// The ancestors, nearest first. Empty at the root, and while the node has no parent.
     path: Vec<PeerId>,
     pub(super) children: Vec<PeerId>,
-    /// Who was asked to be its parent.
+    /// The peer to which a join request is outstanding.
     asked: Option<PeerId>,
 }
 
@@ -23,10 +23,11 @@ impl Joined {
     }
 }
 
-/// The tree by join: each node asks from the top downwards, a full one names a child (as in Overcast: Jannotti et al. 2000).
+/// Tree construction by joining, as in Overcast (Jannotti et al. 2000): a node starts at the root, and a full node redirects it
+/// to a child.
 impl<S: Set> Tree<S> {
-    /// Who is at the top: the one given, or if it is gone the next on the ring of ids.
-    fn top(&self, cx: Cx<'_, '_, S>) -> Option<PeerId> {
+    /// Returns the root: the configured one or, if that is not a member, its successor in id order.
+    fn root(&self, cx: Cx<'_, '_, S>) -> Option<PeerId> {
         let Build::Joined(root) = self.config.build else { return None };
         if root == self.me || cx.peers.is_member(root) {
             return Some(root);
@@ -35,24 +36,24 @@ impl<S: Set> Tree<S> {
         cx.peers.next(root).into_iter().chain([self.me]).min_by_key(distance)
     }
 
-    /// Asks for a parent, from the top.
+    /// Requests a parent, starting at the root.
     pub(super) fn join(&mut self, cx: Cx<'_, '_, S>) {
-        if let Some(top) = self.top(cx).filter(|top| *top != self.me) {
-            self.ask_parent(cx, top);
+        if let Some(root) = self.root(cx).filter(|root| *root != self.me) {
+            self.ask_parent(cx, root);
         }
     }
 
     fn ask_parent(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
         self.joined.asked = Some(peer);
-        cx.set(Timer::Join, PATIENCE);
-        self.say(cx, peer, Message::Join);
+        cx.set(Timer::Join, JOIN_TIMEOUT);
+        self.send_control(cx, peer, Message::Join);
     }
 
     pub(super) fn on_join(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me) else { return };
-        let top = self.top(cx);
-        // Whoever has no parent itself answers nobody, nor does anybody below the one that asks: that would be a circle.
-        let attached = top == Some(self.me) || self.joined.parent().is_some();
+        let root = self.root(cx);
+        // Ignore the request if the local node is detached, or is a descendant of the requester: accepting could form a cycle.
+        let attached = root == Some(self.me) || self.joined.parent().is_some();
         if !attached || self.joined.path.contains(&peer) {
             return;
         }
@@ -71,7 +72,7 @@ impl<S: Set> Tree<S> {
 
     fn welcome(&mut self, cx: Cx<'_, '_, S>, child: PeerId) {
         let path = std::iter::once(self.me).chain(self.joined.path.iter().copied()).take(MAX_PATH).collect();
-        self.say(cx, child, Message::Welcome(path));
+        self.send_control(cx, child, Message::Welcome(path));
     }
 
     pub(super) fn on_welcome(&mut self, cx: Cx<'_, '_, S>, from: Origin, mut path: Vec<PeerId>) {
@@ -112,7 +113,7 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Its parent is gone: it asks another, its parent's parent if there was one, with all that is below it.
+    /// Handles the loss of the parent: the node rejoins with its subtree at `next`, its former grandparent, or else at the root.
     fn orphaned(&mut self, cx: Cx<'_, '_, S>, next: Option<PeerId>) {
         self.joined.path.clear();
         match next.filter(|peer| cx.peers.is_member(*peer)) {
@@ -121,22 +122,24 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// A peer is gone.
-    pub(super) fn lose(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
+    /// Repairs a joined tree after a peer has failed or left.
+    pub(super) fn on_peer_lost(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
         let Build::Joined(_) = self.config.build else { return };
         self.joined.children.retain(|child| *child != peer);
-        if self.top(cx) == Some(self.me) {
-            // Whoever is at the top now has nobody above.
+        if self.root(cx) == Some(self.me) {
+            // The local node is now the root, so it must have no parent.
             let parent = std::mem::take(&mut self.joined.path).first().copied().filter(|parent| *parent != peer);
-            parent.into_iter().for_each(|parent| self.say(cx, parent, Message::Part));
+            if let Some(parent) = parent {
+                self.send_control(cx, parent, Message::Part);
+            }
         } else if self.joined.parent() == Some(peer) {
             let next = self.joined.path.get(1).copied();
             self.orphaned(cx, next);
         }
     }
 
-    /// In a joined tree, who is no neighbour and sends items anyway is told so.
-    pub(super) fn part_from_strangers(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
+    /// In a joined tree, replies with `Part` to a peer that sends items but is not a neighbour.
+    pub(super) fn part_from_non_neighbour(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         let Build::Joined(_) = self.config.build else { return };
         let neighbour = |peer| self.joined.parent() == Some(peer) || self.joined.children.contains(&peer);
         if from.peer.is_some_and(|peer| !neighbour(peer)) {
@@ -145,7 +148,7 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Two nodes are neighbours now: each tells the other what it has.
+    /// Sends the state of every stream to a new neighbour, which does the same in return.
     fn resume(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
         for i in 0..self.streams.len() {
             let stream = &self.streams[i];
@@ -154,7 +157,7 @@ impl<S: Set> Tree<S> {
                 Repair::Ack { .. } => Message::Report(stream.key, stream.report(), false),
                 Repair::Nak { .. } => Message::Session(stream.key, stream.highest(), stream.round, stream.hop.saturating_add(1)),
             };
-            self.say(cx, peer, message);
+            self.send_control(cx, peer, message);
         }
     }
 }

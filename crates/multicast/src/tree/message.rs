@@ -1,32 +1,32 @@
 use super::stream::{Key, Report};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
-/// What copies of [`Tree`](crate::Tree) say to each other.
+/// The messages of the [`Tree`](crate::Tree) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Item> {
-    /// An item with its number, and how many hops it came.
+    /// An item: the stream, the sequence number, the hop count and the item itself.
     Data(Key, u64, u8, Item),
-    /// The same, sent again; to be passed on so many hops more.
+    /// A retransmitted item, with the same fields as `Data` followed by the number of further hops to forward it.
     Repair(Key, u64, u8, Item, u8),
-    /// A stream goes so far; how often its origin has said so, and how many hops this came.
+    /// A session message: the stream, its highest sequence number, the origin's announcement round and the hop count.
     Session(Key, u64, u32, u8),
-    /// What I have of a stream, and whether this answers a report.
+    /// The items that the sender has of a stream, and whether this is a reply to another report.
     Report(Key, Report, bool),
-    /// I lack this number; how many hops this came, and how many more it is to go.
+    /// A repair request: the stream, the missing sequence number, the hop count and the number of further hops to forward it.
     Nak(Key, u64, u8, u8),
-    /// May I be your child?
+    /// A request to become the receiver's child.
     Join,
-    /// You are my child, and these are above you, the nearest first.
+    /// Accepts the receiver as a child and lists its ancestors, nearest first.
     Welcome(Vec<PeerId>),
-    /// I have as many children as I take: ask this one.
+    /// Refuses a join because the sender has reached its fan-out, and redirects the receiver to this peer.
     Full(PeerId),
-    /// You are neither my parent nor my child.
+    /// Notifies the receiver that it is neither the sender's parent nor its child.
     Part,
 }
 
-/// The longest line of ancestors that is said: of a fan-out of two and more far beyond any tree.
+/// The maximum length of an ancestor list, far more than the depth of any tree with a fan-out of at least two.
 pub(crate) const MAX_PATH: usize = 64;
-/// The longest bitmap: the largest window.
+/// The maximum length of a bitmap in bytes, which covers the largest window.
 pub(crate) const MAX_BITMAP: usize = 1 << 7;
 
 const DATA: u8 = 0;
@@ -51,7 +51,7 @@ fn key(input: &mut Reader<'_>) -> Result<Key, Malformed> {
     Ok(Key { origin: PeerId(input.u64()?), life: input.u32()? })
 }
 
-/// A number in a stream. The last of all is no number, so that there is always one more.
+/// Decodes a sequence number. `u64::MAX` is invalid, so that every sequence number has a successor.
 fn seq(input: &mut Reader<'_>) -> Result<u64, Malformed> {
     match input.varint()? {
         0 | u64::MAX => Err(Malformed("not a number of an item")),
@@ -77,8 +77,8 @@ impl<Item: Wire> Wire for Message<Item> {
                 out.extend(round.to_be_bytes());
                 out.push(*hop);
             }
-            Message::Report(key, report, answers) => {
-                head(out, if *answers { ANSWER } else { REPORT }, key, report.next);
+            Message::Report(key, report, is_reply) => {
+                head(out, if *is_reply { ANSWER } else { REPORT }, key, report.next);
                 put_bytes(out, &report.have);
             }
             Message::Nak(key, seq, hops, left) => {

@@ -1,93 +1,95 @@
 use super::message::Message;
 use super::stream::{Key, Stream};
-use super::{Config, Cx, MAX_HOPS, Send, Timer, Tree};
+use super::{Config, Cx, MAX_HOPS, Timer, Transmission, Tree};
 use crate::config::{Repair, Scope};
 use bruit_kit::Set;
 use bruit_proto::{Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 
-/// Rounds after which a request is not made again until somebody says once more that there is something to ask for.
-const ROUNDS: u32 = 12;
+/// The number of rounds after which a request is abandoned, until another message reveals the gap again.
+const MAX_REQUEST_ROUNDS: u32 = 12;
 
-/// A request to be made.
+/// A scheduled repair request.
 #[derive(Clone, Copy, Debug)]
-struct Ask {
+struct PendingRequest {
     due: Time,
-    /// How often it was made, by whomever.
+    /// The number of times that the request has been sent, by any node.
     round: u32,
-    /// Until then another's is of the same round.
-    quiet: Time,
+    /// The time until which another node's request counts as part of the same round.
+    same_round_until: Time,
 }
 
-/// A repair to be made, or one that was and is not made again for a while.
+/// A repair that is scheduled, or that was already sent and is suppressed until the given time.
 #[derive(Clone, Copy, Debug)]
-enum Answer {
+enum PendingRepair {
     Due(Time),
-    Held(Time),
+    Suppressed(Time),
 }
 
-/// What a node waits to ask for and to answer.
+/// A node's pending repair requests and repairs.
 #[derive(Debug, Default)]
 pub(super) struct Naks {
-    asks: BTreeMap<(Key, u64), Ask>,
-    answers: BTreeMap<(Key, u64), Answer>,
+    requests: BTreeMap<(Key, u64), PendingRequest>,
+    repairs: BTreeMap<(Key, u64), PendingRepair>,
 }
 
 impl Naks {
     pub(super) fn is_empty(&self) -> bool {
-        self.asks.is_empty() && !self.answers.values().any(|answer| matches!(answer, Answer::Due(_)))
+        self.requests.is_empty() && !self.repairs.values().any(|answer| matches!(answer, PendingRepair::Due(_)))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.asks.len() + self.answers.len()
+        self.requests.len() + self.repairs.len()
     }
 
     pub(super) fn forget(&mut self, gone: Key) {
-        self.asks.retain(|name, _| name.0 != gone);
-        self.answers.retain(|name, _| name.0 != gone);
+        self.requests.retain(|name, _| name.0 != gone);
+        self.repairs.retain(|name, _| name.0 != gone);
     }
 
-    /// When the first is due.
+    /// Returns the earliest time at which a request or repair is due.
     fn next(&self) -> Option<Time> {
-        let answers = self.answers.values().filter_map(|answer| if let Answer::Due(due) = answer { Some(*due) } else { None });
-        self.asks.values().map(|ask| ask.due).chain(answers).min()
+        let repairs =
+            self.repairs.values().filter_map(|answer| if let PendingRepair::Due(due) = answer { Some(*due) } else { None });
+        self.requests.values().map(|ask| ask.due).chain(repairs).min()
     }
 
-    /// A place for one more answer; what is not held any more makes room.
-    fn room(&mut self, now: Time) -> bool {
-        self.answers.retain(|_, answer| !matches!(answer, Answer::Held(until) if *until <= now));
-        self.answers.len() < Config::PENDING
+    /// Discards expired suppressions and returns `true` if there is room for another repair.
+    fn has_room(&mut self, now: Time) -> bool {
+        self.repairs.retain(|_, answer| !matches!(answer, PendingRepair::Suppressed(until) if *until <= now));
+        self.repairs.len() < Config::PENDING
     }
 }
 
-/// U[from d, (from + spread) d].
+/// Draws a delay from U[from d, (from + spread) d].
 fn delay(rng: &mut Rng, [from, spread]: [u32; 2], d: Duration) -> Duration {
     rng.between(d * from, d * (from + spread))
 }
 
-/// Repair by whoever has it, after SRM: requests and repairs wait for a random time, and another's makes them needless.
+/// Repair by any node that has the item, based on SRM: requests and repairs wait for a random delay, and are suppressed if
+/// another node sends them first.
 impl<S: Set> Tree<S> {
-    /// How many hops a request goes.
+    /// Returns the number of hops that a request travels.
     pub(super) fn reach(&self) -> u8 {
         if let Repair::Nak { scope: Scope::Hops(hops), .. } = self.config.repair { hops.min(MAX_HOPS) } else { 0 }
     }
 
-    /// Plans a request for each item that lacks in the `i`-th stream.
-    pub(super) fn ask_for_gaps(&mut self, cx: Cx<'_, '_, S>, i: usize) {
+    /// Schedules a request for each item missing from stream `i`.
+    pub(super) fn request_gaps(&mut self, cx: Cx<'_, '_, S>, i: usize) {
         let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
         let stream = &self.streams[i];
         let d = hop * u32::from(stream.hop.max(1));
         for name in stream.missing().map(|seq| (stream.key, seq)) {
-            if self.naks.asks.len() < Config::PENDING {
+            if self.naks.requests.len() < Config::PENDING {
                 let due = cx.now + delay(cx.rng, ask, d);
-                self.naks.asks.entry(name).or_insert(Ask { due, round: 0, quiet: Time::ZERO });
+                self.naks.requests.entry(name).or_insert(PendingRequest { due, round: 0, same_round_until: Time::ZERO });
             }
         }
-        self.plan(cx);
+        self.set_delay_timer(cx);
     }
 
-    /// Waits for whatever is due first.
-    fn plan(&self, cx: Cx<'_, '_, S>) {
+    /// Sets the timer to the earliest pending request, repair or session message.
+    fn set_delay_timer(&self, cx: Cx<'_, '_, S>) {
         let session = self.find(self.own()).and_then(|i| self.streams[i].session);
         match self.naks.next().into_iter().chain(session).min() {
             Some(due) => cx.set(Timer::Delay, due.since(cx.now)),
@@ -95,55 +97,55 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// An item came: it is not asked for any more, and if it was sent again, nobody else need do so.
-    pub(super) fn answered(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, again: bool) {
+    /// Cancels the request for a received item. If it arrived as a repair, also suppresses local repairs of it.
+    pub(super) fn on_item_received(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, is_repair: bool) {
         let Repair::Nak { hop, .. } = self.config.repair else { return };
-        self.naks.asks.remove(&(key, seq));
-        if again && (self.naks.answers.contains_key(&(key, seq)) || self.naks.room(cx.now)) {
-            self.naks.answers.insert((key, seq), Answer::Held(cx.now + hop * 3));
+        self.naks.requests.remove(&(key, seq));
+        if is_repair && (self.naks.repairs.contains_key(&(key, seq)) || self.naks.has_room(cx.now)) {
+            self.naks.repairs.insert((key, seq), PendingRepair::Suppressed(cx.now + hop * 3));
         }
     }
 
     pub(super) fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
         let now = cx.now;
-        let asks: Vec<_> = self.naks.asks.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
-        asks.into_iter().for_each(|name| self.ask(cx, name));
-        let due = |answer: &Answer| matches!(answer, Answer::Due(due) if *due <= now);
-        let answers: Vec<_> = self.naks.answers.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
-        answers.into_iter().for_each(|name| self.repair(cx, name));
-        self.say_session(cx);
-        self.plan(cx);
+        let requests: Vec<_> = self.naks.requests.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
+        requests.into_iter().for_each(|name| self.ask(cx, name));
+        let due = |answer: &PendingRepair| matches!(answer, PendingRepair::Due(due) if *due <= now);
+        let repairs: Vec<_> = self.naks.repairs.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
+        repairs.into_iter().for_each(|name| self.repair(cx, name));
+        self.send_session(cx);
+        self.set_delay_timer(cx);
     }
 
     fn ask(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let (key, seq) = name;
         let lacks = self.find(key).is_some_and(|i| !self.streams[i].has(seq));
-        if !lacks || self.naks.asks.get(&name).is_none_or(|ask| ask.round >= ROUNDS) {
-            self.naks.asks.remove(&name);
+        if !lacks || self.naks.requests.get(&name).is_none_or(|ask| ask.round >= MAX_REQUEST_ROUNDS) {
+            self.naks.requests.remove(&name);
             return;
         }
         self.counters.requests += 1;
         let reach = self.reach();
         for to in self.scope(cx, key, None) {
-            self.say(cx, to, Message::Nak(key, seq, 1, reach.saturating_sub(1)));
+            self.send_control(cx, to, Message::Nak(key, seq, 1, reach.saturating_sub(1)));
         }
         self.back_off(cx, name);
     }
 
-    /// A request of this round was made: the next waits twice as long.
+    /// Records that this round's request was sent, and doubles the delay before the next.
     fn back_off(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
         let d = hop * self.find(name.0).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
-        let Some(wait) = self.naks.asks.get_mut(&name).filter(|wait| wait.quiet <= cx.now) else { return };
+        let Some(wait) = self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now) else { return };
         wait.round += 1;
-        let after = delay(cx.rng, ask, d) * (1 << wait.round.min(ROUNDS));
-        (wait.due, wait.quiet) = (cx.now + after, cx.now + after / 2);
+        let after = delay(cx.rng, ask, d) * (1 << wait.round.min(MAX_REQUEST_ROUNDS));
+        (wait.due, wait.same_round_until) = (cx.now + after, cx.now + after / 2);
     }
 
-    /// Whom requests and repairs go to.
-    fn scope(&self, cx: Cx<'_, '_, S>, key: Key, but: Option<PeerId>) -> Vec<PeerId> {
+    /// Returns the recipients of requests and repairs.
+    fn scope(&self, cx: Cx<'_, '_, S>, key: Key, except: Option<PeerId>) -> Vec<PeerId> {
         if !self.repairs_group() {
-            return self.neighbours(cx, key.origin, but);
+            return self.neighbours(cx, key.origin, except);
         }
         let all = std::iter::successors(cx.peers.next(self.me), |peer| cx.peers.next(*peer));
         all.take(cx.peers.len().min(Config::GROUP) as usize).collect()
@@ -154,85 +156,86 @@ impl<S: Set> Tree<S> {
         let Repair::Nak { answer, hop, .. } = self.config.repair else {
             return cx.reject(from, "nobody repairs by request");
         };
-        let Some((i, _)) = self.learn(cx, from, key, seq) else { return };
+        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
         if let Some(left) = left.min(self.reach()).checked_sub(1).filter(|_| hops < MAX_HOPS) {
             for to in self.neighbours(cx, key.origin, from.peer) {
-                self.say(cx, to, Message::Nak(key, seq, hops + 1, left));
+                self.send_control(cx, to, Message::Nak(key, seq, hops + 1, left));
             }
         }
         if self.streams[i].get(seq).is_some() {
-            let held = matches!(self.naks.answers.get(&name), Some(Answer::Due(_)))
-                || matches!(self.naks.answers.get(&name), Some(Answer::Held(until)) if *until > cx.now);
-            if !held && self.naks.room(cx.now) {
+            let suppressed = matches!(self.naks.repairs.get(&name), Some(PendingRepair::Due(_)))
+                || matches!(self.naks.repairs.get(&name), Some(PendingRepair::Suppressed(until)) if *until > cx.now);
+            if !suppressed && self.naks.has_room(cx.now) {
                 let due = cx.now + delay(cx.rng, answer, hop * u32::from(hops.clamp(1, MAX_HOPS)));
-                self.naks.answers.insert(name, Answer::Due(due));
+                self.naks.repairs.insert(name, PendingRepair::Due(due));
             }
         } else {
-            self.ask_for_gaps(cx, i);
-            // Of restricted scope, what a child asks did not reach whoever could answer here.
+            self.request_gaps(cx, i);
+            // With a restricted scope, a child's request did not reach the nodes that could repair this one, so it does not
+            // suppress the local request.
             if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).up {
                 self.back_off(cx, name);
             }
         }
-        self.plan(cx);
+        self.set_delay_timer(cx);
     }
 
     fn repair(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let (key, seq) = name;
         let Repair::Nak { hop, .. } = self.config.repair else { return };
-        self.naks.answers.insert(name, Answer::Held(cx.now + hop * 3));
-        let again = Some(self.reach().saturating_sub(1));
+        self.naks.repairs.insert(name, PendingRepair::Suppressed(cx.now + hop * 3));
+        let repair_hops = Some(self.reach().saturating_sub(1));
         for to in self.scope(cx, key, None) {
-            self.enqueue(Send { to, key, seq, again });
+            self.enqueue(Transmission { to, key, seq, repair_hops });
         }
         self.burst(cx);
     }
 
-    /// Session messages of this node's own stream begin again: there is an item more, or the tree is another.
+    /// Restarts the session messages of the local stream, after a new item or a change to the tree.
     pub(super) fn begin_sessions(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, .. } = self.config.repair else { return };
         if let Some(i) = self.find(self.own()) {
-            (self.streams[i].said, self.streams[i].session) = (0, Some(cx.now + session));
-            self.plan(cx);
+            (self.streams[i].sessions_sent, self.streams[i].session) = (0, Some(cx.now + session));
+            self.set_delay_timer(cx);
         }
     }
 
-    /// A session message, if one is due; the next after twice the time (the variable heartbeat of Holbrook, Singhal, Cheriton
-    /// 1995, "Log-based receiver-reliable multicast").
-    fn say_session(&mut self, cx: Cx<'_, '_, S>) {
+    /// Sends a session message if one is due, and doubles the delay to the next (the variable heartbeat of Holbrook, Singhal,
+    /// Cheriton 1995, "Log-based receiver-reliable multicast").
+    fn send_session(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, sessions, .. } = self.config.repair else { return };
         let Some(i) = self.find(self.own()) else { return };
         let stream = &mut self.streams[i];
         if stream.session.is_none_or(|due| due > cx.now) {
             return;
         }
-        stream.said += 1;
+        stream.sessions_sent += 1;
         stream.round = stream.round.saturating_add(1);
-        stream.session = (stream.said < sessions).then_some(cx.now + session * (1 << stream.said));
+        stream.session = (stream.sessions_sent < sessions).then_some(cx.now + session * (1 << stream.sessions_sent));
         self.announce(cx, i, None);
     }
 
-    /// Tells neighbours how far a stream goes.
-    fn announce(&mut self, cx: Cx<'_, '_, S>, i: usize, but: Option<PeerId>) {
+    /// Sends a stream's highest sequence number to the neighbours.
+    fn announce(&mut self, cx: Cx<'_, '_, S>, i: usize, except: Option<PeerId>) {
         let Stream { key, round, hop, .. } = self.streams[i];
         let highest = self.streams[i].highest();
-        for to in self.neighbours(cx, key.origin, but) {
-            self.say(cx, to, Message::Session(key, highest, round, hop.saturating_add(1)));
+        for to in self.neighbours(cx, key.origin, except) {
+            self.send_control(cx, to, Message::Session(key, highest, round, hop.saturating_add(1)));
         }
     }
 
-    /// An origin is gone: whoever has something of it says how far it goes, once.
-    pub(super) fn speak_for(&mut self, cx: Cx<'_, '_, S>, origin: PeerId) {
+    /// Announces the highest sequence numbers of an origin's streams once, after the origin has failed or left.
+    pub(super) fn announce_for_origin(&mut self, cx: Cx<'_, '_, S>, origin: PeerId) {
         if matches!(self.config.repair, Repair::Nak { .. }) {
             let streams = (0..self.streams.len()).filter(|i| self.streams[*i].key.origin == origin).collect::<Vec<_>>();
             streams.into_iter().for_each(|i| self.announce(cx, i, None));
         }
     }
 
-    /// A stream goes so far. Whatever of it is new here goes on: how far, or that the origin says so again.
+    /// Handles a session message. With NAK repair, it is forwarded if it has a higher sequence number or a newer round.
     pub(super) fn on_session(&mut self, cx: Cx<'_, '_, S>, from: Origin, (key, highest, round): (Key, u64, u32), hop: u8) {
         let own = self.own();
-        let Some((i, news)) = self.learn(cx, from, key, highest) else { return };
+        let Some((i, is_new)) = self.observe_seq(cx, from, key, highest) else { return };
         match self.config.repair {
             Repair::None => {}
             Repair::Ack { .. } => {
@@ -240,15 +243,15 @@ impl<S: Set> Tree<S> {
                 let report = self.streams[i].report();
                 self.counters.control += 1;
                 cx.reply(from.path, Message::Report(key, report, false));
-                self.beat_soon(cx);
+                self.schedule_acks(cx);
             }
             Repair::Nak { .. } => {
                 let stream = &mut self.streams[i];
-                if (news || round > stream.round) && key != own && hop < MAX_HOPS {
+                if (is_new || round > stream.round) && key != own && hop < MAX_HOPS {
                     (stream.round, stream.hop) = (round.max(stream.round), hop);
                     self.announce(cx, i, from.peer);
                 }
-                self.ask_for_gaps(cx, i);
+                self.request_gaps(cx, i);
             }
         }
     }

@@ -1,92 +1,104 @@
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 
-/// The items of one life of one origin, numbered from 1.
+/// Identifies a stream: the items published by one generation of one origin, numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    /// Whose items they are.
+    /// The node that publishes the items.
     pub origin: PeerId,
-    /// Which of its lives: drawn when it first publishes, so that a restarted origin continues nobody's numbers.
+    /// The origin's generation, drawn at random when it first publishes, so that a restarted origin starts a new stream.
     pub life: u32,
 }
 
-/// What a node has of a stream.
+/// The items that a node has of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// All below this number.
+    /// The first missing sequence number. The node has all lower ones.
     pub next: u64,
-    /// And of those after it one bit each, the lowest first; no zero byte at the end.
+    /// A bitmap of the sequence numbers after `next`, least significant bit first, without trailing zero bytes.
     pub have: Vec<u8>,
 }
 
 impl Report {
-    /// Whether it says that this number is there.
+    /// Returns `true` if the report includes this sequence number.
     pub(crate) fn has(&self, seq: u64) -> bool {
         let Some(bit) = seq.checked_sub(self.next.saturating_add(1)) else { return seq < self.next };
         let byte = usize::try_from(bit / 8).ok().and_then(|i| self.have.get(i));
         byte.is_some_and(|byte| byte >> (bit % 8) & 1 == 1)
     }
 
-    /// The greatest number that it says is there.
+    /// Returns the highest sequence number that the report includes.
     pub(crate) fn highest(&self) -> u64 {
         let bits = self.have.last().map_or(0, |last| self.have.len() as u64 * 8 - u64::from(last.leading_zeros()));
         if bits == 0 { self.next.saturating_sub(1) } else { self.next.saturating_add(bits) }
     }
 }
 
-/// The most reports in a row that may say the same before what lacks is sent again.
-const MAX_PATIENCE: u32 = 16;
+/// The maximum number of consecutive unchanged reports before the missing items are retransmitted.
+const MAX_STALL_THRESHOLD: u32 = 16;
 
-/// Repairs that a neighbour may be sent for each item that it says has come, and the most that are saved up: where the sender's
-/// own link is what loses them, more of them would only lose more.
-const PER_ITEM: u64 = 2;
+/// The repairs that a neighbour earns per item that it acknowledges, and the most that can be accumulated. If the sender's own
+/// link causes the loss, retransmitting more would only make it worse.
+const CREDIT_PER_ITEM: u64 = 2;
 const MAX_CREDIT: usize = 64;
 
-/// A neighbour that is to have all, and how far it is.
+/// The acknowledgement and retransmission state of one neighbour for one stream.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Side {
+pub(crate) struct Neighbour {
     pub(crate) peer: PeerId,
-    /// It is none here, but takes this node for one, as its table of members differs: it is served while it asks.
-    pub(crate) guest: bool,
-    /// It has all below this.
+    /// Whether the peer is a neighbour only according to its own, different peer table. It is served as long as it reports.
+    pub(crate) temporary: bool,
+    /// The peer's first missing sequence number.
     pub(crate) next: u64,
-    /// Beats since it last acknowledged while it lacked something.
+    /// The number of intervals without a report while the peer lacked items.
     pub(crate) silent: u32,
-    /// Up to this number it was sent what it lacked.
+    /// The sequence number up to which missing items have been retransmitted.
     pub(crate) repaired: u64,
-    /// What is numbered so or higher was sent after that: once it comes, what lacks below was lost.
+    /// The first sequence number sent after the last repairs. Once the peer reports it, any repairs still missing were lost.
     pub(crate) after: u64,
-    /// How often it has said the same since, and how often it may before all is sent again.
-    pub(crate) same: u32,
-    pub(crate) patience: u32,
-    /// Repairs that it may be sent now.
+    /// The number of consecutive unchanged reports.
+    pub(crate) unchanged_reports: u32,
+    /// The number of unchanged reports at which all missing items are retransmitted.
+    pub(crate) stall_threshold: u32,
+    /// The number of repairs that may currently be sent to the peer.
     pub(crate) credit: usize,
-    /// What it said last: its first gap, and how many it has beyond.
-    pub(crate) said: (u64, u32),
+    /// A summary of the last report: its first gap, and the number of items beyond it.
+    pub(crate) last_report: (u64, u32),
 }
 
-impl Side {
-    pub(crate) fn new(peer: PeerId) -> Side {
-        let (next, patience, credit) = (1, 1, MAX_CREDIT);
-        Side { peer, guest: false, next, silent: 0, repaired: 0, after: 0, same: 0, patience, credit, said: (0, 0) }
+impl Neighbour {
+    pub(crate) fn new(peer: PeerId) -> Neighbour {
+        let (next, stall_threshold, credit) = (1, 1, MAX_CREDIT);
+        Neighbour {
+            peer,
+            temporary: false,
+            next,
+            silent: 0,
+            repaired: 0,
+            after: 0,
+            unchanged_reports: 0,
+            stall_threshold,
+            credit,
+            last_report: (0, 0),
+        }
     }
 
-    /// It has said what it has: what it lacks up to the number returned is on its way.
-    pub(crate) fn hear(&mut self, report: &Report) -> u64 {
-        let says = (report.next, report.have.iter().map(|byte| byte.count_ones()).sum());
-        let said = std::mem::replace(&mut self.said, says);
-        if said != says {
-            let came = (says.0 + u64::from(says.1)).saturating_sub(said.0 + u64::from(said.1));
-            self.credit = (came.saturating_mul(PER_ITEM) as usize).saturating_add(self.credit).min(MAX_CREDIT);
-            (self.same, self.patience) = (0, 1);
+    /// Processes a report. Returns the sequence number up to which repairs are considered still in flight.
+    pub(crate) fn on_report(&mut self, report: &Report) -> u64 {
+        let current = (report.next, report.have.iter().map(|byte| byte.count_ones()).sum());
+        let previous = std::mem::replace(&mut self.last_report, current);
+        if previous != current {
+            let newly_acked = (current.0 + u64::from(current.1)).saturating_sub(previous.0 + u64::from(previous.1));
+            self.credit = (newly_acked.saturating_mul(CREDIT_PER_ITEM) as usize).saturating_add(self.credit).min(MAX_CREDIT);
+            (self.unchanged_reports, self.stall_threshold) = (0, 1);
         } else {
-            self.same += 1;
+            self.unchanged_reports += 1;
         }
         let lost = report.highest() >= self.after;
-        if lost || self.same >= self.patience {
-            (self.repaired, self.same, self.credit) = (0, 0, self.credit.max(1));
-            // On a slow link it says the same until the first of what was sent comes.
-            self.patience = if lost { 1 } else { (self.patience * 2).min(MAX_PATIENCE) };
+        if lost || self.unchanged_reports >= self.stall_threshold {
+            (self.repaired, self.unchanged_reports, self.credit) = (0, 0, self.credit.max(1));
+            // On a slow link, reports stay unchanged until the first repair arrives, so the threshold backs off.
+            self.stall_threshold = if lost { 1 } else { (self.stall_threshold * 2).min(MAX_STALL_THRESHOLD) };
         }
         (self.next, self.silent) = (report.next, 0);
         self.repaired
@@ -97,46 +109,58 @@ impl Side {
 #[derive(Debug)]
 pub(crate) struct Stream<Id> {
     pub(crate) key: Key,
-    /// How far the origin is.
+    /// The distance to the origin, in hops.
     pub(crate) hop: u8,
-    /// The number of the window's first place.
+    /// The sequence number of the window's first slot.
     base: u64,
-    /// What is there of each number from `base` to the greatest known.
+    /// The item id, if received, for each sequence number from `base` to the highest known.
     window: VecDeque<Option<Id>>,
-    /// Something came since the last acknowledgement.
+    /// Whether an item has arrived since the last acknowledgement.
     pub(crate) dirty: bool,
-    /// Its sides are the neighbours that it has by the members of now.
-    pub(crate) placed: bool,
-    pub(crate) sides: Vec<Side>,
-    /// How often its origin has said how far it goes.
+    /// Whether `neighbours` reflects the current membership.
+    pub(crate) neighbours_current: bool,
+    pub(crate) neighbours: Vec<Neighbour>,
+    /// The origin's latest announcement round.
     pub(crate) round: u32,
-    /// Of an own stream: session messages said since the last item, and when the next is due.
-    pub(crate) said: u32,
+    /// For the local stream, the number of session messages sent since the last item.
+    pub(crate) sessions_sent: u32,
+    /// For the local stream, the time at which the next session message is due.
     pub(crate) session: Option<Time>,
 }
 
 impl<Id: Copy> Stream<Id> {
     pub(crate) fn new(key: Key) -> Self {
-        let (window, sides) = (VecDeque::new(), Vec::new());
-        Stream { key, hop: 1, base: 1, window, dirty: false, placed: false, sides, round: 0, said: 0, session: None }
+        let (window, neighbours) = (VecDeque::new(), Vec::new());
+        Stream {
+            key,
+            hop: 1,
+            base: 1,
+            window,
+            dirty: false,
+            neighbours_current: false,
+            neighbours,
+            round: 0,
+            sessions_sent: 0,
+            session: None,
+        }
     }
 
-    /// The greatest number known, there or not.
+    /// Returns the highest known sequence number, whether or not its item has arrived.
     pub(crate) fn highest(&self) -> u64 {
         self.base + self.window.len() as u64 - 1
     }
 
-    /// The least number that is not there: all below it are, or are below the window.
+    /// Returns the first missing sequence number in or after the window.
     pub(crate) fn next(&self) -> u64 {
         self.missing().next().unwrap_or(self.highest() + 1)
     }
 
-    /// Numbers that are not there.
+    /// Returns the sequence numbers in the window whose items are missing.
     pub(crate) fn missing(&self) -> impl Iterator<Item = u64> {
         (self.base..).zip(&self.window).filter(|(_, id)| id.is_none()).map(|(seq, _)| seq)
     }
 
-    /// What is there, by number.
+    /// Returns the sequence numbers in the window whose items have arrived.
     pub(crate) fn present(&self) -> impl Iterator<Item = u64> {
         (self.base..).zip(&self.window).filter(|(_, id)| id.is_some()).map(|(seq, _)| seq)
     }
@@ -146,15 +170,15 @@ impl<Id: Copy> Stream<Id> {
         self.window.get(i).copied().flatten()
     }
 
-    /// Whether it is there, or too old to matter.
+    /// Returns `true` if the item has arrived or is older than the window.
     pub(crate) fn has(&self, seq: u64) -> bool {
         seq < self.base || self.get(seq).is_some()
     }
 
-    /// The stream is known to go so far: a window of at most `most` places. How many fell out that never came.
-    pub(crate) fn advance(&mut self, highest: u64, most: usize) -> u64 {
+    /// Extends the window to `highest`, keeping at most `max_len` slots. Returns the number of missing items that fell out of it.
+    pub(crate) fn advance(&mut self, highest: u64, max_len: usize) -> u64 {
         let mut lost = 0;
-        let first = highest.saturating_sub(most as u64) + 1;
+        let first = highest.saturating_sub(max_len as u64) + 1;
         if first > self.highest() {
             lost = self.missing().count() as u64 + (first - self.highest() - 1);
             self.window.clear();
@@ -170,7 +194,7 @@ impl<Id: Copy> Stream<Id> {
         lost
     }
 
-    /// Puts an item in its place, if there is one.
+    /// Stores an item's id, if its sequence number is within the window.
     pub(crate) fn put(&mut self, seq: u64, id: Id) {
         if let Some(place) = seq.checked_sub(self.base).and_then(|i| self.window.get_mut(i as usize)) {
             *place = Some(id);
@@ -187,9 +211,9 @@ impl<Id: Copy> Stream<Id> {
         Report { next, have }
     }
 
-    /// Pieces that it holds.
-    pub(crate) fn holds(&self) -> usize {
-        self.window.len() + self.sides.len()
+    /// Returns the number of window slots and neighbour entries.
+    pub(crate) fn tracked_entries(&self) -> usize {
+        self.window.len() + self.neighbours.len()
     }
 }
 
@@ -197,15 +221,15 @@ impl<Id: Copy> Stream<Id> {
 mod tests {
     use super::*;
 
-    fn stream(have: &[u64], highest: u64, most: usize) -> Stream<u64> {
+    fn stream(have: &[u64], highest: u64, max_len: usize) -> Stream<u64> {
         let mut stream = Stream::new(Key { origin: PeerId(1), life: 1 });
-        stream.advance(highest, most);
+        stream.advance(highest, max_len);
         have.iter().for_each(|seq| stream.put(*seq, *seq));
         stream
     }
 
     #[test]
-    fn a_report_says_what_is_there() {
+    fn report_lists_the_received_items() {
         for have in [&[][..], &[1, 2], &[2], &[1, 3, 12], &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12], &[5, 12]] {
             let stream = stream(have, 12, 64);
             let report = stream.report();
@@ -216,16 +240,16 @@ mod tests {
     }
 
     #[test]
-    fn a_window_is_bounded_and_counts_what_it_never_had() {
+    fn window_is_bounded_and_counts_lost_items() {
         let mut stream = stream(&[1, 3], 4, 8);
         assert_eq!((stream.next(), stream.missing().collect::<Vec<_>>()), (2, vec![2, 4]));
         assert_eq!(stream.advance(11, 8), 1, "2 fell out");
-        assert_eq!((stream.next(), stream.highest(), stream.holds()), (4, 11, 8));
-        assert!(stream.has(2) && stream.has(3) && !stream.has(4), "what is below the window does not matter");
-        assert_eq!(stream.advance(1000, 8), 8 + (992 - 11), "all that it lacked and all that it never heard of");
+        assert_eq!((stream.next(), stream.highest(), stream.tracked_entries()), (4, 11, 8));
+        assert!(stream.has(2) && stream.has(3) && !stream.has(4), "items below the window count as received");
+        assert_eq!(stream.advance(1000, 8), 8 + (992 - 11), "both missing and skipped items count as lost");
         assert_eq!((stream.next(), stream.highest()), (993, 1000));
         stream.put(5, 5);
         assert_eq!(stream.get(5), None);
-        assert_eq!(stream.advance(u64::MAX - 1, 8), u64::MAX - 1 - 1000, "no number makes it loop");
+        assert_eq!(stream.advance(u64::MAX - 1, 8), u64::MAX - 1 - 1000, "a huge jump does not loop");
     }
 }

@@ -1,16 +1,16 @@
-//! Direct mail: what it costs and what it loses.
+//! Direct mail: its cost and its failure modes.
 
-use crate::common::{Number, Post, links, mail};
+use crate::common::{MailNode, Number, links, mail};
 use bruit_multicast::mail::{Ack, Config};
 use bruit_multicast::{Counters, Pace};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId};
 
-fn cluster(n: u32, percent: u32, config: &Config) -> Harness<Post> {
+fn cluster(n: u32, percent: u32, config: &Config) -> Harness<MailNode> {
     Harness::new(n, 1, links(percent), |_| mail(config))
 }
 
-fn having(net: &Harness<Post>, n: u32, number: u64) -> usize {
+fn having(net: &Harness<MailNode>, n: u32, number: u64) -> usize {
     (1..=n).filter(|i| net.site(*i).set().contains(&Number(number))).count()
 }
 
@@ -31,7 +31,7 @@ fn the_sender_sends_to_every_peer_once_at_its_pace() {
 }
 
 #[test]
-fn a_crash_in_the_send_loop_leaves_some_without_for_ever() {
+fn crash_in_the_send_loop_permanently_misses_some_peers() {
     let mut net = cluster(41, 0, &Config::default());
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
     net.run(Duration::from_micros(1_500));
@@ -42,7 +42,7 @@ fn a_crash_in_the_send_loop_leaves_some_without_for_ever() {
 }
 
 #[test]
-fn what_comes_while_a_node_is_away_is_lost() {
+fn item_sent_while_a_node_is_down_is_lost() {
     let mut net = cluster(4, 0, &Config::default());
     net.kill(3);
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
@@ -65,31 +65,31 @@ fn a_full_queue_drops_and_counts() {
 
 /// Lin, Paul 1996: acknowledgements from all receivers implode at the sender.
 #[test]
-fn acknowledgements_implode_at_the_sender_and_serve_all() {
+fn acknowledged_mail_reaches_all_peers_with_ack_implosion() {
     for n in [20, 80] {
         let mut net = cluster(n, 20, &acked(20, 30));
         net.turn(1, |mail, cx| mail.send(cx, Number(5)));
         net.run(Duration::from_secs(2));
         assert_eq!(having(&net, n, 5), n as usize);
         let Counters { heard, repairs, .. } = net.site(1).counters();
-        assert!(heard >= u64::from(n) - 1 && repairs > 0, "{heard} acknowledgements, {repairs} sent again among {n}");
+        assert!(heard >= u64::from(n) - 1 && repairs > 0, "{heard} acknowledgements, {repairs} retransmissions, {n} nodes");
         assert_eq!((net.site(1).queued(), net.timers(1)), (0, 0), "all have acknowledged");
     }
 }
 
 #[test]
-fn what_is_under_way_on_a_slow_link_is_not_sent_all_the_time() {
+fn retransmission_backs_off_on_a_slow_link() {
     let delay = Duration::from_millis(300);
     let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |_| mail(&acked(20, 100)));
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
     net.run(Duration::from_secs(2));
     let repairs = net.site(1).counters().repairs;
-    assert!(repairs <= 6 && net.site(1).queued() == 0, "sent again {repairs} times within a round trip of 600 ms");
+    assert!(repairs <= 6 && net.site(1).queued() == 0, "{repairs} retransmissions within a round trip of 600 ms");
 }
 
-/// The rounds of many items end at different moments, and each waits for its own acknowledgements.
+/// The rounds of different items end at different times, and each item must wait a full interval for its acknowledgements.
 #[test]
-fn nothing_is_sent_again_before_its_acknowledgement_can_have_come() {
+fn no_retransmission_before_the_ack_is_due() {
     let delay = Duration::from_millis(15);
     let mut net = Harness::new(21, 1, Links { delay: (delay, delay), ..Links::default() }, |_| mail(&acked(40, 10)));
     (0..200).for_each(|number| assert!(net.turn(1, |mail, cx| mail.send(cx, Number(number)))));
@@ -98,16 +98,16 @@ fn nothing_is_sent_again_before_its_acknowledgement_can_have_come() {
 }
 
 #[test]
-fn who_hears_no_acknowledgement_sends_less_again() {
+fn retransmissions_are_limited_without_acks() {
     let mut net = cluster(101, 100, &acked(20, 10));
     (0..50).for_each(|number| assert!(net.turn(1, |mail, cx| mail.send(cx, Number(number)))));
     net.run(Duration::from_secs(4));
     let Counters { data, repairs, .. } = net.site(1).counters();
-    assert!(data == 5_000 && repairs <= 256 + 8 * 200, "{repairs} copies sent again into the void in four seconds");
+    assert!(data == 5_000 && repairs <= 256 + 8 * 200, "{repairs} unacknowledged retransmissions in four seconds");
 }
 
 #[test]
-fn who_does_not_acknowledge_is_given_up_or_declared_down() {
+fn sender_stops_waiting_after_retries_or_peer_failure() {
     let mut net = cluster(4, 0, &acked(20, 3));
     net.kill(2);
     net.turn(1, |mail, cx| mail.send(cx, Number(5)));
@@ -122,7 +122,7 @@ fn who_does_not_acknowledge_is_given_up_or_declared_down() {
 }
 
 #[test]
-fn settings_out_of_bounds_are_named() {
+fn invalid_settings_are_rejected() {
     let pace = |burst, every| Config { pace: Pace { burst, every }, ..Config::default() };
     let bad = [
         Config { queue: 0, ..Config::default() },

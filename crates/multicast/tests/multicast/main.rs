@@ -1,6 +1,6 @@
 //! Integration tests of `bruit-multicast`.
 
 mod common;
-mod laws;
+mod conformance;
 mod mail;
 mod tree;

@@ -1,11 +1,11 @@
-//! Multicast along a tree: what it costs, what a failure cuts off, and what repairs it.
+//! Tree multicast: its cost, the effect of failures, and repair.
 
 use crate::common::{Node, Number, cluster, computed, lacking, node};
 use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Event, Key, Message, Report};
 use bruit_multicast::{Build, Pace, Repair, Root, Scope};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Duration, Origin, Path, PeerId, Protocol, Upto};
+use bruit_proto::{Duration, Origin, Path, PeerId, PeerRange, Protocol};
 
 const N: u32 = 60;
 
@@ -25,21 +25,21 @@ fn publish(net: &mut Harness<Node>, i: u32, number: u64) {
     net.turn(i, |tree, cx| tree.publish(cx, Number(number)));
 }
 
-/// Whoever is below a node in the tree of `origin`, itself included.
+/// Returns the subtree rooted at `top` in the tree for `origin`, including `top`.
 fn subtree(net: &Harness<Node>, origin: u32, top: u32) -> Vec<u32> {
     let (mut below, mut at) = (Vec::new(), vec![top]);
     while let Some(i) = at.pop() {
         below.push(i);
-        let peers = Upto { n: N, me: PeerId(i.into()) };
+        let peers = PeerRange { n: N, me: PeerId(i.into()) };
         at.extend(net.site(i).children(&peers, PeerId(origin.into())).iter().map(|peer| peer.0 as u32));
     }
     below.sort_unstable();
     below
 }
 
-/// A child of the origin that has children.
+/// Returns the origin's child with the largest subtree.
 fn inner(net: &Harness<Node>, origin: u32) -> u32 {
-    let children = net.site(origin).children(&Upto { n: N, me: PeerId(origin.into()) }, PeerId(origin.into()));
+    let children = net.site(origin).children(&PeerRange { n: N, me: PeerId(origin.into()) }, PeerId(origin.into()));
     children.iter().map(|peer| peer.0 as u32).max_by_key(|child| subtree(net, origin, *child).len()).expect("a child")
 }
 
@@ -53,11 +53,11 @@ fn an_item_is_sent_n_minus_1_times_and_no_node_sends_more_than_its_fan_out() {
         net.run(Duration::from_secs(1));
         assert_eq!(lacking(&net, N, 5), []);
         assert_eq!((1..=N).map(|i| net.site(i).counters().data).sum::<u64>(), u64::from(N) - 1);
-        // In a shared tree an item goes up as well.
+        // In a shared tree, a node also sends to its parent.
         assert!((1..=N).all(|i| net.site(i).counters().data <= 4), "{config:?}");
-        let news =
+        let emitted_once =
             |net: &mut Harness<Node>, i| matches!(net.events(i)[..], [Event::News { item: Number(5), via: Some(_), hop: 1.. }]);
-        assert!((1..=N).filter(|i| *i != origin).all(|i| news(&mut net, i)), "each is told once");
+        assert!((1..=N).filter(|i| *i != origin).all(|i| emitted_once(&mut net, i)), "each node emits the item once");
     }
 }
 
@@ -74,8 +74,8 @@ fn a_failed_inner_node_cuts_off_its_subtree_exactly() {
 }
 
 #[test]
-fn the_tree_is_rebuilt_when_the_membership_says_so_and_repair_serves_who_was_cut_off() {
-    for (name, config, served) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
+fn tree_is_rebuilt_after_a_failure_and_repair_reaches_the_subtree() {
+    for (name, config, repaired) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
         let mut net = cluster(N, 1, 0, &config);
         let gone = inner(&net, 17);
         net.kill(gone);
@@ -85,12 +85,12 @@ fn the_tree_is_rebuilt_when_the_membership_says_so_and_repair_serves_who_was_cut
         assert!(cut.len() > 5, "{name}: {cut:?}");
         net.declare_down(gone);
         net.run(Duration::from_secs(30));
-        assert_eq!(lacking(&net, N, 5).is_empty(), served, "{name}: {:?}", lacking(&net, N, 5));
+        assert_eq!(lacking(&net, N, 5).is_empty(), repaired, "{name}: {:?}", lacking(&net, N, 5));
     }
 }
 
 #[test]
-fn with_loss_all_get_it_by_ack_or_nak_and_not_without_repair() {
+fn delivery_under_loss_requires_ack_or_nak_repair() {
     let group = Repair::Nak {
         ask: [2, 8],
         answer: [1, 2],
@@ -119,15 +119,15 @@ fn with_loss_all_get_it_by_ack_or_nak_and_not_without_repair() {
             publish(&mut net, 30, 21);
             net.run(Duration::from_secs(120));
             missed += (1..=21).map(|number| lacking(&net, N, number).len()).sum::<usize>();
-            assert!((1..=N).all(|i| net.site(i).is_quiet()), "{name}: somebody still talks");
+            assert!((1..=N).all(|i| net.site(i).is_quiet()), "{name}: a node is still active");
         }
         assert_eq!(missed == 0, name != "none", "{name}: {missed} missed");
     }
 }
 
 #[test]
-fn a_root_that_crashes_in_its_send_loop_has_served_some_and_they_serve_the_rest() {
-    for (name, config, served) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
+fn repair_completes_delivery_after_the_root_crashes_mid_send() {
+    for (name, config, repaired) in [("none", computed(), false), ("ack", ack(), true), ("nak", nak(), true)] {
         let slow = Config { fan_out: 8, pace: Pace { burst: 2, every: Duration::from_millis(5) }, ..config };
         let mut net = cluster(N, 1, 0, &slow);
         publish(&mut net, 1, 5);
@@ -135,10 +135,10 @@ fn a_root_that_crashes_in_its_send_loop_has_served_some_and_they_serve_the_rest(
         net.kill(1);
         net.run(Duration::from_millis(300));
         let cut = lacking(&net, N, 5).len();
-        assert!((10..50).contains(&cut), "{name}: {cut} without");
+        assert!((10..50).contains(&cut), "{name}: {cut} nodes lack the item");
         net.declare_down(1);
         net.run(Duration::from_secs(30));
-        assert_eq!(lacking(&net, N, 5).is_empty(), served, "{name}: {:?}", lacking(&net, N, 5));
+        assert_eq!(lacking(&net, N, 5).is_empty(), repaired, "{name}: {:?}", lacking(&net, N, 5));
     }
 }
 
@@ -160,7 +160,7 @@ fn a_gap_is_found_by_a_later_item_or_by_a_session_message() {
 }
 
 #[test]
-fn who_was_away_catches_up_from_a_bounded_window() {
+fn disconnected_node_catches_up_from_a_bounded_window() {
     let mut net = cluster(2, 1, 0, &Config { window: 8, ..nak() });
     net.cut(1, 2);
     (1..=20).for_each(|number| publish(&mut net, 1, number));
@@ -172,7 +172,7 @@ fn who_was_away_catches_up_from_a_bounded_window() {
 }
 
 #[test]
-fn who_comes_back_to_a_long_stream_does_not_flood_those_who_have_it() {
+fn restarted_node_does_not_flood_its_children() {
     let mut net = cluster(N, 1, 0, &ack());
     (1..=100).for_each(|number| publish(&mut net, 17, number));
     net.run(Duration::from_secs(2));
@@ -182,11 +182,11 @@ fn who_comes_back_to_a_long_stream_does_not_flood_those_who_have_it() {
     net.run(Duration::from_secs(5));
     assert!((1..=101).all(|number| lacking(&net, N, number).is_empty()));
     let sent = net.site(back).counters().data;
-    assert!(sent <= 3 * 10, "{sent} items to three children that had them");
+    assert!(sent <= 3 * 10, "{sent} items sent to three children that already had them");
 }
 
 #[test]
-fn what_is_under_way_on_a_slow_link_is_not_sent_again() {
+fn repairs_in_flight_on_a_slow_link_are_not_repeated() {
     let delay = Duration::from_millis(300);
     let mut net = Harness::new(2, 1, Links { delay: (delay, delay), ..Links::default() }, |me| node(me, &ack()));
     (1..=100).for_each(|number| publish(&mut net, 1, number));
@@ -200,7 +200,7 @@ fn what_is_under_way_on_a_slow_link_is_not_sent_again() {
 }
 
 #[test]
-fn a_link_that_takes_little_is_not_flooded_with_repairs() {
+fn lossy_link_is_not_flooded_with_repairs() {
     let links = Links { loss_ppm: 900_000, ..Links::default() };
     let mut net = Harness::new(2, 1, links, |me| node(me, &ack()));
     for number in 1..=200 {
@@ -208,11 +208,11 @@ fn a_link_that_takes_little_is_not_flooded_with_repairs() {
         net.run(Duration::from_millis(50));
     }
     let repairs = net.site(1).counters().repairs;
-    assert!(repairs <= 400, "{repairs} repairs while one in ten arrives, of 200 items");
+    assert!(repairs <= 400, "{repairs} repairs for 200 items at 90% loss");
 }
 
 #[test]
-fn a_request_is_not_made_if_another_was_heard() {
+fn duplicate_requests_are_suppressed() {
     let asked = |spread| {
         let group = Repair::Nak {
             ask: [2, spread],
@@ -233,19 +233,19 @@ fn a_request_is_not_made_if_another_was_heard() {
         assert_eq!(lacking(&net, N, 5), []);
         (1..=N).map(|i| net.site(i).counters().requests).sum::<u64>()
     };
-    assert_eq!(asked(0), 59, "all at the same time");
+    assert_eq!(asked(0), 59, "without jitter, all nodes request at once");
     assert!((1..=12).contains(&asked(20)), "{} requests", asked(20));
 }
 
 #[test]
-fn a_joined_tree_is_below_its_fan_out_and_orphans_find_a_parent() {
+fn joined_tree_respects_the_fan_out_and_reattaches_orphans() {
     let config = Config { repair: Repair::NAK, ..joined() };
     let mut net = cluster(N, 2, 0, &config);
     net.run(Duration::from_secs(20));
     let check = |net: &Harness<Node>, top: u32| {
         let all = subtree(net, 0, top);
         assert_eq!(all, (1..=N).filter(|i| net.is_up(*i)).collect::<Vec<_>>(), "below {top}");
-        assert!(all.iter().all(|i| net.site(*i).children(&Upto { n: N, me: PeerId(0) }, PeerId(0)).len() <= 3));
+        assert!(all.iter().all(|i| net.site(*i).children(&PeerRange { n: N, me: PeerId(0) }, PeerId(0)).len() <= 3));
     };
     check(&net, 1);
     let gone = inner(&net, 1);
@@ -259,37 +259,37 @@ fn a_joined_tree_is_below_its_fan_out_and_orphans_find_a_parent() {
     assert_eq!(lacking(&net, N, 5), []);
 }
 
-fn say(net: &mut Harness<Node>, message: Message<Number>) {
+fn deliver(net: &mut Harness<Node>, message: Message<Number>) {
     let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
     net.turn(1, |tree, cx| tree.on_message(cx, from, message));
 }
 
 #[test]
-fn numbers_that_cannot_be_are_refused() {
+fn implausible_messages_are_rejected() {
     let mut net = cluster(3, 1, 0, &nak());
     let key = Key { origin: PeerId(3), life: 7 };
-    say(&mut net, Message::Data(key, 5, 1, Number(1)));
-    say(&mut net, Message::Session(key, 5 + (1 << 20) + 1, 1, 1));
-    say(&mut net, Message::Report(key, Report::default(), false));
+    deliver(&mut net, Message::Data(key, 5, 1, Number(1)));
+    deliver(&mut net, Message::Session(key, 5 + (1 << 20) + 1, 1, 1));
+    deliver(&mut net, Message::Report(key, Report::default(), false));
     assert_eq!(net.rejected(1), ["a number too far ahead", "nobody asked for acknowledgements"]);
 }
 
-/// While its table of members differs it takes another than its parent for one.
+/// A node whose peer table differs may send its reports to a node that is not its parent.
 #[test]
-fn who_is_no_child_here_is_not_flooded_with_repairs() {
+fn non_child_is_not_flooded_with_repairs() {
     let mut net = cluster(3, 1, 100, &ack());
     let key = Key { origin: PeerId(3), life: 7 };
-    (1..=200).for_each(|number| say(&mut net, Message::Data(key, number, 1, Number(number))));
+    (1..=200).for_each(|number| deliver(&mut net, Message::Data(key, number, 1, Number(number))));
     for _ in 0..100 {
-        say(&mut net, Message::Report(key, Report { next: 1, have: Vec::new() }, false));
+        deliver(&mut net, Message::Report(key, Report { next: 1, have: Vec::new() }, false));
         net.run(Duration::from_millis(20));
     }
     let repairs = net.site(1).counters().repairs;
-    assert!((64..=100).contains(&repairs), "{repairs} repairs to one that says a hundred times that nothing came");
+    assert!((64..=100).contains(&repairs), "{repairs} repairs in response to 100 empty reports");
 }
 
 #[test]
-fn settings_out_of_bounds_are_named() {
+fn invalid_settings_are_rejected() {
     let nak = |ask, hop, scope| Repair::Nak { ask, answer: [1, 1], hop, scope, session: Duration::from_millis(1), sessions: 1 };
     let ms = Duration::from_millis(1);
     let bad = [

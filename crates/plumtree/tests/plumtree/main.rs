@@ -1,5 +1,5 @@
 //! Integration tests of `bruit-plumtree`.
 
 mod common;
-mod laws;
+mod conformance;
 mod tree;

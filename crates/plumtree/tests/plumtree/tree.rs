@@ -1,4 +1,4 @@
-//! The paper's clauses, among six nodes that all are neighbours. On partial views, and in large numbers, the lab runs them.
+//! The paper's rules, on six fully connected nodes. The lab tests them on partial views and in large clusters.
 
 use crate::common::{Cluster, Message, Number};
 use bruit_plumtree::{Config, Event};
@@ -6,9 +6,9 @@ use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The first item floods all links and prunes them to a tree; each later one comes to each node once.
+/// The first item floods all links and prunes them to a tree. Each later item reaches each node once.
 #[test]
-fn the_first_item_makes_the_tree() {
+fn first_item_builds_the_tree() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(6, seed);
         cluster.publish(1, 1, SECOND);
@@ -23,7 +23,7 @@ fn the_first_item_makes_the_tree() {
     }
 }
 
-/// From whom node 4 has the second item, when the first has made the tree.
+/// Builds the tree with one item and returns the peer from which node 4 receives the next.
 fn parent(cluster: &mut Cluster) -> PeerId {
     cluster.publish(1, 1, SECOND);
     cluster.net.events(4);
@@ -34,9 +34,9 @@ fn parent(cluster: &mut Cluster) -> PeerId {
     }
 }
 
-/// Nothing has to be missed first.
+/// The replacement is grafted before any item goes missing.
 #[test]
-fn who_loses_a_branch_makes_another() {
+fn lost_eager_link_is_replaced() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(6, seed);
         let gone = parent(&mut cluster);
@@ -48,9 +48,9 @@ fn who_loses_a_branch_makes_another() {
     }
 }
 
-/// Another neighbour has announced it, and its link becomes a branch.
+/// Another neighbour announces the item, and the link to that neighbour becomes eager.
 #[test]
-fn what_is_lost_in_the_tree_is_grafted() {
+fn missing_item_is_recovered_by_graft() {
     let mut cluster = Cluster::new(6, 1);
     let via = parent(&mut cluster);
     cluster.net.cut(via.0 as u32, 4);
@@ -60,41 +60,41 @@ fn what_is_lost_in_the_tree_is_grafted() {
     assert!(cluster.lacking(3).is_empty());
     let grafts = cluster.sum(|counters| counters.grafts);
     cluster.publish(1, 4, Duration::from_millis(100));
-    assert!(cluster.lacking(4).is_empty() && cluster.sum(|counters| counters.grafts) == grafts, "the new branch serves");
+    assert!(cluster.lacking(4).is_empty() && cluster.sum(|counters| counters.grafts) == grafts, "the grafted link delivers");
 }
 
-/// Says something to node 4 as another, and returns which of its links to 2 and 3 are eager then.
-fn hear(cluster: &mut Cluster, peer: u64, message: Message) -> (bool, bool) {
+/// Delivers a message from `peer` to node 4, and returns whether its links to nodes 2 and 3 are then eager.
+fn deliver(cluster: &mut Cluster, peer: u64, message: Message) -> (bool, bool) {
     let from = Origin { peer: Some(PeerId(peer)), path: Path::new(peer, None) };
     cluster.net.turn(4, |node, cx| node.on_message(cx, from, message));
     (cluster.net.site(4).is_eager(PeerId(2)), cluster.net.site(4).is_eager(PeerId(3)))
 }
 
 #[test]
-fn a_long_way_is_shortened() {
+fn long_path_is_shortened() {
     let mut cluster = Cluster::new(6, 1);
-    hear(&mut cluster, 3, Message::Prune);
-    hear(&mut cluster, 3, Message::Have(vec![(Number(2), 2)]));
-    assert_eq!(hear(&mut cluster, 2, Message::Gossip(Number(2), 20)), (false, true));
+    deliver(&mut cluster, 3, Message::Prune);
+    deliver(&mut cluster, 3, Message::Have(vec![(Number(2), 2)]));
+    assert_eq!(deliver(&mut cluster, 2, Message::Gossip(Number(2), 20)), (false, true));
 }
 
-/// Each comes first by another way. Pruned for both, nothing would come by either.
+/// The two items arrive first over different links. If both pruned, neither link would stay eager.
 #[test]
-fn two_items_under_way_at_once_leave_one_of_two_ways() {
+fn concurrent_items_leave_one_link_eager() {
     for number in 0..20 {
         let mut cluster = Cluster::new(6, 1);
         let [one, other] = [0, 1].map(|i| Message::Gossip(Number(2 * number + i), 3));
-        hear(&mut cluster, 2, one.clone());
-        hear(&mut cluster, 3, other.clone());
-        hear(&mut cluster, 3, one);
-        let left = hear(&mut cluster, 2, other);
+        deliver(&mut cluster, 2, one.clone());
+        deliver(&mut cluster, 3, other.clone());
+        deliver(&mut cluster, 3, one);
+        let left = deliver(&mut cluster, 2, other);
         assert!(matches!(left, (true, false) | (false, true)), "{number}: {left:?}");
     }
 }
 
-/// All its links are lazy, as when the neighbours that were its branches have left.
+/// All links of the publisher are lazy, as when its eager neighbours have left.
 #[test]
-fn who_is_in_no_tree_tells_all() {
+fn node_without_eager_links_pushes_to_all() {
     let mut cluster = Cluster::new(6, 1);
     cluster.publish(1, 1, SECOND);
     for peer in (1..=6).filter(|peer| *peer != 3) {
@@ -112,25 +112,25 @@ fn many_items_are_announced_together() {
     let before = cluster.sum(|counters| counters.announcements);
     (0..1_000).for_each(|number| cluster.publish(1, 100 + number, Duration::from_micros(100)));
     cluster.net.run(SECOND * 2);
-    let said = cluster.sum(|counters| counters.announcements) - before;
-    // 20 links are not in the tree's 5, and each end has 48 names in a message.
-    assert!(said <= 2 * 20 * 1_000 / 48 && cluster.lacking(1_099).is_empty(), "{said}");
+    let announcements = cluster.sum(|counters| counters.announcements) - before;
+    // 20 links are outside the tree's 5, and each end announces 48 ids per message.
+    assert!(announcements <= 2 * 20 * 1_000 / 48 && cluster.lacking(1_099).is_empty(), "{announcements}");
     assert!((1..=6).all(|site| cluster.net.site(site).is_quiet()));
 }
 
-/// It is asked for each of the few that are noted, four times.
+/// Only a few of the bogus ids are recorded, and each is requested four times.
 #[test]
-fn who_announces_what_nobody_has_costs_little() {
+fn bogus_announcements_have_bounded_cost() {
     let mut cluster = Cluster::new(6, 1);
     cluster.publish(1, 1, SECOND);
     for flood in 0..1_000 {
-        let names = (0..40).map(|k| (Number(1_000 + flood * 40 + k), 1)).collect();
+        let ids = (0..40).map(|k| (Number(1_000 + flood * 40 + k), 1)).collect();
         let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
-        cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Have(names)));
-        assert!(cluster.net.site(1).holds() <= Config::ALONE + 5);
+        cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Have(ids)));
+        assert!(cluster.net.site(1).tracked_entries() <= Config::MAX_UNCONFIRMED + 5);
     }
     let before = cluster.sum(|counters| counters.grafts);
     cluster.net.run(SECOND * 10);
-    assert!(cluster.net.site(1).is_quiet() && cluster.net.site(1).counters().dropped == 40_000 - Config::ALONE as u64);
+    assert!(cluster.net.site(1).is_quiet() && cluster.net.site(1).counters().dropped == 40_000 - Config::MAX_UNCONFIRMED as u64);
     assert!(cluster.sum(|counters| counters.grafts) <= before + 4);
 }

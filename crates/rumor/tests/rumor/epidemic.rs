@@ -1,16 +1,16 @@
-//! Rumors among nodes in time: each has its own rhythm, packets take theirs.
+//! Rumor spreading in virtual time, with independent timers and link latency.
 
 use crate::common::{self, Message, Number, cluster, known, until_quiet};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
-use bruit_rumor::{Config, Event, Exchange, Message as Said, Stop};
+use bruit_rumor::{Config, Event, Exchange, Message as Msg, Stop};
 
 fn counter(k: u32) -> Stop {
     Stop::Counter { feedback: true, k }
 }
 
 #[test]
-fn a_rumor_reaches_nearly_all_and_dies_out() {
-    let rules = [
+fn rumor_reaches_nearly_all_nodes_and_dies_out() {
+    let configs = [
         Config { stop: counter(5), ..Config::default() },
         Config { stop: Stop::Counter { feedback: false, k: 8 }, ..Config::default() },
         Config { exchange: Exchange::Pull, ..Config::default() },
@@ -21,15 +21,15 @@ fn a_rumor_reaches_nearly_all_and_dies_out() {
         Config { contacts: 2, connections: Some(2), hunt: 4, stop: counter(5), ..Config::default() },
         Config { exchange: Exchange::PushThenPull { copies: 6, hops: 1 }, minimize: true, ..Config::default() },
     ];
-    for (seed, config) in (0..20).flat_map(|seed| rules.iter().map(move |config| (seed, config))) {
+    for (seed, config) in (0..20).flat_map(|seed| configs.iter().map(move |config| (seed, config))) {
         let mut net = cluster(64, seed, config);
         until_quiet(&mut net, 64);
-        assert!(known(&net, 64) >= 60, "seed {seed}: {} know it under {config:?}", known(&net, 64));
+        assert!(known(&net, 64) >= 60, "seed {seed}: {} nodes have the rumor with {config:?}", known(&net, 64));
     }
 }
 
 #[test]
-fn push_is_silent_once_it_is_over() {
+fn push_sends_nothing_after_rumors_die_out() {
     let mut net = cluster(32, 1, &Config::default());
     until_quiet(&mut net, 32);
     net.run(Duration::from_secs(2));
@@ -39,7 +39,7 @@ fn push_is_silent_once_it_is_over() {
 }
 
 #[test]
-fn what_never_arrives_is_not_told_for_ever() {
+fn undeliverable_rumor_is_eventually_removed() {
     for stop in [counter(3), Stop::Coin { feedback: true, k: 4 }, Stop::Linked] {
         let mut net = cluster(4, 1, &Config { stop, ..Config::default() });
         (2..=4).for_each(|peer| net.kill(peer));
@@ -48,10 +48,10 @@ fn what_never_arrives_is_not_told_for_ever() {
     }
 }
 
-/// A path that takes no packet of this size, say, under a stream of news.
+/// Models a steady flow of new rumors over a path that drops them all, for example because they exceed its MTU.
 #[test]
-fn who_is_answered_by_nobody_tells_less() {
-    let told = |dead: bool| {
+fn node_sends_less_without_replies() {
+    let sent = |dead: bool| {
         let mut net = cluster(4, 1, &Config::default());
         if dead {
             (2..=4).for_each(|peer| net.kill(peer));
@@ -60,26 +60,26 @@ fn who_is_answered_by_nobody_tells_less() {
             net.turn(1, |rumor, cx| rumor.start(cx, Number(number)));
         }
         net.run(Duration::from_secs(10));
-        let told = net.site(1).counters().told;
+        let sent = net.site(1).counters().told;
         net.run(Duration::from_secs(90));
-        assert!(net.site(1).is_quiet(), "it goes on for ever");
-        told
+        assert!(net.site(1).is_quiet(), "the rumors never died out");
+        sent
     };
-    assert!(told(false) >= 300, "all is told where somebody answers");
-    let void = told(true);
-    assert!(void <= 500, "{void} copies into the void in ten seconds");
+    assert!(sent(false) >= 300, "every rumor is sent when peers reply");
+    let unanswered = sent(true);
+    assert!(unanswered <= 500, "{unanswered} unanswered copies in ten seconds");
 }
 
-/// Who stops only when all that it is linked with have it leaves nobody out, and tells each peer at most once.
+/// A node that stops only once all its peers have the rumor misses none of them, and sends to each at most once.
 #[test]
-fn the_linked_rule_reaches_all_with_a_message_a_link() {
+fn linked_rule_reaches_all_nodes_with_one_message_per_link() {
     for seed in 0..50 {
         let n = 12;
         let mut net = cluster(n, seed, &Config { stop: Stop::Linked, ..Config::default() });
         until_quiet(&mut net, n);
         assert_eq!(known(&net, n), n as usize, "seed {seed}");
-        let most = (1..=n).map(|i| net.site(i).counters().told).max();
-        assert!(most <= Some(u64::from(n) + 1), "seed {seed}: {most:?} messages at a node with {} peers", n - 1);
+        let max_sent = (1..=n).map(|i| net.site(i).counters().told).max();
+        assert!(max_sent <= Some(u64::from(n) + 1), "seed {seed}: {max_sent:?} messages at a node with {} peers", n - 1);
     }
 }
 
@@ -89,22 +89,22 @@ fn a_node_is_susceptible_then_infective_then_removed() {
     assert!(net.site(1).is_hot(Number(1)) && !net.site(2).set().contains(&Number(1)));
     until_quiet(&mut net, 8);
     for i in (1..=8).filter(|i| net.site(*i).set().contains(&Number(1))).collect::<Vec<_>>() {
-        let mut told = net.events(i);
-        assert_eq!(told.pop(), Some(Event::Removed(Number(1))), "node {i}");
-        assert!(i == 1 || matches!(told.pop(), Some(Event::News { item: Number(1), via: Some(_), hop: 1.. })), "node {i}");
-        assert_eq!(told, [], "node {i}");
+        let mut events = net.events(i);
+        assert_eq!(events.pop(), Some(Event::Removed(Number(1))), "node {i}");
+        assert!(i == 1 || matches!(events.pop(), Some(Event::News { item: Number(1), via: Some(_), hop: 1.. })), "node {i}");
+        assert_eq!(events, [], "node {i}");
     }
 }
 
-/// Says something to node 1, from node `from`.
-fn say(net: &mut bruit_proto::harness::Harness<common::Node>, from: u64, message: Message) {
+/// Delivers a message from node `from` to node 1.
+fn deliver(net: &mut bruit_proto::harness::Harness<common::Node>, from: u64, message: Message) {
     let from = Origin { peer: Some(PeerId(from)), path: Path::new(from, None) };
     net.turn(1, |node, cx| node.on_message(cx, from, message));
 }
 
-/// A cycle's contacts are with so many peers, all different, and one that takes no more is replaced by another.
+/// A node contacts the configured number of distinct peers per cycle, and replaces a peer that refuses with another.
 #[test]
-fn a_node_contacts_as_many_peers_in_a_cycle_as_it_is_set_to() {
+fn node_contacts_the_configured_number_of_peers() {
     for (contacts, connections) in [(1, None), (3, None), (3, Some(1))] {
         let config = Config { contacts, connections, hunt: 2, ..Config::default() };
         let mut net = cluster(16, 5, &config);
@@ -114,17 +114,17 @@ fn a_node_contacts_as_many_peers_in_a_cycle_as_it_is_set_to() {
 }
 
 #[test]
-fn the_oldest_rumor_goes_when_there_are_too_many() {
+fn oldest_rumor_is_dropped_at_capacity() {
     let mut net = cluster(2, 1, &Config { capacity: 2, ..Config::default() });
-    say(&mut net, 2, Said::Tell(Number(2), 1));
-    say(&mut net, 2, Said::Tell(Number(3), 1));
+    deliver(&mut net, 2, Msg::Tell(Number(2), 1));
+    deliver(&mut net, 2, Msg::Tell(Number(3), 1));
     let node = net.site(1);
     assert_eq!([1, 2, 3].map(|id| node.is_hot(Number(id))), [false, true, true]);
     assert_eq!((node.set().len(), node.counters().dropped), (3, 1));
 }
 
 #[test]
-fn settings_out_of_bounds_are_named() {
+fn invalid_settings_are_rejected() {
     let bad = [
         Config { stop: counter(0), ..Config::default() },
         Config { every: Duration::ZERO, ..Config::default() },
@@ -138,9 +138,9 @@ fn settings_out_of_bounds_are_named() {
     bad.iter().for_each(|config| assert!(config.check().is_err(), "{config:?}"));
 }
 
-/// More than a turn may say are hot at once: they are flooded, and end, a part in each cycle.
+/// With more hot rumors than one turn may send, flooding and removal are spread over several cycles.
 #[test]
-fn eleven_thousand_rumors_at_once_end_no_node() {
+fn eleven_thousand_hot_rumors_stay_within_the_turn_limit() {
     let exchange = Exchange::PushThenPull { copies: 1, hops: 1 };
     let config = Config { exchange, minimize: true, capacity: 20_000, ..Config::default() };
     let mut net = cluster(2, 1, &config);

@@ -1,5 +1,5 @@
 //! Integration tests of `bruit-rumor`.
 
 mod common;
+mod conformance;
 mod epidemic;
-mod laws;

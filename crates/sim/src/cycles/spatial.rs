@@ -1,27 +1,27 @@
 use super::Overlay;
-use bruit_proto::{PeerId, Peers, Rng, Upto};
+use bruit_proto::{PeerId, PeerRange, Peers, Rng};
 
-/// A number in [0, 1).
+/// Returns a uniform random number in [0, 1).
 fn fraction(rng: &mut Rng) -> f64 {
     (rng.bits() >> 11) as f64 / (1_u64 << 53) as f64
 }
 
-/// Sites on a line, one link from each to the next. A partner is drawn by its distance d with probability
-/// `(Q(d-1)^(1-a) - Q(d)^(1-a)) / (Q(d) - Q(d-1))`, where Q(d) counts the sites within d and itself: about `d^-a`
+/// Sites on a line, each linked to the next. A partner at distance d is drawn with probability
+/// `(Q(d-1)^(1-a) - Q(d)^(1-a)) / (Q(d) - Q(d-1))`, where Q(d) counts the sites within d, including the local one: about `d^-a`
 /// (Demers et al. 1987, section 3.1).
 #[derive(Clone, Copy, Debug)]
 pub struct Line {
-    /// How many sites.
+    /// The number of sites.
     pub n: u32,
-    /// The exponent a, from 0, which is uniform, up.
+    /// The exponent a, at least 0. At 0 the distribution is uniform.
     pub exponent: f64,
 }
 
-/// What one site of a [`Line`] sees.
+/// The peers of one site of a [`Line`].
 #[derive(Clone, Copy, Debug)]
 pub struct FromSite {
     line: Line,
-    /// Its place, from 0.
+    /// The site's index, from 0.
     at: u32,
 }
 
@@ -37,11 +37,11 @@ impl Overlay for Line {
 }
 
 impl FromSite {
-    fn all(&self) -> Upto {
-        Upto { n: self.line.n, me: PeerId(u64::from(self.at) + 1) }
+    fn all(&self) -> PeerRange {
+        PeerRange { n: self.line.n, me: PeerId(u64::from(self.at) + 1) }
     }
 
-    /// A rank among all others, the nearest 1, by the density `x^-a` from 1 to n.
+    /// Draws a distance rank among the other sites, 1 being the nearest, from the density `x^-a` on 1 to n.
     fn rank(&self, rng: &mut Rng) -> u32 {
         let (n, a, u) = (f64::from(self.line.n), self.line.exponent, fraction(rng));
         let x = if (a - 1.0).abs() < 1e-9 {
@@ -55,7 +55,7 @@ impl FromSite {
     fn weighted(&self, rng: &mut Rng) -> PeerId {
         let (left, right) = (self.at, self.line.n - 1 - self.at);
         let (rank, near) = (self.rank(rng), left.min(right));
-        // Two sites are at each distance up to the nearer end of the line, one beyond.
+        // There are two sites at each distance up to the nearer end of the line, and one at each greater distance.
         let (distance, to_the_left) =
             if rank <= 2 * near { (rank.div_ceil(2), rng.below(2) == 0) } else { (rank - near, left > right) };
         let site = if to_the_left { self.at - distance } else { self.at + distance };
@@ -63,17 +63,17 @@ impl FromSite {
     }
 }
 
-/// Nodes in subnets of one size, each behind a router. A partner is of the own subnet with probability `1 - 1/size`, else of
-/// any other, so that each subnet makes one contact through its router in a cycle, whatever its size.
+/// Nodes in equally sized subnets, each behind a router. A partner is drawn from the local subnet with probability
+/// `1 - 1/size`, so each subnet makes on average one contact per cycle through its router, whatever its size.
 #[derive(Clone, Copy, Debug)]
 pub struct Subnets {
-    /// How many nodes; the last subnet may have fewer.
+    /// The total number of nodes. The last subnet may be smaller than the others.
     pub n: u32,
-    /// Nodes of a subnet, from 2 up.
+    /// The number of nodes per subnet, at least 2.
     pub size: u32,
 }
 
-/// What one node of [`Subnets`] sees.
+/// The peers of one node of [`Subnets`].
 #[derive(Clone, Copy, Debug)]
 pub struct FromSubnet {
     nets: Subnets,
@@ -81,7 +81,7 @@ pub struct FromSubnet {
 }
 
 impl Subnets {
-    /// The subnet of node `i`.
+    /// Returns the subnet of node `i`.
     pub fn of(&self, i: u32) -> u32 {
         i / self.size
     }
@@ -99,8 +99,8 @@ impl Overlay for Subnets {
 }
 
 impl FromSubnet {
-    fn all(&self) -> Upto {
-        Upto { n: self.nets.n, me: PeerId(u64::from(self.at) + 1) }
+    fn all(&self) -> PeerRange {
+        PeerRange { n: self.nets.n, me: PeerId(u64::from(self.at) + 1) }
     }
 
     fn weighted(&self, rng: &mut Rng) -> PeerId {
@@ -118,7 +118,7 @@ impl FromSubnet {
     }
 }
 
-/// The table is everybody; only the draw is weighted.
+/// Implements [`Peers`] for a view that contains all nodes and differs from a complete one only in its weighted draw.
 macro_rules! weighted {
     ($view:ty) => {
         impl Peers for $view {
@@ -154,12 +154,12 @@ mod tests {
     fn drawn(view: impl Peers, times: u32) -> Vec<u32> {
         let (mut rng, mut counts) = (Rng::seeded(1), vec![0; 1 + view.len() as usize]);
         for _ in 0..times {
-            counts[view.one(&mut rng, &|_| false).expect("there are others").0 as usize - 1] += 1;
+            counts[view.one(&mut rng, &|_| false).expect("the view has peers").0 as usize - 1] += 1;
         }
         counts
     }
 
-    /// Site 2 of 8 has two neighbours at each distance up to 2, then one: the shares of the paper's formula for a = 2.
+    /// Site 2 of 8 has two sites at each distance up to 2, then one. The expected shares follow the paper's formula for a = 2.
     #[test]
     fn sites_are_drawn_by_the_published_probability() {
         let counts = drawn(Line { n: 8, exponent: 2.0 }.view(2), 100_000);
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn one_contact_in_size_leaves_the_subnet() {
+    fn cross_subnet_probability_is_one_over_size() {
         let nets = Subnets { n: 25, size: 10 };
         for (node, size) in [(3, 10_u32), (22, 5)] {
             let counts = drawn(nets.view(node), 50_000);

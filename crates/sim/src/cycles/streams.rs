@@ -1,31 +1,31 @@
-use bruit_proto::{Offer, StreamId, StreamNews, Why};
+use bruit_proto::{CloseReason, Offer, StreamEvent, StreamId};
 
-/// What travels on a stream, a wave at a time.
+/// One step on a stream. Each step takes one wave.
 pub(super) enum Step<M> {
-    /// Somebody calls.
-    Dial,
-    /// A word.
-    Said(M),
-    /// What the protocol at the other end is told.
-    Told(StreamNews),
+    /// A connection request.
+    Connect,
+    /// A protocol message.
+    Message(M),
+    /// A stream event for the protocol at the receiving end.
+    Event(StreamEvent),
 }
 
-/// A step on its way to a place.
+/// A step in flight to node `to`.
 pub(super) struct Due<M> {
     pub(super) to: u32,
     pub(super) stream: StreamId,
     pub(super) step: Step<M>,
 }
 
-/// One stream: its two ends, who opened it first, and which of them closed theirs.
+/// The two nodes of a stream, initiator first, and whether each has closed its side.
 struct Ends {
-    places: [u32; 2],
-    shut: [bool; 2],
+    nodes: [u32; 2],
+    shut_down: [bool; 2],
 }
 
-/// Streams in a world of waves: a dial takes two, a word one, and credit has no end. Both ends know a stream by one number.
+/// All streams of a run. Connecting takes two waves and a message one. There is no flow control. Both ends share a stream id.
 pub(super) struct Streams<M> {
-    /// By number.
+    /// Indexed by stream id.
     all: Vec<Ends>,
     due: Vec<Due<M>>,
     woken: Vec<StreamId>,
@@ -40,37 +40,37 @@ impl<M> Default for Streams<M> {
 impl<M> Streams<M> {
     pub(super) fn open(&mut self, from: u32, to: u32) -> StreamId {
         let stream = StreamId(self.all.len() as u64);
-        self.all.push(Ends { places: [from, to], shut: [false; 2] });
-        self.due.push(Due { to, stream, step: Step::Dial });
+        self.all.push(Ends { nodes: [from, to], shut_down: [false; 2] });
+        self.due.push(Due { to, stream, step: Step::Connect });
         stream
     }
 
-    /// Says it to the other end, if there is one.
-    pub(super) fn say(&mut self, from: u32, stream: StreamId, message: M) {
-        self.pass(from, stream, Step::Said(message));
+    /// Sends a message to the other end, if the stream exists.
+    pub(super) fn send_message(&mut self, from: u32, stream: StreamId, message: M) {
+        self.pass(from, stream, Step::Message(message));
     }
 
-    /// The place at the other end hears of a step in the next wave.
+    /// Schedules a step for delivery to the other end in the next wave.
     pub(super) fn pass(&mut self, from: u32, stream: StreamId, step: Step<M>) {
         if stream.0 < self.all.len() as u64 {
             self.due.push(Due { to: self.other(from, stream), stream, step });
         }
     }
 
-    /// The place at the other end of a stream that there is.
+    /// Returns the node at the other end of an existing stream.
     pub(super) fn other(&self, end: u32, stream: StreamId) -> u32 {
-        let places = self.all[stream.0 as usize].places;
-        places[usize::from(places[0] == end)]
+        let nodes = self.all[stream.0 as usize].nodes;
+        nodes[usize::from(nodes[0] == end)]
     }
 
-    /// An end closes its side; when both have, both are told.
+    /// Closes one side of a stream. Once both sides are closed, both ends are notified.
     pub(super) fn close(&mut self, from: u32, stream: StreamId) {
         let Some(ends) = self.all.get_mut(stream.0 as usize) else { return };
-        let before = ends.shut;
-        ends.shut[usize::from(ends.places[0] != from)] = true;
-        if ends.shut == [true; 2] && before != ends.shut {
-            let told = |to: u32| Due { to, stream, step: Step::Told(StreamNews::Closed(Why::Done)) };
-            self.due.extend(ends.places.map(told));
+        let before = ends.shut_down;
+        ends.shut_down[usize::from(ends.nodes[0] != from)] = true;
+        if ends.shut_down == [true; 2] && before != ends.shut_down {
+            let closed = |to: u32| Due { to, stream, step: Step::Event(StreamEvent::Closed(CloseReason::Done)) };
+            self.due.extend(ends.nodes.map(closed));
         }
     }
 
@@ -82,20 +82,20 @@ impl<M> Streams<M> {
         self.woken.pop()
     }
 
-    /// What is heard in this wave.
+    /// Takes the steps to be delivered in this wave.
     pub(super) fn take_due(&mut self) -> Vec<Due<M>> {
         std::mem::take(&mut self.due)
     }
 
-    pub(super) fn is_under_way(&self) -> bool {
+    pub(super) fn has_in_flight(&self) -> bool {
         !self.due.is_empty()
     }
 }
 
-/// Room without end.
-pub(super) struct Endless<M>(pub(super) Vec<M>);
+/// An output buffer with unlimited room.
+pub(super) struct Unbounded<M>(pub(super) Vec<M>);
 
-impl<M> Offer<M> for Endless<M> {
+impl<M> Offer<M> for Unbounded<M> {
     fn offer(&mut self, message: M) -> Result<(), M> {
         self.0.push(message);
         Ok(())

@@ -1,16 +1,16 @@
-//! Eight regions of the world.
+//! A latency model of eight geographic regions.
 //!
-//! One-way latencies and how many nodes each region has are those of the test plans of libp2p
-//! (`gossipsub-interop/network_graph.py`), from measurements of a public network of some ten thousand nodes.
+//! The one-way latencies and the number of nodes per region come from the libp2p test plans
+//! (`gossipsub-interop/network_graph.py`), which are based on measurements of a public network of about ten thousand nodes.
 
 use bruit_proto::mix;
 
-/// Australia, Europe, East Asia, West Asia, the east and the west of North America, South Africa, South America.
+/// In order: Australia, Europe, East Asia, West Asia, eastern and western North America, South Africa, South America.
 pub(crate) const REGIONS: usize = 8;
-/// Nodes of each, out of [`NODES`].
+/// The number of nodes in each region, out of [`NODES`].
 const WEIGHTS: [u64; REGIONS] = [290, 5599, 1059, 161, 2894, 1240, 47, 36];
 const NODES: u64 = 11_326;
-/// From one to the other, in milliseconds.
+/// The one-way latency from the row's region to the column's.
 const MILLISECONDS: [[u8; REGIONS]; REGIONS] = [
     [2, 165, 110, 180, 150, 110, 220, 190],
     [165, 2, 125, 60, 70, 110, 95, 140],
@@ -22,32 +22,32 @@ const MILLISECONDS: [[u8; REGIONS]; REGIONS] = [
     [190, 140, 175, 145, 100, 100, 195, 7],
 ];
 
-/// Where node `i` is; the same in every run.
+/// Returns the region of node `i`, which is the same in every run.
 pub(crate) fn region(i: u32) -> usize {
-    let mut place = mix(u64::from(i)) % NODES;
+    let mut slot = mix(u64::from(i)) % NODES;
     for (region, weight) in WEIGHTS.into_iter().enumerate() {
-        if place < weight {
+        if slot < weight {
             return region;
         }
-        place -= weight;
+        slot -= weight;
     }
-    unreachable!("the weights make up all nodes")
+    unreachable!("the weights sum to NODES")
 }
 
-/// From node to node, in microseconds.
+/// Returns the one-way latency between two nodes, in microseconds.
 pub(crate) fn latency(from: u32, to: u32) -> u64 {
     u64::from(MILLISECONDS[region(from)][region(to)]) * 1000
 }
 
-/// The longest of them, in microseconds.
-pub(crate) const LONGEST: u64 = 220_000;
+/// The largest latency between two regions, in microseconds.
+pub(crate) const MAX_LATENCY: u64 = 220_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn nodes_live_where_the_weights_say() {
+    fn nodes_are_distributed_by_region_weight() {
         assert_eq!(WEIGHTS.iter().sum::<u64>(), NODES);
         assert_eq!(MILLISECONDS.iter().flatten().max(), Some(&220));
         let mut seen = [0_u64; REGIONS];

@@ -1,30 +1,30 @@
-//! When each node is to wake. Moving an alarm leaves its old entry behind, which then finds nothing to wake for: to unlink it
-//! would touch its neighbours, nodes far away in memory.
+//! The wake-up times of nodes. Rescheduling leaves a stale entry behind, which is skipped later: unlinking it would touch the
+//! entries of other nodes, which are far apart in memory.
 //!
-//! A hashed timing wheel (Varghese, Lauck 1987, "Hashed and hierarchical timing wheels", scheme 6): what lies further ahead
-//! than the wheel is round waits for its lap.
+//! This is a hashed timing wheel (Varghese, Lauck 1987, "Hashed and hierarchical timing wheels", scheme 6). An alarm more than
+//! one revolution ahead stays in its slot until its revolution comes.
 
-/// Slots: at half a millisecond each one second, the period of most protocols.
+/// The number of slots. At half a millisecond each they span one second, the period of most protocols.
 const SLOTS: usize = 1 << 11;
 const NONE: u32 = u32::MAX;
 
 pub(super) struct Alarms {
     width: u64,
-    /// The nodes of each slot.
+    /// The nodes scheduled in each slot.
     slots: Vec<Vec<u32>>,
-    /// In which bucket each node is looked at next.
+    /// The bucket in which each node is next checked.
     next: Vec<u32>,
-    /// Memory of slots that were taken, for those that are set next.
+    /// Buffers of drained slots, kept for reuse.
     spare: Vec<Vec<u32>>,
 }
 
 impl Alarms {
-    /// For `nodes`, none of them set; buckets of `width` microseconds.
+    /// Creates an empty wheel for `nodes` nodes, with buckets of `width` microseconds.
     pub(super) fn new(nodes: usize, width: u64) -> Alarms {
         Alarms { width, slots: vec![Vec::new(); SLOTS], next: vec![NONE; nodes], spare: Vec::new() }
     }
 
-    /// Sees to it that a node is looked at in the bucket of `at`, or before.
+    /// Ensures that a node is checked no later than the bucket that contains `at`.
     pub(super) fn set(&mut self, node: u32, at: u64) {
         let bucket = u32::try_from(at / self.width).unwrap_or(NONE);
         let next = &mut self.next[node as usize];
@@ -42,8 +42,8 @@ impl Alarms {
         slot.push(node);
     }
 
-    /// Adds to `due` the nodes that are to be looked at in the bucket that begins at `start`; whoever has nothing to do there
-    /// is to be set anew.
+    /// Appends to `due` the nodes to check in the bucket that begins at `start`. The caller must reschedule those whose timers
+    /// are not due yet.
     pub(super) fn take(&mut self, start: u64, due: &mut Vec<u32>) {
         let bucket = u32::try_from(start / self.width).unwrap_or(NONE);
         let slot = bucket as usize % SLOTS;
@@ -68,7 +68,7 @@ mod tests {
     use super::*;
     use bruit_proto::Rng;
 
-    /// However alarms are set, moved and taken back, each bucket gives those that lie in it, laps ahead or not, once.
+    /// Under random scheduling, rescheduling and cancellation, each alarm fires once in its bucket, even revolutions ahead.
     #[test]
     fn agrees_with_a_list() {
         let (mut alarms, mut rng, width) = (Alarms::new(40, 500), Rng::seeded(3), 500);

@@ -1,16 +1,16 @@
 use super::index::Index;
-use bruit_kit::Few;
+use bruit_kit::InlineVec;
 use bruit_proto::{
     Batch, Class, Duration, MAX_PER_TURN, Offer, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers,
 };
 use std::sync::Arc;
 
-/// Messages that a packet holds here: about 1,200 bytes of the smallest.
-const PACKET: usize = 40;
-/// Bytes that a message counts as.
-pub(super) const MESSAGE: usize = 30;
+/// The number of messages up to which a packet accepts piggybacked ones: about 1,200 bytes of small messages.
+const MAX_PACKET_MESSAGES: usize = 40;
+/// The assumed size of a message, in bytes.
+pub(super) const MESSAGE_SIZE: usize = 30;
 
-/// Whom a packet is for.
+/// The destination of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum To {
     Peer(PeerId),
@@ -18,7 +18,7 @@ pub(super) enum To {
 }
 
 impl To {
-    /// The node, if there is one, and its id.
+    /// Returns the destination's node index, if it exists, and its id.
     pub(super) fn resolve(self, index: &Index, nodes: u32) -> (Option<u32>, PeerId) {
         match self {
             To::Peer(id) => (index.find(id, nodes), id),
@@ -27,38 +27,38 @@ impl To {
     }
 }
 
-/// The sink of one turn.
+/// Collects the effects of one turn.
 pub(super) struct EffectSink<'a, P: Protocol> {
     pub(super) now: Time,
-    /// Things done in this turn.
-    pub(super) acts: u32,
+    /// The number of effects in this turn.
+    pub(super) effects: u32,
     pub(super) timers: &'a mut Timers<P::Timer>,
-    /// The packets of this turn.
-    pub(super) said: &'a mut Vec<(To, Few<P::Message>)>,
-    /// The dials of this turn: each is refused.
-    pub(super) dials: &'a mut Vec<StreamId>,
-    /// What this node told its user, if that is kept.
-    pub(super) told: &'a mut Option<Vec<(Time, u32, P::Event)>>,
-    /// Whose turn it is.
+    /// The packets sent in this turn.
+    pub(super) outbox: &'a mut Vec<(To, InlineVec<P::Message>)>,
+    /// The connection attempts of this turn, all of which are refused.
+    pub(super) connects: &'a mut Vec<StreamId>,
+    /// The buffer for protocol events, if there is a listener.
+    pub(super) emitted: &'a mut Option<Vec<(Time, u32, P::Event)>>,
+    /// The index of the running node.
     pub(super) me: u32,
-    /// The last number that a stream or a receipt was given.
+    /// The last id assigned to a stream or a receipt.
     pub(super) ids: &'a mut u64,
 }
 
 impl<P: Protocol> EffectSink<'_, P> {
-    fn act(&mut self) {
-        self.acts += 1;
-        assert!(self.acts <= MAX_PER_TURN, "more than {MAX_PER_TURN} things in one turn");
+    fn count_effect(&mut self) {
+        self.effects += 1;
+        assert!(self.effects <= MAX_PER_TURN, "more than {MAX_PER_TURN} effects in one turn");
     }
 
-    fn say(&mut self, to: To, message: P::Message) {
-        self.act();
-        match self.said.iter_mut().find(|(t, _)| *t == to) {
+    fn enqueue(&mut self, to: To, message: P::Message) {
+        self.count_effect();
+        match self.outbox.iter_mut().find(|(t, _)| *t == to) {
             Some((_, messages)) => messages.push(message),
             None => {
-                let mut messages = Few::default();
+                let mut messages = InlineVec::default();
                 messages.push(message);
-                self.said.push((to, messages));
+                self.outbox.push((to, messages));
             }
         }
     }
@@ -66,17 +66,17 @@ impl<P: Protocol> EffectSink<'_, P> {
 
 impl<P: Protocol> Sink<P> for EffectSink<'_, P> {
     fn send(&mut self, to: PeerId, message: P::Message) {
-        self.say(To::Peer(to), message);
+        self.enqueue(To::Peer(to), message);
     }
     fn reply(&mut self, path: Path, message: P::Message) {
         if path.stream().is_none() {
-            self.say(To::Node(path.route() as u32), message);
+            self.enqueue(To::Node(path.route() as u32), message);
         }
     }
     fn open(&mut self, _: PeerId, _: Class, _: Duration) -> StreamId {
-        self.act();
+        self.count_effect();
         *self.ids += 1;
-        self.dials.push(StreamId(*self.ids));
+        self.connects.push(StreamId(*self.ids));
         StreamId(*self.ids)
     }
     fn write(&mut self, _: StreamId, _: P::Message) -> Result<(), P::Message> {
@@ -97,25 +97,25 @@ impl<P: Protocol> Sink<P> for EffectSink<'_, P> {
     fn know(&mut self, _: PeerId, _: Option<&Arc<Record>>) {}
     fn reject(&mut self, _: Origin, _: &'static str) {}
     fn notify(&mut self, event: P::Event) {
-        self.act();
-        if let Some(told) = self.told {
-            told.push((self.now, self.me, event));
+        self.count_effect();
+        if let Some(emitted) = self.emitted {
+            emitted.push((self.now, self.me, event));
         }
     }
 }
 
-/// Room in a packet.
-pub(super) struct Spare<'a, M>(pub(super) &'a mut Few<M>);
+/// The space left in a packet for piggybacking.
+pub(super) struct Piggyback<'a, M>(pub(super) &'a mut InlineVec<M>);
 
-impl<M> Offer<M> for Spare<'_, M> {
+impl<M> Offer<M> for Piggyback<'_, M> {
     fn offer(&mut self, message: M) -> Result<(), M> {
-        if self.0.len() >= PACKET {
+        if self.0.len() >= MAX_PACKET_MESSAGES {
             return Err(message);
         }
         self.0.push(message);
         Ok(())
     }
     fn left(&self) -> usize {
-        (PACKET - self.0.len().min(PACKET)) * MESSAGE
+        (MAX_PACKET_MESSAGES - self.0.len().min(MAX_PACKET_MESSAGES)) * MESSAGE_SIZE
     }
 }

@@ -2,11 +2,11 @@ use bruit_kit::Roster;
 use bruit_proto::PeerId;
 use std::sync::Arc;
 
-/// Which node has which id.
+/// The mapping between node indices and peer ids.
 pub(super) enum Index {
     /// Node `i` has the id `i + 1`.
     Dense,
-    /// Node `i` has the id at that place.
+    /// Node `i` has the `i`-th id of the roster.
     Roster(Arc<Roster>),
 }
 
@@ -18,12 +18,12 @@ impl Index {
         }
     }
 
-    /// The node of so many that has this id. Contact `i` is the `i`-th node, from 1.
+    /// Returns the index of the node with this id, out of `nodes` nodes. Contact `i` is the `i`-th node, counted from 1.
     pub(super) fn find(&self, id: PeerId, nodes: u32) -> Option<u32> {
         match self {
             _ if id.is_contact() => Index::Dense.find(PeerId(id.0 ^ PeerId::contact(0).0), nodes),
             Index::Dense => u32::try_from(id.0.wrapping_sub(1)).ok().filter(|i| *i < nodes),
-            Index::Roster(roster) => roster.place(id).map(|place| place as u32),
+            Index::Roster(roster) => roster.index_of(id).map(|i| i as u32),
         }
     }
 }

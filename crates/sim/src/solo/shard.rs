@@ -1,34 +1,36 @@
 use super::alarms::Alarms;
-use super::effect_sink::{self, EffectSink, Spare, To};
-use super::scale::Scale;
-use super::{Common, Stalls, Witness};
+use super::effect_sink::{self, EffectSink, Piggyback, To};
+use super::meter::Meter;
+use super::{Common, Observer, Stalls};
 use crate::crash_mid_send::CrashMidSend;
 use crate::links::Uplink;
 use crate::overlay::Overlay;
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
-use bruit_kit::Few;
-use bruit_proto::{Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamId, StreamNews, Time, Timers, Wall, Why};
+use bruit_kit::InlineVec;
+use bruit_proto::{
+    CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent, StreamId, Time, Timers, Wall,
+};
 use std::ops::Range;
 
-/// Nodes that are looked at ahead of their turns: as many as a processor fetches from memory at once.
-const GROUP: usize = 16;
+/// The number of nodes prefetched together: about as many loads as a CPU keeps in flight.
+const PREFETCH_GROUP: usize = 16;
 
-/// What one turn said to one peer.
-pub(super) type Packet<M> = Few<M>;
+/// The messages sent to one peer in one turn.
+pub(super) type Packet<M> = InlineVec<M>;
 
-/// In which order the packets of one bucket are heard. Each node hears its own in order of time, whichever it is.
+/// The order in which the packets of a bucket are delivered. Each node always receives its own packets in time order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Node by node.
+    /// By ascending node index.
     Nodes,
-    /// Node by node from the last.
+    /// By descending node index.
     NodesReversed,
-    /// As they come.
+    /// By arrival time.
     Time,
 }
 
-/// A node: its protocol, its dice, what it waits for, how many packets it has sent.
+/// A node's protocol, RNG, timers and count of sent packets.
 #[derive(Debug)]
 pub(super) struct Host<P: Protocol> {
     pub(super) protocol: P,
@@ -44,30 +46,30 @@ impl<P: Protocol> Host<P> {
     }
 }
 
-/// Nodes that one thread runs, and what is to happen to them.
+/// The nodes that one thread runs, with their pending packets and alarms.
 pub(super) struct Shard<P: Protocol> {
-    /// The number of its first node.
+    /// The index of the shard's first node.
     pub(super) first: u32,
-    /// Nodes of every shard but the last.
+    /// The number of nodes in every shard but the last.
     size: u32,
     pub(super) hosts: Vec<Host<P>>,
-    /// Empty where links remember nothing.
+    /// The uplink of each node. Empty if the link model is stateless.
     uplinks: Vec<Uplink>,
-    /// Until when nodes stand at what they send. Empty where nobody stalls.
-    stands: Vec<u64>,
+    /// For each node, the time until which it is blocked in a send. Empty if no stalls are configured.
+    blocked_until: Vec<u64>,
     wheel: Wheel<Packet<P::Message>>,
     alarms: Alarms,
-    said: Vec<(To, Packet<P::Message>)>,
-    dials: Vec<StreamId>,
+    outbox: Vec<(To, Packet<P::Message>)>,
+    connects: Vec<StreamId>,
     ids: u64,
     bucket: Vec<Entry<Packet<P::Message>>>,
     due: Vec<u32>,
-    /// For the other shards.
+    /// Outbound packets, indexed by destination shard.
     out: Vec<Vec<Entry<Packet<P::Message>>>>,
-    /// What nodes told their users, if that is kept: when, which node, what.
-    pub(super) told: Option<Vec<(Time, u32, P::Event)>>,
-    pub(super) scale: Option<Scale<P::Message>>,
-    /// Of one of its nodes.
+    /// Protocol events with their time and node, if there is a listener.
+    pub(super) emitted: Option<Vec<(Time, u32, P::Event)>>,
+    pub(super) meter: Option<Meter<P::Message>>,
+    /// The crash fault armed for one of the shard's nodes.
     pub(super) mid_send: Option<CrashMidSend<P::Message>>,
     pub(super) events: u64,
 }
@@ -79,33 +81,33 @@ impl<P: Protocol> Shard<P> {
             first,
             size,
             uplinks: Vec::new(),
-            stands: Vec::new(),
+            blocked_until: Vec::new(),
             wheel: Wheel::new(common.width),
             alarms: Alarms::new(hosts.len(), common.width),
             hosts,
-            said: Vec::new(),
-            dials: Vec::new(),
+            outbox: Vec::new(),
+            connects: Vec::new(),
             ids: 0,
             bucket: Vec::new(),
             due: Vec::new(),
             out: (0..shards).map(|_| Vec::new()).collect(),
-            told: None,
-            scale: None,
+            emitted: None,
+            meter: None,
             mid_send: None,
             events: 0,
         };
-        shard.remember(common.medium.remembers());
+        shard.set_stateful_links(common.model.is_stateful());
         shard
     }
 
-    /// Whether links have anything to remember from now on.
-    pub(super) fn remember(&mut self, remembers: bool) {
-        self.uplinks.resize(if remembers { self.hosts.len() } else { 0 }, Uplink::default());
+    /// Allocates or frees the per-node uplink state.
+    pub(super) fn set_stateful_links(&mut self, stateful: bool) {
+        self.uplinks.resize(if stateful { self.hosts.len() } else { 0 }, Uplink::default());
     }
 
-    /// Nodes may stand from now on.
-    pub(super) fn may_stand(&mut self) {
-        self.stands.resize(self.hosts.len(), 0);
+    /// Allocates the per-node state for stalls.
+    pub(super) fn enable_stalls(&mut self) {
+        self.blocked_until.resize(self.hosts.len(), 0);
     }
 
     pub(super) fn set_up(&mut self, now: u64, i: u32, up: bool) {
@@ -117,21 +119,23 @@ impl<P: Protocol> Shard<P> {
         }
     }
 
-    /// Another protocol at the place of one, which is given back: switched on, with the dice of the place and nothing due.
+    /// Replaces node `i` and returns the old protocol. The new node is up, has no timers, and inherits the RNG.
     pub(super) fn replace(&mut self, i: u32, protocol: P) -> P {
         let host = &mut self.hosts[(i - self.first) as usize];
         (host.timers, host.up) = (Timers::default(), true);
-        self.mid_send.iter_mut().for_each(|mid_send| mid_send.replaced(i));
+        if let Some(mid_send) = &mut self.mid_send {
+            mid_send.replaced(i);
+        }
         std::mem::replace(&mut host.protocol, protocol)
     }
 
-    /// What this shard has for another.
+    /// Takes the packets addressed to another shard.
     pub(super) fn take_for(&mut self, shard: usize) -> Vec<Entry<Packet<P::Message>>> {
         self.out.get_mut(shard).map(std::mem::take).unwrap_or_default()
     }
 
-    /// What another shard had for this one.
-    pub(super) fn hear(&mut self, entries: Vec<Entry<Packet<P::Message>>>) {
+    /// Queues packets from another shard.
+    pub(super) fn receive(&mut self, entries: Vec<Entry<Packet<P::Message>>>) {
         entries.into_iter().for_each(|entry| self.wheel.push(entry));
     }
 
@@ -140,17 +144,17 @@ impl<P: Protocol> Shard<P> {
         common: &Common<O>,
         now: u64,
         i: u32,
-        witness: &mut impl Witness<P>,
+        observer: &mut impl Observer<P>,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
     ) -> R {
-        let result = self.turn(common, now, (i - self.first, None), witness, f);
+        let result = self.turn(common, now, (i - self.first, None), observer, f);
         self.set_alarm(i - self.first);
         result
     }
 
-    /// Lives through the bucket that begins at `start`. All packets come before the alarms: a node's own timers run before a
-    /// packet that comes after them.
-    pub(super) fn bucket<O: Overlay>(&mut self, common: &Common<O>, start: u64, witness: &mut impl Witness<P>) {
+    /// Runs the bucket that begins at `start`. All packets are delivered before the alarms are checked, but a node's timers
+    /// still fire before any packet that arrives after their deadline.
+    pub(super) fn bucket<O: Overlay>(&mut self, common: &Common<O>, start: u64, observer: &mut impl Observer<P>) {
         let edge = start + common.width;
         let mut bucket = std::mem::take(&mut self.bucket);
         self.wheel.take(edge, &mut bucket);
@@ -161,43 +165,43 @@ impl<P: Protocol> Shard<P> {
         }
         let mut packets = bucket.drain(..);
         while !packets.as_slice().is_empty() {
-            self.touch(packets.as_slice().iter().take(GROUP).map(|packet| packet.to - self.first));
-            packets.by_ref().take(GROUP).for_each(|packet| self.deliver(common, start, packet, witness));
+            self.prefetch(packets.as_slice().iter().take(PREFETCH_GROUP).map(|packet| packet.to - self.first));
+            packets.by_ref().take(PREFETCH_GROUP).for_each(|packet| self.deliver(common, start, packet, observer));
         }
         drop(packets);
         self.bucket = bucket;
         let mut due = std::mem::take(&mut self.due);
         self.alarms.take(start, &mut due);
-        for group in due.chunks(GROUP) {
-            self.touch(group.iter().copied());
-            group.iter().for_each(|i| self.wake(common, *i, start..edge, witness));
+        for group in due.chunks(PREFETCH_GROUP) {
+            self.prefetch(group.iter().copied());
+            group.iter().for_each(|i| self.wake(common, *i, start..edge, observer));
         }
         due.clear();
         self.due = due;
     }
 
-    /// Looks at what the processor will need of some nodes, all at once: it waits for memory once, and not for each.
-    fn touch(&self, nodes: impl Iterator<Item = u32>) {
-        let look = |sum: u64, i: u32| {
+    /// Loads the state of several nodes into the cache together, so that the CPU waits for memory once rather than for each.
+    fn prefetch(&self, nodes: impl Iterator<Item = u32>) {
+        let load = |sum: u64, i: u32| {
             let Host { timers, count, up, .. } = &self.hosts[i as usize];
             sum ^ u64::from(*count) ^ u64::from(*up) ^ u64::from(timers.is_empty())
         };
-        std::hint::black_box(nodes.fold(0, look));
+        std::hint::black_box(nodes.fold(0, load));
     }
 
-    fn wake<O: Overlay>(&mut self, common: &Common<O>, i: u32, bucket: Range<u64>, witness: &mut impl Witness<P>) {
+    fn wake<O: Overlay>(&mut self, common: &Common<O>, i: u32, bucket: Range<u64>, observer: &mut impl Observer<P>) {
         if !self.hosts[i as usize].up {
             return;
         }
         if let Some(stalls) = &common.stalls {
-            if self.stands(i, bucket.start) {
-                return self.alarms.set(i, self.stands[i as usize]);
+            if self.is_blocked(i, bucket.start) {
+                return self.alarms.set(i, self.blocked_until[i as usize]);
             }
-            self.go_on(common, stalls, i, bucket.start, witness);
+            self.report_pause(common, stalls, i, bucket.start, observer);
         }
         if self.hosts[i as usize].timers.next().is_some_and(|next| next.0.0 < bucket.end) {
             self.events += 1;
-            self.ring(common, i, bucket, witness);
+            self.fire_timers(common, i, bucket, observer);
         }
         self.set_alarm(i);
     }
@@ -207,49 +211,56 @@ impl<P: Protocol> Shard<P> {
         common: &Common<O>,
         start: u64,
         packet: Entry<Packet<P::Message>>,
-        witness: &mut impl Witness<P>,
+        observer: &mut impl Observer<P>,
     ) {
         let Entry { at, to, from, item, .. } = packet;
         let i = to - self.first;
         if !self.hosts[i as usize].up {
-            return witness.wasted(item.len() as u64);
+            return observer.wasted(item.len() as u64);
         }
         if let Some(stalls) = &common.stalls {
-            self.go_on(common, stalls, i, start, witness);
+            self.report_pause(common, stalls, i, start, observer);
         }
-        self.ring(common, i, start..at, witness);
+        self.fire_timers(common, i, start..at, observer);
         let origin = Origin { peer: Some(common.index.id(from)), path: Path::new(u64::from(from), None) };
         for message in item {
             self.events += 1;
-            witness.heard(from, to, &message);
-            self.turn(common, at, (i, Some(from)), witness, |p, cx| p.on_message(cx, origin, message));
+            observer.heard(from, to, &message);
+            self.turn(common, at, (i, Some(from)), observer, |p, cx| p.on_message(cx, origin, message));
         }
         self.set_alarm(i);
     }
 
-    /// Whether a node stands at what it sends.
-    fn stands(&self, i: u32, now: u64) -> bool {
-        self.stands.get(i as usize).is_some_and(|until| *until > now)
+    /// Returns `true` if a node is blocked in a send.
+    fn is_blocked(&self, i: u32, now: u64) -> bool {
+        self.blocked_until.get(i as usize).is_some_and(|until| *until > now)
     }
 
-    /// Tells a node's protocol that it stood still, if it did and notices; its deadlines are not overdue any more.
-    fn go_on<O: Overlay>(&mut self, common: &Common<O>, stalls: &Stalls, i: u32, now: u64, witness: &mut impl Witness<P>) {
+    /// If a node was stalled and detects it, reports the pause to its protocol, so that its deadlines are no longer overdue.
+    fn report_pause<O: Overlay>(
+        &mut self,
+        common: &Common<O>,
+        stalls: &Stalls,
+        i: u32,
+        now: u64,
+        observer: &mut impl Observer<P>,
+    ) {
         let Some((due, _)) = self.hosts[i as usize].timers.next() else { return };
-        if let Some(lost) = stalls.notices(self.first + i, due, now) {
-            self.turn(common, now, (i, None), witness, |p, cx| p.on_pause(cx, lost));
-            self.ring(common, i, now..now, witness);
+        if let Some(lost) = stalls.detected_pause(self.first + i, due, now) {
+            self.turn(common, now, (i, None), observer, |p, cx| p.on_pause(cx, lost));
+            self.fire_timers(common, i, now..now, observer);
         }
     }
 
-    /// Runs the timers of a node that are due before the end of a span; at its start those that were due before, when it
-    /// was off.
-    fn ring<O: Overlay>(&mut self, common: &Common<O>, i: u32, span: Range<u64>, witness: &mut impl Witness<P>) {
+    /// Fires a node's timers that are due before the end of `span`. Those that became due earlier, while the node was down, fire
+    /// at its start.
+    fn fire_timers<O: Overlay>(&mut self, common: &Common<O>, i: u32, span: Range<u64>, observer: &mut impl Observer<P>) {
         loop {
-            let stands = self.stands(i, span.start);
+            let blocked = self.is_blocked(i, span.start);
             let timers = &mut self.hosts[i as usize].timers;
-            let Some((at, _)) = timers.next().filter(|next| next.0.0 < span.end && !stands) else { return };
-            let timer = timers.take_due(at).expect("it was just seen");
-            self.turn(common, at.0.max(span.start), (i, None), witness, |p, cx| p.on_timer(cx, timer));
+            let Some((at, _)) = timers.next().filter(|next| next.0.0 < span.end && !blocked) else { return };
+            let timer = timers.take_due(at).expect("the timer was just peeked");
+            self.turn(common, at.0.max(span.start), (i, None), observer, |p, cx| p.on_timer(cx, timer));
         }
     }
 
@@ -259,64 +270,65 @@ impl<P: Protocol> Shard<P> {
         }
     }
 
-    /// A turn of a node, after whose message if it is after one.
+    /// Runs one turn of node `i`. `sender` is the source of the message that triggered it, if any.
     fn turn<O: Overlay, R>(
         &mut self,
         common: &Common<O>,
         now: u64,
-        (i, after): (u32, Option<u32>),
-        witness: &mut impl Witness<P>,
+        (i, sender): (u32, Option<u32>),
+        observer: &mut impl Observer<P>,
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R,
     ) -> R {
         let (time, me) = (Time(now), self.first + i);
         let Host { protocol, rng, timers, .. } = &mut self.hosts[i as usize];
-        let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
-        let mut effects = EffectSink { now: time, acts: 0, timers, said, dials, told, me, ids };
+        let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
+        let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
         let result = f(protocol, &mut Context::new(time, Wall(now / 1000), rng, &common.overlay.view(me), &mut effects));
-        self.settle(common, now, (i, after), witness);
+        self.flush_outbox(common, now, (i, sender), observer);
         result
     }
 
-    /// Sends what a turn said. Apart from the turn, it is compiled once for a protocol and not for each command.
-    fn settle<O: Overlay>(
+    /// Sends the packets of a turn. It is separate from `turn` so that it is compiled once per protocol, not once per command.
+    fn flush_outbox<O: Overlay>(
         &mut self,
         common: &Common<O>,
         now: u64,
-        (i, after): (u32, Option<u32>),
-        witness: &mut impl Witness<P>,
+        (i, sender): (u32, Option<u32>),
+        observer: &mut impl Observer<P>,
     ) {
         let (time, wall, me) = (Time(now), Wall(now / 1000), self.first + i);
         let view = common.overlay.view(me);
         let Host { protocol, rng, timers, count, up } = &mut self.hosts[i as usize];
-        let (said, dials, told, ids) = (&mut self.said, &mut self.dials, &mut self.told, &mut self.ids);
-        let mut effects = EffectSink { now: time, acts: 0, timers, said, dials, told, me, ids };
-        while let Some(refused) = effects.dials.pop() {
+        let (outbox, connects, emitted, ids) = (&mut self.outbox, &mut self.connects, &mut self.emitted, &mut self.ids);
+        let mut effects = EffectSink { now: time, effects: 0, timers, outbox, connects, emitted, me, ids };
+        while let Some(refused) = effects.connects.pop() {
             let mut cx = Context::new(time, wall, rng, &view, &mut effects);
-            protocol.on_stream(&mut cx, refused, StreamNews::Closed(Why::Refused));
+            protocol.on_stream(&mut cx, refused, StreamEvent::Closed(CloseReason::Refused));
         }
         let mid_send = self.mid_send.as_mut().filter(|mid_send| mid_send.node == me);
         let crashed = mid_send.is_some_and(|mid_send| {
-            let said = mid_send.let_through(effects.said.iter().map(|(_, packet)| &**packet));
-            effects.said.truncate(said);
+            let kept = mid_send.let_through(effects.outbox.iter().map(|(_, packet)| &**packet));
+            effects.outbox.truncate(kept);
             mid_send.has_crashed()
         });
         let leaves = common.stalls.map_or(now, |stalls| stalls.passes(me, now));
-        if leaves > now && !effects.said.is_empty() {
-            self.stands[i as usize] = leaves;
+        if leaves > now && !effects.outbox.is_empty() {
+            self.blocked_until[i as usize] = leaves;
         }
-        while let Some((to, mut packet)) = effects.said.pop() {
+        while let Some((to, mut packet)) = effects.outbox.pop() {
             let (node, peer) = to.resolve(&common.index, common.overlay.len());
             let mut sink = FillSink(&mut effects);
             let mut cx = Context::new(time, wall, rng, &view, &mut sink);
-            protocol.fill(&mut cx, Outlet::Packet(peer), &mut Room::new(&mut Spare(&mut packet)));
-            let bytes = self.scale.as_mut().map_or(packet.len() * effect_sink::MESSAGE, |scale| scale.weigh(&packet));
+            protocol.fill(&mut cx, Outlet::Packet(peer), &mut Room::new(&mut Piggyback(&mut packet)));
+            let bytes = self.meter.as_mut().map_or(packet.len() * effect_sink::MESSAGE_SIZE, |meter| meter.record(&packet));
             let Some(to) = node else { continue };
             *count = count.wrapping_add(1);
-            let (mut dice, mut none) = (common.dice(me, *count), Uplink::default());
+            let (mut packet_rng, mut none) = (common.packet_rng(me, *count), Uplink::default());
             let uplink = self.uplinks.get_mut(i as usize).unwrap_or(&mut none);
-            let arrives = common.medium.carry((me, to), leaves, bytes, uplink, &mut dice).filter(|_| common.passes(me, to));
+            let arrives =
+                common.model.transmit((me, to), leaves, bytes, uplink, &mut packet_rng).filter(|_| common.passes(me, to));
             let arrives = arrives.map(|(at, _)| common.stalls.map_or(at, |stalls| stalls.passes(to, at)));
-            witness.sent(time, me, to, arrives.map(Time));
+            observer.sent(time, me, to, arrives.map(Time));
             let Some(at) = arrives else { continue };
             let entry = Entry { at, to, from: me, count: *count, item: packet };
             if to / self.size == self.first / self.size {
@@ -325,10 +337,10 @@ impl<P: Protocol> Shard<P> {
                 self.out[(to / self.size) as usize].push(entry);
             }
         }
-        witness.turned(time, me, after, protocol);
+        observer.turned(time, me, sender, protocol);
         if crashed {
             *up = false;
-            witness.crashed(time, me);
+            observer.crashed(time, me);
         }
     }
 }

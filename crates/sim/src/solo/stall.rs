@@ -1,41 +1,41 @@
-use bruit_node::PAUSE;
+use bruit_node::PAUSE_THRESHOLD;
 use bruit_proto::Time;
 use std::time::Duration;
 
-/// Slow processes: from a moment on their I/O blocks for a while, then passes for a while, and so on, all in step. While it
-/// blocks, a process runs until it sends, and stands there. One that goes on sends that, finds its deadlines passed, and then
-/// all that it was sent.
+/// Periodic I/O stalls that model slow processes. From a given time on, I/O alternately blocks and flows, in lockstep on all
+/// affected nodes. During a stall, a process runs until its first send and blocks there. When it resumes, it completes the
+/// send, handles its expired timers, and then receives its queued packets.
 #[derive(Clone, Copy, Debug)]
 pub struct Stalls {
-    /// So many nodes, from the first.
+    /// The number of affected nodes, starting at index 0.
     pub nodes: u32,
-    /// When the first block begins.
+    /// The start of the first stall.
     pub from: Time,
-    /// How long a block lasts.
+    /// The duration of a stall.
     pub block: Duration,
-    /// The time between two blocks.
+    /// The time between two stalls.
     pub open: Duration,
-    /// Whether a process that goes on notices: then its protocol is told of the pause first, as whole nodes do.
+    /// Whether a resuming process detects the pause and reports it to its protocol first, as a complete node does.
     pub noticed: bool,
 }
 
 impl Stalls {
-    /// Whether blocks begin and end with buckets of so many microseconds.
+    /// Returns `true` if stalls begin and end on the boundaries of buckets of `width` microseconds.
     pub(super) fn fits(&self, width: u64) -> bool {
         [self.from.0, self.block.as_micros() as u64, self.open.as_micros() as u64].iter().all(|part| part % width == 0)
     }
 
-    /// When a node's I/O passes: now, if it does not block.
+    /// Returns the time at which a node's I/O next flows, which is `now` if it is not stalled.
     pub(super) fn passes(&self, node: u32, now: u64) -> u64 {
         let (block, open) = (self.block.as_micros() as u64, self.open.as_micros() as u64);
         let Some(since) = now.checked_sub(self.from.0).filter(|_| node < self.nodes) else { return now };
         now + block.saturating_sub(since % (block + open))
     }
 
-    /// For how long a node stood that goes on with this as its first deadline, if it notices.
-    pub(super) fn notices(&self, node: u32, due: Time, now: u64) -> Option<Duration> {
+    /// Returns the length of the pause that a node detects when it resumes with `due` as its earliest deadline, if any.
+    pub(super) fn detected_pause(&self, node: u32, due: Time, now: u64) -> Option<Duration> {
         let late = Time(now).since(due);
-        (self.noticed && node < self.nodes && late > PAUSE).then_some(late)
+        (self.noticed && node < self.nodes && late > PAUSE_THRESHOLD).then_some(late)
     }
 }
 
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_come_again_and_again() {
+    fn stalls_repeat_periodically() {
         let [block, open] = [3, 1].map(Duration::from_micros);
         let stalls = Stalls { nodes: 2, from: Time(10), block, open, noticed: false };
         assert_eq!([9, 10, 12, 13, 14, 17].map(|now| stalls.passes(1, now)), [9, 13, 13, 13, 17, 17]);
@@ -53,12 +53,12 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_noticed_by_whoever_looks() {
+    fn pause_is_detected_only_if_enabled_and_above_threshold() {
         let late = |noticed, by: Duration| {
-            let stalls = Stalls { nodes: 1, from: Time::ZERO, block: 2 * PAUSE, open: PAUSE, noticed };
-            stalls.notices(0, Time(7), 7 + by.as_micros() as u64)
+            let stalls = Stalls { nodes: 1, from: Time::ZERO, block: 2 * PAUSE_THRESHOLD, open: PAUSE_THRESHOLD, noticed };
+            stalls.detected_pause(0, Time(7), 7 + by.as_micros() as u64)
         };
-        assert_eq!([PAUSE, 2 * PAUSE].map(|by| late(true, by)), [None, Some(2 * PAUSE)]);
-        assert_eq!(late(false, 2 * PAUSE), None);
+        assert_eq!([PAUSE_THRESHOLD, 2 * PAUSE_THRESHOLD].map(|by| late(true, by)), [None, Some(2 * PAUSE_THRESHOLD)]);
+        assert_eq!(late(false, 2 * PAUSE_THRESHOLD), None);
     }
 }

@@ -1,18 +1,18 @@
-use bruit_proto::{Batch, Lost, Restored, Rng};
+use bruit_proto::{Batch, PersistError, Restored, Rng};
 use bruit_store::{Memory, Options, Rows, Table};
 use std::collections::VecDeque;
 
-/// Bytes of the first line of a log, which says what it is.
+/// The length of the magic line at the start of a log, in bytes.
 const MAGIC: usize = 8;
 /// The number of write-ahead keys that are retained, as in a data directory.
 const WRITE_AHEAD_KEYS: usize = 8_192;
 
-/// What a node keeps over a restart: the table that an agent has, on bytes in memory.
+/// A simulated disk that survives restarts: the same table that an agent uses, backed by memory.
 ///
-/// A batch is kept a while after it was asked for. If the process ends before, some of its bytes may be there.
+/// A batch becomes durable some time after it is submitted. If the process ends before that, it may be partially written.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// Absent until something is kept: most worlds keep nothing.
+    /// Created on first use, because most simulations persist nothing.
     table: Option<Box<Table<Memory>>>,
     /// The latest write-ahead keys. They survive a crash of the process, but not a power cut.
     write_ahead: VecDeque<Vec<u8>>,
@@ -22,19 +22,19 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// All that is kept, by key.
+    /// Returns all persisted rows, by key.
     pub fn rows(&self) -> Rows {
         self.table.as_ref().map(|table| table.rows()).unwrap_or_default()
     }
 
-    /// What the next process is made with.
+    /// Returns the state that the next process restores.
     pub fn restored(&self) -> Restored {
         let mut restored = Restored::new(self.rows());
         restored.add_missing(self.write_ahead.iter().cloned());
         restored
     }
 
-    /// From now on it takes nothing, or takes it again.
+    /// Sets whether the disk is full. A full disk fails all writes.
     pub fn set_full(&mut self, full: bool) {
         self.full = full;
         let room = self.full.then_some(0);
@@ -54,21 +54,21 @@ impl Disk {
         self.damage_marker = Some(key.to_vec());
     }
 
-    /// How many processes found it damaged at their start.
+    /// Returns the number of process starts that found the log damaged.
     pub fn damaged(&self) -> u32 {
         self.damaged
     }
 
     fn table(&mut self) -> &mut Table<Memory> {
-        let fresh = || Box::new(Table::open(Memory::default()).expect("memory has room").0);
+        let fresh = || Box::new(Table::open(Memory::default()).expect("an empty in-memory table opens").0);
         self.table.get_or_insert_with(fresh)
     }
 
-    pub(crate) fn keep(&mut self, batch: Batch) -> Result<(), Lost> {
+    pub(crate) fn persist(&mut self, batch: Batch) -> Result<(), PersistError> {
         let table = self.table();
-        let kept = table.keep(&[batch]);
+        let result = table.keep(&[batch]);
         table.step();
-        kept.map_err(|_| Lost)
+        result.map_err(|_| PersistError)
     }
 
     pub(crate) fn write_ahead(&mut self, key: Vec<u8>) {
@@ -86,12 +86,12 @@ impl Disk {
         self.write_ahead.clear();
     }
 
-    /// The process ends while this is being written.
-    pub(crate) fn tear(&mut self, batch: &Batch, dice: &mut Rng) {
-        self.table().tear(batch, dice);
+    /// Writes part of a batch, as when the process ends during the write.
+    pub(crate) fn tear(&mut self, batch: &Batch, rng: &mut Rng) {
+        self.table().tear(batch, rng);
     }
 
-    /// A process starts: it reads what is there.
+    /// Reopens the table from its log, as a starting process does.
     pub(crate) fn open(&mut self) {
         let Some(table) = &mut self.table else { return };
         let medium = std::mem::take(table.medium_mut());

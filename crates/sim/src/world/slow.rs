@@ -1,54 +1,54 @@
 use super::host::BATCH;
 
-/// A processor that is slow or stolen: each thing that it tells its process takes a while, one after another.
+/// A slow or contended CPU, which processes inputs and timers one at a time, each with a fixed service time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slow {
-    /// Microseconds that a thing takes.
+    /// The service time of one job, in microseconds.
     service: u64,
-    /// Datagrams that wait for it, at most.
+    /// The maximum number of waiting datagrams.
     pub(super) queue: usize,
-    /// Until when it is slow, in microseconds.
+    /// The end of the slowdown, in microseconds.
     pub(super) until: u64,
-    /// When it was done with the last thing.
+    /// The completion time of the last job, in microseconds.
     free_at: u64,
-    /// Inputs in a row, since the timers had their turn.
-    row: usize,
+    /// The number of inputs processed since the timers last ran.
+    consecutive_inputs: usize,
 }
 
-/// What a slow processor has in hand.
+/// A unit of work on a slow CPU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Job {
-    /// When it will be done, in microseconds: then the process knows.
+    /// The completion time in microseconds, at which the job takes effect in the process.
     pub(super) done: u64,
-    /// Whether it is the first of the inputs that wait; or the timers, all that are due.
+    /// `true` if the job is the oldest waiting input, `false` if it is all due timers.
     pub(super) input: bool,
 }
 
 impl Slow {
-    /// From now on each thing takes `service`, at least a microsecond, and so many datagrams wait, whatever was before.
+    /// Starts a slowdown, or updates and possibly extends the previous one. `service` is raised to at least a microsecond.
     pub(super) fn new(before: Option<Slow>, now: u64, service: u64, queue: usize, until: u64) -> Slow {
-        let before = before.unwrap_or(Slow { service, queue, until, free_at: now, row: 0 });
+        let before = before.unwrap_or(Slow { service, queue, until, free_at: now, consecutive_inputs: 0 });
         Slow { service: service.max(1), queue, until: until.max(before.until), ..before }
     }
 
-    /// What is done next, if the first input that waits came at `came` and the first timer is due at `due`.
+    /// Returns the next job, given the arrival time of the oldest waiting input and the deadline of the earliest timer.
     ///
-    /// Sockets before timers, but for a turn of them after each batch: the order of the driver of real sockets.
-    pub(super) fn next(&self, came: Option<u64>, due: Option<u64>) -> Option<Job> {
-        let begins = self.free_at.max(came.into_iter().chain(due).min()?);
-        let is_there = |at: Option<u64>| at.is_some_and(|at| at <= begins);
-        let input = is_there(came) && (self.row < BATCH || !is_there(due));
+    /// As in the real driver, inputs take priority over timers, but timers run after each batch of inputs.
+    pub(super) fn next(&self, arrived: Option<u64>, due: Option<u64>) -> Option<Job> {
+        let begins = self.free_at.max(arrived.into_iter().chain(due).min()?);
+        let is_ready = |at: Option<u64>| at.is_some_and(|at| at <= begins);
+        let input = is_ready(arrived) && (self.consecutive_inputs < BATCH || !is_ready(due));
         Some(Job { done: begins + self.service, input })
     }
 
-    /// A job is done at `at`.
+    /// Records that a job completed at `at`.
     pub(super) fn finish(&mut self, job: Job, at: u64) {
         self.free_at = at;
-        self.row = if job.input { self.row + 1 } else { 0 };
+        self.consecutive_inputs = if job.input { self.consecutive_inputs + 1 } else { 0 };
     }
 
-    /// The process stood still until `at`, whatever was in hand.
-    pub(super) fn goes_on(&mut self, at: u64) {
+    /// Restarts the current job at `at`, the end of a pause.
+    pub(super) fn resume_at(&mut self, at: u64) {
         self.free_at = at;
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_thing_after_another_and_sockets_before_timers() {
+    fn jobs_run_serially_with_inputs_before_timers() {
         let mut slow = Slow::new(None, 100, 10, 9, 1_000);
         assert_eq!(slow.next(None, None), None);
         assert_eq!(slow.next(Some(200), Some(200)), Some(Job { done: 210, input: true }));
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_have_a_turn_after_each_batch() {
+    fn timers_run_after_each_batch() {
         let mut slow = Slow::new(None, 0, 10, 9, 1_000_000);
         let mut order = Vec::new();
         for _ in 0..2 * BATCH + 2 {
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn slower_still_is_slow_for_longer_and_has_the_same_thing_in_hand() {
+    fn second_slowdown_keeps_the_later_end_and_the_current_job() {
         let first = Slow::new(None, 100, 10, 9, 1_000);
         let second = Slow::new(Some(first), 500, 20, 9, 700);
         assert_eq!((second.until, second.next(Some(90), None)), (1_000, Some(Job { done: 120, input: true })));

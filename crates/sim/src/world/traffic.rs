@@ -1,38 +1,38 @@
 use std::ops::{Add, Sub};
 
-/// What a node sent and received so far, and what became of it. Bytes are UDP and TCP payload.
+/// The cumulative traffic counters of a host. Byte counts are UDP and TCP payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Datagrams sent.
     pub packets: u64,
-    /// Their bytes.
+    /// Bytes sent in datagrams.
     pub packet_bytes: u64,
-    /// The largest of them.
+    /// The size of the largest datagram sent, in bytes.
     pub largest: u64,
-    /// Bytes written to streams, frames included, retransmissions not.
+    /// Bytes written to streams, including framing but not retransmissions.
     pub stream_bytes: u64,
-    /// Bytes that came on streams and were read.
+    /// Bytes received on streams.
     pub stream_bytes_heard: u64,
-    /// Streams dialled.
+    /// Outbound connection attempts.
     pub dials: u64,
-    /// Datagrams that reached the process.
+    /// Datagrams delivered to the process.
     pub heard: u64,
-    /// Datagrams that it sent and a link lost.
+    /// Sent datagrams that were lost on a link.
     pub lost: u64,
-    /// Datagrams that it sent into a cut.
+    /// Sent datagrams that were dropped by a cut or partition.
     pub cut: u64,
-    /// Datagrams that it sent and that were larger than the MTU.
+    /// Sent datagrams that were dropped for exceeding the MTU.
     pub oversized: u64,
-    /// Datagrams that came when no process listened.
+    /// Datagrams that arrived while no process was running.
     pub unheard: u64,
-    /// Datagrams that found its socket buffer full: it was paused or slow.
+    /// Datagrams dropped because the socket buffer was full, while the process was paused or slow.
     pub overflown: u64,
-    /// Those of them that came while it ran: it was too slow for what it was sent.
+    /// The part of `overflown` that was dropped while the process was running, because it could not keep up.
     pub overrun: u64,
 }
 
 impl Traffic {
-    /// Bytes sent in all.
+    /// Returns the total bytes sent, in datagrams and on streams.
     pub fn bytes(&self) -> u64 {
         self.packet_bytes + self.stream_bytes
     }

@@ -1,4 +1,4 @@
-//! A set of numbers, and nodes that all are neighbours, along whose tree they go.
+//! Test helpers: fully connected clusters that broadcast numbers.
 
 #![allow(dead_code)]
 
@@ -17,7 +17,7 @@ pub(crate) type Node = Plumtree<Numbers>;
 pub(crate) type Message = bruit_plumtree::Message<Number, Number>;
 
 pub(crate) fn node(config: &Config) -> Node {
-    Plumtree::new(Arc::new(config.clone()), Numbers::default()).expect("settings in their bounds")
+    Plumtree::new(Arc::new(config.clone()), Numbers::default()).expect("valid settings")
 }
 
 pub(crate) struct Cluster {
@@ -30,7 +30,7 @@ impl Cluster {
         Cluster { net: Harness::new(n, seed, Links::default(), |_| node(&Config::default())), n }
     }
 
-    /// A node publishes a number, and so much time passes.
+    /// Publishes `number` on node `site`, then runs the cluster for `then`.
     pub(crate) fn publish(&mut self, site: u32, number: u64, then: Duration) {
         assert!(self.net.turn(site, |node, cx| node.publish(cx, Number(number))));
         self.net.run(then);

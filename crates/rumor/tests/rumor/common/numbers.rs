@@ -1,11 +1,11 @@
-//! Numbers as items: what protocols over anyone's data spread in tests.
+//! Numbers as items, for testing protocols that are generic over their data.
 
 #![allow(dead_code)]
 
 use bruit_proto::{Malformed, Reader, Wire, put_varint};
 use std::collections::BTreeSet;
 
-/// A number that is its own name.
+/// An item that is its own id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Number(pub(crate) u64);
 
@@ -18,5 +18,5 @@ impl Wire for Number {
     }
 }
 
-/// Those that a node has.
+/// The items of one node.
 pub(crate) type Numbers = BTreeSet<Number>;

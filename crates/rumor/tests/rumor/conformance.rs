@@ -1,28 +1,28 @@
-//! The laws that every protocol must pass.
+//! The conformance tests that every protocol must pass.
 
 use crate::common::{Message, Node, Number, node};
-use bruit_proto::laws::{Subject, corrupted, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, PeerId};
-use bruit_rumor::{Config, Exchange, Message as Said, Stop};
+use bruit_rumor::{Config, Exchange, Message as Msg, Stop};
 
 fn samples() -> Vec<Message> {
     let id = Number(300);
     vec![
-        Said::Tell(id, 3),
-        Said::Heard(id, true),
-        Said::Heard(id, false),
-        Said::Ask,
-        Said::Have(id, 2),
-        Said::Known(id, u32::MAX),
-        Said::Want(id),
-        Said::Call,
-        Said::Accept,
-        Said::Busy,
+        Msg::Tell(id, 3),
+        Msg::Heard(id, true),
+        Msg::Heard(id, false),
+        Msg::Ask,
+        Msg::Have(id, 2),
+        Msg::Known(id, u32::MAX),
+        Msg::Want(id),
+        Msg::Call,
+        Msg::Accept,
+        Msg::Busy,
     ]
 }
 
 #[test]
-fn all_laws_hold_whatever_the_rules() {
+fn all_variants_pass_conformance_tests() {
     let minimized = Config { exchange: Exchange::PushPull, minimize: true, ..Config::default() };
     let limited = Config { connections: Some(1), hunt: 3, stop: Stop::Coin { feedback: true, k: 2 }, ..Config::default() };
     let linked = Config { exchange: Exchange::Pull, stop: Stop::Linked, ..Config::default() };
@@ -32,7 +32,7 @@ fn all_laws_hold_whatever_the_rules() {
         let greet = |site: u32, node: &mut Node, cx: &mut Context<'_, Node>| {
             node.start(cx, Number(site.into()));
         };
-        let subject = Subject {
+        let test = ConformanceTest {
             ids: (1..=5).map(PeerId).collect(),
             make: &make,
             greet: &greet,
@@ -41,11 +41,11 @@ fn all_laws_hold_whatever_the_rules() {
             holds: &|node| node.hot(),
             most: 8,
         };
-        subject.check();
+        test.check();
     }
 }
 
 #[test]
-fn messages_are_read_as_they_were_written() {
+fn messages_round_trip() {
     round_trips(&samples());
 }

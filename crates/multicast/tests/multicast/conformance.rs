@@ -1,16 +1,16 @@
-//! The laws that every protocol must pass.
+//! The conformance tests that every protocol must pass.
 
-use crate::common::{Node, Number, Post, computed, mail, node};
+use crate::common::{MailNode, Node, Number, computed, mail, node};
 use bruit_multicast::mail::{self, Ack};
 use bruit_multicast::tree::{Config, Key, Message, Report};
 use bruit_multicast::{Build, Repair, Root, Scope};
-use bruit_proto::laws::{Subject, corrupted, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
 
-type Posted = mail::Message<Number, Number>;
+type MailMessage = mail::Message<Number, Number>;
 
-fn letters() -> Vec<Posted> {
-    vec![Posted::Item(Number(300), false), Posted::Item(Number(3), true), Posted::Got(Number(3))]
+fn mail_samples() -> Vec<MailMessage> {
+    vec![MailMessage::Item(Number(300), false), MailMessage::Item(Number(3), true), MailMessage::Got(Number(3))]
 }
 
 fn samples() -> Vec<Message<Number>> {
@@ -34,72 +34,72 @@ fn samples() -> Vec<Message<Number>> {
 }
 
 #[test]
-fn all_laws_hold_for_mail() {
+fn mail_passes_conformance_tests() {
     let ack = Ack { every: Duration::from_millis(50), tries: 3, audience: 4 };
     for config in
         [mail::Config { queue: 2, ..Default::default() }, mail::Config { queue: 2, ack: Some(ack), ..Default::default() }]
     {
-        let greet = |site: u32, mail: &mut Post, cx: &mut Context<'_, Post>| {
+        let greet = |site: u32, mail: &mut MailNode, cx: &mut Context<'_, MailNode>| {
             mail.send(cx, Number(site.into()));
         };
-        let subject = Subject {
+        let test = ConformanceTest {
             ids: (1..=5).map(PeerId).collect(),
             make: &|_| mail(&config),
             greet: &greet,
-            arbitrary: &|rng| corrupted(&letters(), rng),
+            arbitrary: &|rng| corrupted(&mail_samples(), rng),
             timers: 2,
             holds: &|mail| mail.queued() + mail.waiting(),
             most: 2 + 2 * 4,
         };
-        subject.check();
+        test.check();
     }
 }
 
 #[test]
-fn all_laws_hold_for_trees_however_made_and_repaired() {
+fn all_tree_variants_pass_conformance_tests() {
     let hop = Duration::from_millis(1);
     let group =
         Repair::Nak { ask: [2, 2], answer: [1, 1], hop, scope: Scope::Group, session: Duration::from_millis(50), sessions: 4 };
-    let rules = [
+    let configs = [
         (Build::Computed(Root::Origin), Repair::ACK),
         (Build::Computed(Root::Given(PeerId(4))), group),
         (Build::Joined(PeerId(1)), Repair::ACK),
         (Build::Joined(PeerId(1)), Repair::NAK),
     ];
-    for (build, repair) in rules {
+    for (build, repair) in configs {
         let config = Config { build, repair, window: 4, streams: 3, queue: 64, ..computed() };
         let greet = |site: u32, tree: &mut Node, cx: &mut Context<'_, Node>| {
             tree.publish(cx, Number(site.into()));
         };
-        let subject = Subject {
+        let test = ConformanceTest {
             ids: (1..=5).map(PeerId).collect(),
             make: &|site| node(PeerId(site.into()), &config),
             greet: &greet,
             arbitrary: &|rng| corrupted(&samples(), rng),
             timers: 4,
-            holds: &|tree| tree.holds(),
-            // Windows and neighbours of each stream, sends, requests to make, one for each place, and to answer, children.
+            holds: &|tree| tree.tracked_entries(),
+            // Window slots and neighbours per stream, queued sends, one request per slot, pending repairs, and children.
             most: 3 * (4 + 4) + 64 + 3 * 4 + Config::PENDING + 3,
         };
-        subject.check();
+        test.check();
     }
 }
 
 #[test]
-fn messages_are_read_as_they_were_written() {
-    round_trips(&letters());
+fn messages_round_trip() {
+    round_trips(&mail_samples());
     round_trips(&samples());
 }
 
 #[test]
-fn what_is_too_long_is_refused_before_it_is_read() {
+fn oversized_fields_are_rejected() {
     let decode = |bytes: &[u8]| Message::<Number>::decode(&mut Reader::new(bytes)).is_err();
-    assert!(decode(&[7, 65]) && decode(&[7, 255]), "a line of 65 ancestors");
+    assert!(decode(&[7, 65]) && decode(&[7, 255]), "a list of 65 ancestors");
     let report = |have: Vec<u8>| {
         let mut bytes = Vec::new();
         Message::<Number>::Report(Key { origin: PeerId(1), life: 1 }, Report { next: 1, have }, false).encode(&mut bytes);
         decode(&bytes)
     };
     assert!(!report(vec![1; 128]) && report(vec![1; 129]), "a bitmap of 129 bytes");
-    assert!(report(vec![1, 0]), "one that ends in nothing");
+    assert!(report(vec![1, 0]), "a bitmap with a trailing zero byte");
 }
