@@ -1,4 +1,4 @@
-# A cluster of agents as a StatefulSet, whose pods find each other by the name of a headless service:
+# A cluster of agents as a StatefulSet. The pods discover each other through the DNS name of a headless service:
 #
 #   bruit keys generate --out cluster.key
 #   kubectl create secret generic bruit-keys --from-file=cluster.key
@@ -6,15 +6,15 @@
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
-# It needs an image with `bruit` in its path, and a default storage class. A pod is ready when it has the key-value data and is in
-# contact with another member. The first pod and the last survivor are ready alone, since the service's name leads to no other pod.
+# This needs an image with `bruit` on its PATH, and a default storage class. A pod is ready when it has the key-value data and is in
+# contact with another member. The first pod and the last survivor are ready alone, since the service resolves to no other pod.
 apiVersion: v1
 kind: Service
 metadata:
   name: bruit
 spec:
   clusterIP: None
-  # The name leads to ready pods alone. With `true` it leads to pods that start or fail, too, and the first pod is not ready
+  # The name resolves to ready pods only. With `true` it also resolves to starting or failing pods, and the first pod is not ready
   # until it is in contact with one of them.
   publishNotReadyAddresses: false
   selector:
@@ -42,7 +42,7 @@ spec:
       labels:
         app: bruit
     spec:
-      # SIGTERM hands the data over and leaves within `leave_within`, 10 s, so no `preStop` is needed.
+      # On SIGTERM the agent hands off its data and leaves within `leave_within` (10 s), so no `preStop` hook is needed.
       terminationGracePeriodSeconds: 30
       securityContext:
         runAsUser: 65534
@@ -97,5 +97,5 @@ spec:
           - ReadWriteOnce
         resources:
           requests:
-            # The log takes up to three times `kv.max`, 256 MiB, while it is compacted.
+            # During compaction, the log takes up to three times `kv.max` (256 MiB).
             storage: 1Gi

@@ -1,13 +1,13 @@
-# A sweep of the lab as an indexed Job, a shard a pod, and the report as a Job that waits to be resumed:
+# A simulator sweep as an indexed Job with one shard per pod, and its report as a suspended Job:
 #
 #   kubectl apply -f contrib/kubernetes/sweep.yaml
 #   kubectl wait --for=jsonpath='{.status.conditions[-1:].status}'=True --timeout=24h job/bruit-sweep
 #   kubectl patch job/bruit-sweep-report -p '{"spec":{"suspend":false}}'
 #   kubectl logs --follow job/bruit-sweep-report
 #
-# It wants an image with `bruit` in its path, and a volume claim that several pods may write to. A pod that is started again
-# runs only what is missing. Completions and the shards' number are the same number. What is waited for is the
-# job's end, be it complete or failed; the report of one that failed says which runs are missing.
+# This needs an image with `bruit` on its PATH, and a volume claim that several pods can write to. A restarted pod runs only the
+# missing runs. `completions` must equal the number of shards. The `kubectl wait` returns when the job has either completed or
+# failed; the report of a failed job lists the missing runs.
 apiVersion: batch/v1
 kind: Job
 metadata:

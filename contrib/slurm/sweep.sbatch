@@ -1,11 +1,11 @@
 #!/bin/bash
-# A sweep of the lab as an array job, and a report that waits for it. Run it on a machine that may submit jobs:
+# Submits a simulator sweep as an array job, and a report job that depends on it. Run it on a host that can submit jobs:
 #
 #   SHARDS=16 SWEEP=k-and-loss contrib/slurm/sweep.sbatch rumor --vary k=1..5 --vary loss=0,5,10 --nodes 100000 --runs 100
 #
-# What follows the script goes to `bruit lab sweep`. SWEEP is a folder that all nodes see, "sweep" unless given; SHARDS is the
-# number of tasks, 4 unless given; BRUIT is the binary. The report will be in SWEEP/report.txt; its job's id is printed. Run
-# again with the same words, it runs only what is missing.
+# Arguments are passed to `bruit lab sweep`. SWEEP is a directory shared by all nodes (default: "sweep"), SHARDS is the number of
+# tasks (default: 4), and BRUIT is the binary. The script prints the id of the report job, which writes SWEEP/report.txt. Running
+# it again with the same arguments runs only the missing runs.
 #SBATCH --job-name=bruit-sweep
 #SBATCH --cpus-per-task=1
 #SBATCH --requeue

@@ -1,10 +1,10 @@
-//! A whole node with the default stack: packets and a stream from anyone, cut at each 0xFF.
+//! A complete node with the default stack, fed with untrusted packets and streams. The input is split at each 0xFF.
 //!
-//! Each piece is received as it is, and again as the body of a packet and of a frame that verify.
+//! Each piece is received as it is, and again as the body of a packet and of a frame with valid checksums.
 #![no_main]
 
 use bruit_node::{Node, Now, Output, Settings};
-use bruit_proto::{Nobody, PeerId, Record, Tags, Time, Wall};
+use bruit_proto::{NoPeers, PeerId, Record, Tags, Time, Wall};
 use bruit_stacks::{Core, CoreConfig};
 use bruit_wire::Envelope;
 use libfuzzer_sys::fuzz_target;
@@ -19,16 +19,16 @@ fn packet(from: &Envelope, to: PeerId, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     from.begin(&mut bytes);
     bytes.extend_from_slice(body);
-    from.seal(to, &mut bytes);
+    from.finish_plaintext(to, &mut bytes);
     bytes
 }
 
 fuzz_target!(|input: &[u8]| {
     let addresses = vec![SocketAddr::from(([127, 0, 0, 1], 7946))];
-    let record = Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("within its bounds"));
-    let (me, peer) = (record.id(), Envelope::clear("", PeerId::named("peer")));
+    let record = Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("a valid record"));
+    let (me, peer) = (record.id(), Envelope::plaintext("", PeerId::named("peer")));
     let core = Core::new(1, CoreConfig::default(), record);
-    let mut node = Node::new(Settings::new(me, 1), core, Box::new(Nobody));
+    let mut node = Node::new(Settings::new(me, 1), core, Box::new(NoPeers));
     node.start(now(1));
     let from = SocketAddr::from(([127, 0, 0, 1], 7947));
     let mut hello = Vec::new();

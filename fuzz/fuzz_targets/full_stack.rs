@@ -4,12 +4,12 @@
 
 use bruit_fuzz::Choices;
 use bruit_fuzz::cluster::{Cluster, NAMES, id};
-use bruit_stacks::aggregate::Question;
+use bruit_stacks::aggregate::Query;
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::What;
-use bruit_stacks::kv::{Ack, Order};
-use bruit_stacks::sharing::{self, Standing};
-use bruit_stacks::unicast::Letter;
+use bruit_stacks::kv::{Ack, Mutation};
+use bruit_stacks::sharing::{self, RingStatus};
+use bruit_stacks::unicast::DirectMessage;
 use libfuzzer_sys::fuzz_target;
 use std::time::Duration;
 
@@ -23,15 +23,15 @@ fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     let count = if shape & 4 != 0 && size <= Some(1) { 60 } else { 1 };
     let ttl = (shape & 8 != 0 && size.is_some()).then_some(Duration::from_secs(2));
     let prefix = if shape & 16 == 0 { "k" } else { "state/shared/" };
-    let order = |i| Order {
+    let mutation = |i| Mutation {
         key: format!("{prefix}{}", first.wrapping_add(i)),
         value: size.map(|size| vec![b'v'; size]),
         ttl,
         only_if: None,
     };
-    let orders: Vec<Order> = (0..count).map(order).collect();
+    let mutations: Vec<Mutation> = (0..count).map(mutation).collect();
     let ack = (shape & 32 != 0).then_some(Ack { nodes: 2, within: Duration::from_secs(1) });
-    cluster.command(node, |full, cx| full.write(cx, &orders, ack));
+    cluster.command(node, |full, cx| full.write(cx, &mutations, ack));
 }
 
 fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
@@ -42,15 +42,15 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         1 => _ = full.in_also(cx, |state, cx| state.set(cx, "own", &text)),
         2 => _ = full.in_also(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
         3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
-        4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, load().with_quantiles(), Duration::from_secs(1))),
-        5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load())),
+        4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))),
+        5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
         6 => _ = full.append(cx, What::Join, NAMES[other], "fuzz"),
-        7 => _ = full.send(cx, id(other), Letter { port: 0, payload: text.into() }),
+        7 => _ = full.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
         8 => {
-            _ = full.stand(cx, Standing::Ready, &ring);
-            let shares = sharing::Shares::of_nobody(id(node)).next(full.sharers(&ring), &ring);
-            full.compare_ring(&shares, &ring);
-            full.ask_for_ring(cx, id(other));
+            _ = full.set_ring_status(cx, RingStatus::Ready, &ring);
+            let snapshot = sharing::RingSnapshot::empty(id(node)).next(full.ring_members(&ring), &ring);
+            full.compare_ring(&snapshot, &ring);
+            full.request_ring_report(cx, id(other));
         }
         9 => _ = full.in_kv(cx, |kv, cx| kv.merge(cx)),
         10 => _ = full.force_leave(cx, NAMES[other], kind > 127),
@@ -58,8 +58,8 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     });
 }
 
-fn load() -> Question {
-    Question::of("load").expect("a valid name")
+fn load() -> Query {
+    Query::of("load").expect("a valid name")
 }
 
 fuzz_target!(|input: &[u8]| {

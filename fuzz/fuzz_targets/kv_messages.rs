@@ -3,7 +3,7 @@
 
 use bruit_antientropy::{Entry, Message};
 use bruit_fuzz::round_trip;
-use bruit_stacks::kv::{self, Item, Name, Origin};
+use bruit_stacks::kv::{self, Item, KeyHash, Origin};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
@@ -12,7 +12,7 @@ fuzz_target!(|input: &[u8]| {
         0 => round_trip::<kv::Message>(bytes),
         1 => round_trip::<Item>(bytes),
         2 => round_trip::<Origin>(bytes),
-        3 => round_trip::<Message<Name, Item>>(bytes),
-        _ => round_trip::<Message<Name, Entry<Name, Name>>>(bytes),
+        3 => round_trip::<Message<KeyHash, Item>>(bytes),
+        _ => round_trip::<Message<KeyHash, Entry<KeyHash, KeyHash>>>(bytes),
     }
 });

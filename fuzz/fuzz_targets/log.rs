@@ -20,8 +20,8 @@ fn recover(log: Vec<u8>) -> Option<Rows> {
     expected.insert(b"after".into(), b"recovery".into());
     table.keep(&[vec![(b"after".into(), Some(b"recovery".into()))]]).expect("a recovered log accepts writes");
     while table.step() {}
-    let (_, again, damage) = Table::open(table.medium().clone()).expect("a recovered log opens");
-    assert_eq!((again, damage), (expected, None));
+    let (_, reopened, damage) = Table::open(table.medium().clone()).expect("a recovered log opens");
+    assert_eq!((reopened, damage), (expected, None));
     Some(rows)
 }
 

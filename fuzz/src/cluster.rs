@@ -1,11 +1,11 @@
 //! Three nodes with the full stack on an in-memory network whose traffic can be rewritten with valid checksums.
 
 use bruit_node::{Node, Now, Output, Settings};
-use bruit_proto::{Context, Nobody, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall, Why};
+use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall};
 use bruit_stacks::aggregate::Aggregate;
 use bruit_stacks::beside::Mailbox;
 use bruit_stacks::kv::{self, Kv};
-use bruit_stacks::unicast::{Letter, Undelivered};
+use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use bruit_stacks::{CoreConfig, Full, Membership, Spread, history};
 use bruit_wire::{Envelope, Hello, MAX_FRAME};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +21,7 @@ const FIRST_PORT: u16 = 7946;
 /// A node's index and one of its streams.
 type End = (usize, StreamId);
 
-/// Something on its way to a node.
+/// A datagram or stream event in transit to a node.
 enum Transit {
     Packet { from: usize, to: usize, body: Vec<u8> },
     Hello { to: End, bytes: Vec<u8> },
@@ -41,7 +41,7 @@ struct Pipe {
 struct AcceptAll;
 
 impl Mailbox for AcceptAll {
-    fn take(&mut self, _: PeerId, _: Letter) -> bool {
+    fn take(&mut self, _: PeerId, _: DirectMessage) -> bool {
         true
     }
 
@@ -73,7 +73,7 @@ pub fn id(index: usize) -> PeerId {
 }
 
 fn envelope(index: usize) -> Envelope {
-    Envelope::clear("", id(index))
+    Envelope::plaintext("", id(index))
 }
 
 impl Cluster {
@@ -119,7 +119,7 @@ impl Cluster {
                 Kv::new(id(index), Arc::new(database), Full::take_kv(&mut restored)).expect("valid settings"),
                 Box::new(drop),
             );
-        let mut node = Node::new(Settings::new(id(index), seed), full, Box::new(Nobody));
+        let mut node = Node::new(Settings::new(id(index), seed), full, Box::new(NoPeers));
         node.start(self.now());
         node
     }
@@ -193,7 +193,7 @@ impl Cluster {
                 Transit::Packet { from, to, body } => {
                     envelope(from).begin(&mut bytes);
                     bytes.extend(body);
-                    envelope(from).seal(id(to), &mut bytes);
+                    envelope(from).finish_plaintext(id(to), &mut bytes);
                     self.nodes[to].receive(now, address(from), &bytes);
                     to
                 }
@@ -211,7 +211,7 @@ impl Cluster {
                     node
                 }
                 Transit::Reset { to: (node, stream) } => {
-                    self.nodes[node].stream_failed(now, stream, Why::Reset);
+                    self.nodes[node].stream_failed(now, stream, CloseReason::Reset);
                     node
                 }
             };
@@ -227,7 +227,7 @@ impl Cluster {
                 Output::Packet { to, bytes } => {
                     assert!(bytes.len() <= 1200, "a datagram of {} bytes", bytes.len());
                     let Some(to) = index_of(to) else { continue };
-                    if let Ok(opened) = envelope(to).unseal(&bytes) {
+                    if let Ok(opened) = envelope(to).open_plaintext(&bytes) {
                         self.transit.push_back(Transit::Packet { from: index, to, body: opened.body.into_owned() });
                     }
                 }
@@ -258,14 +258,16 @@ impl Cluster {
         }
     }
 
-    fn connect(&mut self, dialler: End, to: SocketAddr) {
+    fn connect(&mut self, initiator: End, to: SocketAddr) {
         let now = self.now();
-        let accepted = index_of(to).and_then(|to| Some((to, self.nodes[to].stream_accepted(now, address(dialler.0))?)));
-        let Some(acceptor) = accepted else { return self.nodes[dialler.0].stream_failed(now, dialler.1, Why::Refused) };
-        for (from, to) in [(dialler, acceptor), (acceptor, dialler)] {
+        let accepted = index_of(to).and_then(|to| Some((to, self.nodes[to].stream_accepted(now, address(initiator.0))?)));
+        let Some(acceptor) = accepted else {
+            return self.nodes[initiator.0].stream_failed(now, initiator.1, CloseReason::Refused);
+        };
+        for (from, to) in [(initiator, acceptor), (acceptor, initiator)] {
             self.pipes.insert(from, Pipe { to, hello_sent: false, partial: Vec::new() });
         }
-        self.nodes[dialler.0].stream_opened(now, dialler.1);
+        self.nodes[initiator.0].stream_opened(now, initiator.1);
     }
 }
 

@@ -13,8 +13,8 @@ pub fn round_trip<M: Wire + Debug>(bytes: &[u8]) {
         let mut out = Vec::new();
         message.encode(&mut out);
         assert_eq!(out.len(), message.size(), "{message:?}");
-        let again = M::decode(&mut Reader::new(&out)).expect("an encoded message decodes");
-        assert_eq!(format!("{message:?}"), format!("{again:?}"));
+        let decoded = M::decode(&mut Reader::new(&out)).expect("an encoded message decodes");
+        assert_eq!(format!("{message:?}"), format!("{decoded:?}"));
     }
 }
 

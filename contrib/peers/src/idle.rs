@@ -1,4 +1,4 @@
-//! What an idle cluster costs, bruit and its leanest peer: processor time, bytes, packets.
+//! Compares the idle cost of bruit and kinship, the leanest comparable library: CPU time, bytes and packets.
 
 mod counted;
 mod peer;
@@ -14,16 +14,16 @@ use trial::FIGURES;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Nodes of a cluster.
+    /// Number of nodes in the cluster.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=1000))]
     nodes: u32,
-    /// Trials of each peer.
+    /// Number of trials per implementation.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     trials: u32,
-    /// Seconds that are measured.
+    /// Duration of the measurement, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     idle: u64,
-    /// Runs one trial, number `--trials`, of this peer in this process.
+    /// Runs trial number `--trials` of this implementation in the current process.
     #[arg(long, hide = true)]
     child: Option<Peer>,
 }
@@ -61,7 +61,7 @@ fn in_child(peer: &str, trial: u32, options: &Options) -> Result<[f64; 3]> {
     Ok(serde_json::from_slice(&child.stdout)?)
 }
 
-/// Each figure of a peer's trials, and its median as a multiple of ours.
+/// Summarises each metric over an implementation's trials, including its median relative to bruit's.
 fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
     let cents = |x: f64| (x * 100.0).round() / 100.0;
     let figure = |(i, name): (usize, &&str)| {
@@ -72,7 +72,7 @@ fn compare(theirs: &[[f64; 3]], ours: &[[f64; 3]]) -> Value {
     FIGURES.iter().enumerate().map(figure).collect::<Map<_, _>>().into()
 }
 
-/// Least, median, most.
+/// Returns the minimum, median and maximum of one metric.
 pub(crate) fn spread<const N: usize>(trials: &[[f64; N]], figure: usize) -> [f64; 3] {
     let mut values: Vec<f64> = trials.iter().map(|t| t[figure]).collect();
     values.sort_by(f64::total_cmp);

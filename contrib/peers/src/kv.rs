@@ -1,4 +1,4 @@
-//! What a database that is whole on every node costs and gives: bruit, etcd, and the crate `reconcile`.
+//! Compares fully replicated key-value stores: bruit, etcd and the `reconcile` crate.
 
 mod etcd;
 mod ours;
@@ -17,21 +17,21 @@ use trial::{FIGURES, Figures};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Entries that are written, with keys of 24 bytes and values of 100.
+    /// Number of entries to write, with 24-byte keys and 100-byte values.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1000..))]
     entries: u64,
-    /// Trials of each database.
+    /// Number of trials per store.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     trials: u32,
-    /// Where the databases are written; on the disk that counts.
+    /// Directory for the stores' data; it should be on the disk to be measured.
     #[arg(long, value_name = "DIRECTORY")]
     dir: Option<PathBuf>,
-    /// Runs one trial of this database in this process, in `--dir`.
+    /// Runs one trial of this store in the current process, in `--dir`.
     #[arg(long, hide = true)]
     child: Option<Store>,
 }
 
-/// Databases that are whole on every node.
+/// The stores under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Store {
     Bruit,
@@ -50,7 +50,7 @@ impl Store {
         }
     }
 
-    /// What its figures are of.
+    /// Describes the conditions under which the store is measured.
     fn conditions(self) -> &'static str {
         match self {
             Store::Bruit => "durable: an acknowledged write is on the disk of one node; three nodes in one process",
@@ -72,8 +72,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return Ok(());
     }
     let mut stores = Store::ALL.to_vec();
-    if let Err(why) = etcd::version() {
-        eprintln!("etcd is left out: {why}. On Debian, `apt-get install etcd-server` installs it.");
+    if let Err(error) = etcd::version() {
+        eprintln!("skipping etcd: {error}; on Debian, install it with `apt-get install etcd-server`");
         stores.retain(|store| *store != Store::Etcd);
     }
     let mut trials = vec![Vec::new(); stores.len()];
@@ -97,7 +97,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn in_child(store: Store, dir: &Path, entries: u64) -> Result<Figures> {
     let dir = dir.join(format!("peers-{}", std::process::id()));
-    fs::create_dir_all(&dir).with_context(|| format!("no directory {}", dir.display()))?;
+    fs::create_dir_all(&dir).with_context(|| format!("cannot create directory {}", dir.display()))?;
     let child = Command::new(current_exe()?)
         .args(["kv", "--child", store.name(), "--entries", &entries.to_string(), "--dir"])
         .arg(&dir)
@@ -109,7 +109,7 @@ fn in_child(store: Store, dir: &Path, entries: u64) -> Result<Figures> {
     Ok(serde_json::from_slice(&child.stdout)?)
 }
 
-/// Each figure of a database, and our median as a multiple of its.
+/// Summarises each metric of a store, including bruit's median relative to the store's.
 fn compare(store: Store, theirs: &[Figures], ours: &[Figures]) -> Value {
     let mut report = json!({ "conditions": store.conditions() });
     for (i, name) in FIGURES.iter().enumerate() {
@@ -120,12 +120,12 @@ fn compare(store: Store, theirs: &[Figures], ours: &[Figures]) -> Value {
     report
 }
 
-/// To three digits.
+/// Rounds to three significant digits.
 fn rounded(x: f64) -> f64 {
     format!("{x:.2e}").parse().unwrap_or(x)
 }
 
-/// The medians side by side, for people.
+/// Prints the medians as a table.
 fn print_table(stores: &[(Store, Vec<Figures>)]) {
     let (_, ours) = &stores[0];
     eprint!("\n{:<20}", "median");

@@ -1,7 +1,7 @@
-//! bruit and what is most like it, side by side on this machine.
+//! Benchmarks bruit against similar systems on the local machine.
 //!
-//! Trials are interleaved, so that what else the machine does meets all alike. Each is a process of its own, so that
-//! nothing of the trial before is left.
+//! Trials are interleaved, so that background load affects all systems equally. Each runs in its own process, so that no state
+//! carries over from the previous one.
 
 mod idle;
 mod kv;
@@ -10,7 +10,7 @@ mod tree;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// Idle cost of a cluster on loopback sockets, per node and second, as one JSON object; or one of the commands.
+/// Without a command, prints the idle cost of a cluster on loopback, per node and second, as a JSON object.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Options {
@@ -22,9 +22,9 @@ struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// The replicated database: three nodes on loopback, and a fourth that fills itself
+    /// Benchmark the key-value store: three nodes on loopback, and a fourth that bootstraps
     Kv(kv::Options),
-    /// An event among nodes that know their neighbours alone, in the simulators of bruit and of iroh-gossip
+    /// Benchmark broadcast over partial views, in the simulators of bruit and iroh-gossip
     Tree(tree::Options),
 }
 

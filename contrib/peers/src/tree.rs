@@ -1,4 +1,4 @@
-//! Events among nodes that know some neighbours alone: bruit's simulator and that of iroh-gossip, both with HyParView and Plumtree.
+//! Compares broadcast over partial views in the simulators of bruit and iroh-gossip, both using HyParView and Plumtree.
 
 use anyhow::Result;
 use bruit_lab::overlay::{self, Item, Protocol, Setup};
@@ -9,22 +9,22 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Nodes of a cluster.
+    /// Number of nodes in the cluster.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(10..=100_000))]
     nodes: u32,
-    /// Items that are sent one after the other; the later half counts, when the tree has settled.
+    /// Number of items to send in sequence; only the second half is measured, once the tree has settled.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(2..=1000))]
     items: u32,
-    /// Clusters of each, with seeds of their own.
+    /// Number of runs per implementation, each with a different seed.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
 }
 
-/// How long a packet is under way, in milliseconds: as iroh-gossip's own scenarios have it.
+/// The range of packet latencies in milliseconds, as in iroh-gossip's own scenarios.
 const LATENCY: [u32; 2] = [10, 50];
 const FIGURES: [&str; 4] = ["last_node_ms", "payloads_per_node", "most_hops", "missed"];
 
-/// Means over items: until the last node has one, payloads for each node, hops to the last node; and what nobody got.
+/// Means per item: the time to reach the last node, the payloads per node, the hops to the last node, and the nodes missed.
 type Figures = [f64; 4];
 
 pub(crate) fn run(options: &Options) -> Result<()> {
@@ -35,7 +35,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             let trials: Vec<Figures> = (1..=options.seeds).map(|seed| trial(options, seed, one)).collect();
             let mean: Figures = std::array::from_fn(|i| trials.iter().map(|x| x[i]).sum::<f64>() / trials.len() as f64);
             eprintln!("{:<28}{}", format!("{name}, {senders}"), mean.map(|figure| format!("{figure:>20.3}")).concat());
-            report[senders][name] = FIGURES.into_iter().zip(mean).map(|(name, figure)| (name.to_owned(), json!(figure))).collect();
+            report[senders][name] =
+                FIGURES.into_iter().zip(mean).map(|(name, figure)| (name.to_owned(), json!(figure))).collect();
         }
     }
     println!("{report:#}");
@@ -80,7 +81,7 @@ fn theirs(options: &Options, seed: u64, one_sender: bool) -> Figures {
     [last, 1.0 + redundant, hops, missed]
 }
 
-/// It tells means over all rounds so far.
+/// Converts the means over all rounds so far, which is what iroh-gossip reports, into sums.
 fn sums(average: &RoundStatsAvg) -> Figures {
     let mean = &average.mean;
     [mean.duration.as_secs_f64() * 1e3, mean.rmr.into(), mean.ldh.into(), mean.missed.into()].map(|x: f64| x * average.len as f64)

@@ -1,4 +1,4 @@
-// One trial of the ring of ringpop-go, as Temporal uses it. `src/ours.rs` is the same of ours.
+// One trial of ringpop-go's hash ring, configured as Temporal uses it. `src/ours.rs` is the same trial for bruit.
 package main
 
 import (
@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Points of a node on the ring.
+// The number of virtual nodes per member.
 const points = 100
 
-// A member that has an address and nothing else.
+// A member that consists of only an address.
 type node string
 
 func (n node) GetAddress() string          { return string(n) }
@@ -23,11 +23,11 @@ func (n node) Identity() string            { return string(n) }
 func (n node) Label(string) (string, bool) { return "", false }
 
 func main() {
-	nodes := flag.Int("nodes", 0, "nodes of the ring")
-	count := flag.Int("keys", 0, "keys that are looked up")
+		nodes := flag.Int("nodes", 0, "number of nodes in the ring")
+		count := flag.Int("keys", 0, "number of keys to look up")
 	trial := flag.Int("trials", 0, "number of this trial")
 	flag.Parse()
-	// The clock is this thread's. Garbage is collected on others and not counted.
+		// The clock measures this thread only. Garbage collection runs on other threads and is not counted.
 	runtime.LockOSThread()
 
 	members := make([]membership.Member, *nodes+1)
@@ -67,9 +67,9 @@ func main() {
 		float64(moved)/all*100, added/1e6, built/1e6)
 }
 
-// The processor time that this thread takes for the work, in nanoseconds.
+// timed returns the CPU time that this thread spends in work, in nanoseconds.
 func timed(work func()) float64 {
-	// Or the work would help to collect what was there before.
+		// Collect first, so that the work does not have to assist in collecting earlier garbage.
 	runtime.GC()
 	begun := now()
 	work()

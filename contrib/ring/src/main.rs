@@ -1,7 +1,7 @@
-//! Our ring and that of ringpop-go, side by side on this machine.
+//! Benchmarks bruit's hash ring against ringpop-go's on the local machine.
 //!
-//! Trials are interleaved, so that what else the machine does meets both alike. Each is a process of its own, so that
-//! nothing of the trial before is left.
+//! Trials are interleaved, so that background load affects both equally. Each runs in its own process, so that no state carries
+//! over from the previous one.
 
 mod ours;
 
@@ -13,22 +13,22 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// Nodes of the rings that are measured.
+/// The ring sizes to measure.
 const NODES: [usize; 2] = [100, 1000];
 
-/// What is measured: processor time, and how the keys are spread.
+/// The metrics: CPU times and key distribution.
 const FIGURES: [&str; 6] = ["lookup_ns", "three_owners_ns", "fullest", "moved_percent", "added_ms", "built_ms"];
 
-/// Who owns a key: what it costs to ask, and how evenly keys are spread; a table, and one JSON object.
+/// Measures owner lookup time and key balance, and prints a table and a JSON object.
 #[derive(Debug, Parser)]
 struct Options {
-    /// Trials of each ring.
+    /// Number of trials per ring.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     trials: u8,
-    /// Keys that are looked up, `user-0` and on.
+    /// Number of keys to look up, starting at `user-0`.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     keys: u32,
-    /// Runs one trial, number `--trials`, with that many nodes in this process.
+    /// Runs trial number `--trials` with this many nodes in the current process.
     #[arg(long, hide = true)]
     nodes: Option<usize>,
 }
@@ -42,7 +42,7 @@ fn main() -> Result<()> {
     let mut rings = vec![("bruit", current_exe()?)];
     match ringpop()? {
         Some(program) => rings.push(("ringpop", program)),
-        None => eprintln!("RINGPOP IS LEFT OUT: there is no `go` to build it with. These are the figures of bruit alone."),
+        None => eprintln!("skipping ringpop: `go` is not installed, so only bruit is measured"),
     }
     let mut report = json!({ "keys": options.keys, "trials": options.trials });
     for nodes in NODES {
@@ -60,7 +60,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// The program that measures ringpop-go, built beside this one; none where there is no Go.
+/// Builds the ringpop-go benchmark next to this executable and returns its path, or `None` if Go is not installed.
 fn ringpop() -> Result<Option<PathBuf>> {
     let program = current_exe()?.with_file_name("ringpop");
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("ringpop");
@@ -80,7 +80,7 @@ fn in_child(program: &Path, nodes: usize, trial: u8, keys: u32) -> Result<[f64; 
     Ok(serde_json::from_slice(&child.stdout)?)
 }
 
-/// Each figure of each ring, and our median as a multiple of its: a table for people, and the same for programs.
+/// Prints a table of each ring's metrics, including bruit's median relative to the other's, and returns the same as JSON.
 fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.len()]>]) -> Value {
     let mut report = json!({});
     eprint!("\n{:<20}", format!("{nodes} nodes, median"));
@@ -101,7 +101,7 @@ fn compare(nodes: usize, rings: &[(&str, PathBuf)], trials: &[Vec<[f64; FIGURES.
     report
 }
 
-/// Least, median, most.
+/// Returns the minimum, median and maximum.
 fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -109,7 +109,7 @@ fn spread(values: impl Iterator<Item = f64>) -> [f64; 3] {
     [values[0], (values[last / 2] + values[n / 2]) / 2.0, values[last]]
 }
 
-/// To three digits.
+/// Rounds to three significant digits.
 fn rounded(x: f64) -> f64 {
     format!("{x:.2e}").parse().unwrap_or(x)
 }

@@ -1,4 +1,4 @@
-//! One trial of our ring. `ringpop/main.go` is the same of ringpop-go.
+//! One trial of bruit's hash ring. `ringpop/main.go` is the same trial for ringpop-go.
 
 use crate::{FIGURES, Options};
 use anyhow::Result;
@@ -10,7 +10,7 @@ use std::hint::black_box;
 
 /// Measures [`FIGURES`] once.
 pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len()]> {
-    // Other names in each trial, as chance has a say in who owns how much.
+    // Each trial uses different names, because the key distribution depends on their hashes.
     let name = |i| format!("10.{}.{}.{}:7000", options.trials, i / 256, i % 256);
     let members: Vec<(PeerId, &str)> = (0..=nodes).map(|i| (PeerId::named(&name(i)), "")).collect();
     let keys: Vec<String> = (0..options.keys).map(|i| format!("user-{i}")).collect();
@@ -35,7 +35,7 @@ pub(crate) fn trial(nodes: usize, options: &Options) -> Result<[f64; FIGURES.len
     Ok([lookup / count, three / count, fullest / count * nodes as f64, moved / count * 100.0, added / 1e6, built / 1e6])
 }
 
-/// What the work comes to, and the processor time that this thread takes for it, in nanoseconds.
+/// Returns the result of `work` and the CPU time that this thread spent on it, in nanoseconds.
 fn timed<T>(work: impl FnOnce() -> T) -> (T, f64) {
     let now = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);

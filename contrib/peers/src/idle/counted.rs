@@ -1,4 +1,4 @@
-//! Kinship's own transport, and a count of what it sends.
+//! A wrapper around kinship's transport that counts outbound traffic.
 
 use kinship::{TokioTransport, Transport};
 use std::io;
@@ -10,9 +10,9 @@ use tokio_util::io::InspectWriter;
 
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Payload, of datagrams and of connections.
+    /// Payload bytes sent, in datagrams and on connections.
     pub(crate) bytes: AtomicU64,
-    /// Datagrams.
+    /// Datagrams sent.
     pub(crate) packets: AtomicU64,
 }
 

@@ -1,4 +1,4 @@
-//! The peers, each with its default settings for a LAN.
+//! The implementations under test, each with its default LAN settings.
 
 use super::counted::{Counted, Meter};
 use anyhow::Result;
@@ -12,11 +12,11 @@ const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Peer {
-    /// This repository, in the open: it seals nothing.
+    /// bruit, without encryption.
     Bruit,
-    /// Sealed with XChaCha20-Poly1305, as it asks for.
+    /// kinship, encrypted with XChaCha20-Poly1305, as it requires by default.
     Kinship,
-    /// In the open, by its opt-out.
+    /// kinship, with encryption disabled.
     KinshipOpen,
 }
 
@@ -48,7 +48,7 @@ impl Node {
         }
     }
 
-    /// How many it holds to be alive, itself among them.
+    /// Returns the number of members that the node considers alive, including itself.
     pub(crate) async fn alive(&self) -> Result<usize> {
         Ok(match self {
             Node::Bruit(node) => node.members().await?.iter().filter(|m| m.status == bruit::Status::Alive).count(),
@@ -56,7 +56,7 @@ impl Node {
         })
     }
 
-    /// Bytes and packets that it sent since it started.
+    /// Returns the bytes and packets sent since the node started.
     pub(crate) fn sent(&self) -> [u64; 2] {
         match self {
             Node::Bruit(node) => [node.traffic().bytes_out(), node.traffic().packets_out],

@@ -1,4 +1,4 @@
-//! One cluster in this process, on one thread: start, join, settle, idle.
+//! One trial on a single thread: start a cluster, join, let it settle, and measure it while idle.
 
 use super::Options;
 use super::peer::{Node, Peer};
@@ -8,43 +8,43 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// Nodes start at random moments within this, or their wake-ups would coincide: those are most of the cost.
-const START: Duration = Duration::from_secs(2);
-/// If not all know all after so long, the trial has failed. The slowest join of a peer took 90 s.
-const PATIENCE: Duration = Duration::from_secs(180);
-/// A cluster is quiet so long after its join.
-const SETTLE: Duration = Duration::from_secs(10);
-/// How often views are looked at during the join.
-const LOOK: Duration = Duration::from_millis(100);
+/// Nodes start at random times within this window. Otherwise their wake-ups, which are most of the cost, would coincide.
+const START_WINDOW: Duration = Duration::from_secs(2);
+/// The time allowed for membership to converge. The slowest join of another implementation took 90 s.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time allowed for join traffic to subside.
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// The interval at which member lists are polled during the join.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What is measured, per node and second. Bytes are payload, of datagrams and of connections; packets are datagrams.
+/// The metrics, per node and second. Bytes are the payload of datagrams and connections; packets are datagrams.
 pub(crate) const FIGURES: [&str; 3] = ["cpu_us_per_node_s", "bytes_per_node_s", "packets_per_node_s"];
 
-/// Measures [`FIGURES`] once. The nodes of different peers start at the same moments in the same trial.
+/// Measures [`FIGURES`] once. For a given trial number, all implementations use the same node start times.
 pub(crate) fn run(peer: Peer, trial: u32, options: &Options) -> Result<[f64; 3]> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let nodes = start(peer, options.nodes, Rng::seeded(trial.into())).await?;
         let joining = Instant::now();
-        while !all_know_all(&nodes).await? {
-            ensure!(joining.elapsed() < PATIENCE, "not all know all after {PATIENCE:?}");
-            sleep(LOOK).await;
+        while !converged(&nodes).await? {
+            ensure!(joining.elapsed() < JOIN_TIMEOUT, "membership did not converge within {JOIN_TIMEOUT:?}");
+            sleep(POLL_INTERVAL).await;
         }
-        sleep(SETTLE).await;
+        sleep(SETTLE_TIME).await;
         let (before, begin) = (used(&nodes), Instant::now());
         sleep(Duration::from_secs(options.idle)).await;
         let (after, span) = (used(&nodes), begin.elapsed());
-        ensure!(all_know_all(&nodes).await?, "somebody was suspect while all was idle");
+        ensure!(converged(&nodes).await?, "a member was suspected while the cluster was idle");
         let node_seconds = span.as_secs_f64() * nodes.len() as f64;
         Ok(std::array::from_fn(|i| (after[i] - before[i]) / node_seconds))
     })
 }
 
-/// The first node is the seed of all others; they join as they start.
-async fn start(peer: Peer, n: u32, mut dice: Rng) -> Result<Vec<Node>> {
+/// Starts `n` nodes. The first is the seed for the others, which join as they start.
+async fn start(peer: Peer, n: u32, mut rng: Rng) -> Result<Vec<Node>> {
     let seed = Node::start(peer, "node-000".into(), None).await?;
     let (at, begin) = (seed.local_addr(), Instant::now());
     let start = |i| {
-        let moment = begin + dice.between(Duration::ZERO, START);
+        let moment = begin + rng.between(Duration::ZERO, START_WINDOW);
         tokio::spawn(async move {
             sleep_until(moment).await;
             Node::start(peer, format!("node-{i:03}"), Some(at)).await
@@ -58,7 +58,7 @@ async fn start(peer: Peer, n: u32, mut dice: Rng) -> Result<Vec<Node>> {
     Ok(nodes)
 }
 
-async fn all_know_all(nodes: &[Node]) -> Result<bool> {
+async fn converged(nodes: &[Node]) -> Result<bool> {
     for node in nodes {
         if node.alive().await? != nodes.len() {
             return Ok(false);
@@ -67,7 +67,7 @@ async fn all_know_all(nodes: &[Node]) -> Result<bool> {
     Ok(true)
 }
 
-/// Processor time of this process so far, user and system, in µs, as `getrusage` has it; bytes; packets.
+/// Returns the process's user and system CPU time in µs, as `getrusage` reports it, and the bytes and packets sent.
 fn used(nodes: &[Node]) -> [f64; 3] {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let sum = |i: usize| nodes.iter().map(|node| node.sent()[i]).sum::<u64>() as f64;

@@ -1,14 +1,14 @@
-//! This repository.
+//! The bruit adapter.
 
 use super::trial::{self, VALUE};
 use anyhow::{Result, ensure};
 use bruit::Node;
-use bruit::kv::{Config, Seen, Stage, Write};
+use bruit::kv::{Config, Stage, WatchEvent, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Cluster {
     nodes: Vec<Node>,
@@ -33,24 +33,24 @@ impl trial::Cluster for Cluster {
             cluster.add().await?;
         }
         for node in &cluster.nodes {
-            ensure!(node.kv().ready(PATIENCE).await?, "a node does not get the database");
+            ensure!(node.kv().ready(READY_TIMEOUT).await?, "a node did not finish bootstrapping");
         }
         Ok(cluster)
     }
 
     async fn watch(&self) -> Result<mpsc::Receiver<String>> {
         let mut watch = self.nodes[1].kv().watch("timed/", None).await?;
-        let (tell, told) = mpsc::channel(1);
+        let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
-            while let Some(seen) = watch.next().await {
-                if let Seen::Put(entry) = seen
-                    && tell.send(entry.key).await.is_err()
+            while let Some(event) = watch.next().await {
+                if let WatchEvent::Put(entry) = event
+                    && sender.send(entry.key).await.is_err()
                 {
                     break;
                 }
             }
         });
-        Ok(told)
+        Ok(receiver)
     }
 
     async fn put(&self, keys: Vec<String>) -> Result<()> {
@@ -65,8 +65,8 @@ impl trial::Cluster for Cluster {
 
     async fn has_all(&self, node: usize) -> Result<bool> {
         let status = self.nodes[node].kv().status().await?;
-        let is_here = status.stage == Stage::Whole && status.unsaved == 0;
-        Ok(is_here && status.sum == self.nodes[0].kv().status().await?.sum)
+        let is_durable = status.stage == Stage::Whole && status.unsaved == 0;
+        Ok(is_durable && status.sum == self.nodes[0].kv().status().await?.sum)
     }
 
     async fn count(&self, node: usize) -> Result<u64> {

@@ -1,4 +1,4 @@
-//! The crate `reconcile`, with its defaults, as its documentation shows it.
+//! The adapter for the `reconcile` crate, with its defaults, set up as in its documentation.
 
 use super::trial::{self, VALUE};
 use anyhow::Result;
@@ -9,7 +9,7 @@ use std::path::Path;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// Its nodes share a port, and differ by address.
+/// A cluster whose nodes share a port and differ by IP address.
 pub(crate) struct Cluster {
     nodes: Vec<ReplicatedMap<String, Vec<u8>>>,
     port: u16,
@@ -22,7 +22,7 @@ fn address(node: usize) -> IpAddr {
 impl Cluster {
     async fn add(&mut self) -> Result<()> {
         let me = self.nodes.len();
-        // It looks for others in its network, which is to hold none but these.
+        // A node probes its network for peers, so the network must contain only the benchmark's nodes.
         let config = Config::new(self.port).with_listen_addr(address(me)).with_net("127.0.0.0/29".parse()?)?;
         let node = ReplicatedMap::new(config.with_insecure_no_key()).await?;
         (0..me).for_each(|other| node.seed_peer(address(other)));
@@ -48,15 +48,15 @@ impl trial::Cluster for Cluster {
     }
 
     async fn watch(&self) -> Result<mpsc::Receiver<String>> {
-        let (tell, told) = mpsc::channel(16);
-        self.nodes[1].set_pre_insert(move |key, _| _ = tell.try_send(key.clone()));
-        Ok(told)
+        let (sender, receiver) = mpsc::channel(16);
+        self.nodes[1].set_pre_insert(move |key, _| _ = sender.try_send(key.clone()));
+        Ok(receiver)
     }
 
     async fn put(&self, keys: Vec<String>) -> Result<()> {
         let entries: Vec<_> = keys.into_iter().map(|key| (key, VALUE.to_vec())).collect();
         self.nodes[0].insert_bulk(&entries);
-        // It never waits.
+        // `insert_bulk` never awaits, so yield to the other tasks here.
         tokio::task::yield_now().await;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! One cluster of three: single writes, many at once, and a fourth node that fills itself.
+//! One trial on a three-node cluster: single writes, bulk writes, and the bootstrap of a fourth node.
 
 use anyhow::{Context, Result, ensure};
 use futures_util::{TryStreamExt, stream};
@@ -8,47 +8,47 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
-/// A key has 24 bytes.
+/// The value of every entry. Keys are 24 bytes long.
 pub(crate) const VALUE: [u8; 100] = [b'v'; 100];
-/// Writes that are timed one by one, and the time between two.
-const TIMED: usize = 1000;
+/// The number of individually timed writes, and the pause between them.
+const TIMED_WRITES: usize = 1000;
 const PAUSE: Duration = Duration::from_millis(2);
-/// Batches that are under way at once.
-const AT_ONCE: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(900);
-/// How often nodes are asked whether they have all.
-const LOOK: Duration = Duration::from_millis(5);
+/// The number of batches in flight at once.
+const MAX_IN_FLIGHT: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(900);
+/// The interval at which nodes are polled for convergence.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// What is measured. Memory is of each node, without pages that a file could give back.
+/// The metrics. Memory is per node and excludes file-backed pages.
 pub(crate) const FIGURES: [&str; 6] =
     ["seen_p50_ms", "seen_p99_ms", "acknowledged_p50_ms", "writes_per_s", "filled_s", "bytes_per_entry"];
 
 pub(crate) type Figures = [f64; FIGURES.len()];
 
-/// Three nodes on loopback, each with the whole database.
+/// Three nodes on loopback, each holding a full replica.
 pub(crate) trait Cluster: Sized {
-    /// Changes that one write takes at most, or best.
+    /// The maximum or optimal number of changes per write.
     const BATCH: u64;
 
-    /// Starts them, with what they keep in this directory; returns when they take writes.
+    /// Starts the nodes with their data in `dir`, and returns once they accept writes.
     async fn start(dir: &Path) -> Result<Self>;
 
-    /// Keys that the second node tells of, as they come.
+    /// Watches the second node and returns the keys as they arrive there.
     async fn watch(&self) -> Result<mpsc::Receiver<String>>;
 
-    /// Writes [`VALUE`] to each of these keys at the first node; returns when that acknowledges it.
+    /// Writes [`VALUE`] to each key through the first node, and returns once the write is acknowledged.
     async fn put(&self, keys: Vec<String>) -> Result<()>;
 
-    /// Adds an empty node, the fourth.
+    /// Adds a fourth, empty node.
     async fn grow(&mut self) -> Result<()>;
 
-    /// Whether a node has all that was written, as safely as it ever will.
+    /// Returns `true` if a node has every write, as durably as the store ever makes it.
     async fn has_all(&self, node: usize) -> Result<bool>;
 
-    /// How many keys a node has.
+    /// Returns the number of keys on a node.
     async fn count(&self, node: usize) -> Result<u64>;
 
-    /// The processes that the nodes are.
+    /// Returns the ids of the processes that run the nodes.
     fn processes(&self) -> Vec<u32>;
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn run<C: Cluster>(entries: u64, dir: &Path) -> Result<Figures> {
         let begun = Instant::now();
         let batches = (0..entries).step_by(C::BATCH as usize).map(|first| first..(first + C::BATCH).min(entries));
         let batches = stream::iter(batches.map(|batch| Ok(batch.map(|i| format!("key/{i:020}")).collect())));
-        batches.try_for_each_concurrent(AT_ONCE, |keys| cluster.put(keys)).await?;
+        batches.try_for_each_concurrent(MAX_IN_FLIGHT, |keys| cluster.put(keys)).await?;
         for node in 0..3 {
             wait(&cluster, node).await?;
         }
@@ -73,27 +73,27 @@ pub(crate) fn run<C: Cluster>(entries: u64, dir: &Path) -> Result<Figures> {
         let filled = begun.elapsed().as_secs_f64();
         for node in 0..4 {
             let count = cluster.count(node).await?;
-            ensure!(count == entries + TIMED as u64, "node {node} has {count} keys");
+            ensure!(count == entries + TIMED_WRITES as u64, "node {node} has {count} keys");
         }
-        Ok([seen[TIMED / 2], seen[TIMED * 99 / 100], acknowledged[TIMED / 2], per_s, filled, bytes])
+        Ok([seen[TIMED_WRITES / 2], seen[TIMED_WRITES * 99 / 100], acknowledged[TIMED_WRITES / 2], per_s, filled, bytes])
     })
 }
 
-/// When the second node sees a write, and when it is acknowledged: milliseconds, in order.
+/// Returns the sorted latencies, in milliseconds, until the second node sees a write and until the write is acknowledged.
 async fn one_by_one<C: Cluster>(cluster: &C) -> Result<[Vec<f64>; 2]> {
-    let mut told = cluster.watch().await?;
+    let mut receiver = cluster.watch().await?;
     let (mut seen, mut acknowledged) = (Vec::new(), Vec::new());
-    for i in 0..TIMED {
+    for i in 0..TIMED_WRITES {
         let (key, begun) = (format!("timed/{i:018}"), Instant::now());
         let millis = || begun.elapsed().as_secs_f64() * 1e3;
         let put = async { cluster.put(vec![key.clone()]).await.map(|()| millis()) };
-        let sight = async {
-            while told.recv().await.context("no more is told")? != key {}
+        let observed = async {
+            while receiver.recv().await.context("the watch ended")? != key {}
             anyhow::Ok(millis())
         };
-        let (put, sight) = timeout(PATIENCE, async { tokio::join!(put, sight) }).await?;
+        let (put, observed) = timeout(TIMEOUT, async { tokio::join!(put, observed) }).await?;
         acknowledged.push(put?);
-        seen.push(sight?);
+        seen.push(observed?);
         sleep(PAUSE).await;
     }
     seen.sort_by(f64::total_cmp);
@@ -104,16 +104,16 @@ async fn one_by_one<C: Cluster>(cluster: &C) -> Result<[Vec<f64>; 2]> {
 async fn wait<C: Cluster>(cluster: &C, node: usize) -> Result<()> {
     let begun = Instant::now();
     while !cluster.has_all(node).await? {
-        ensure!(begun.elapsed() < PATIENCE, "node {node} does not get all");
-        sleep(LOOK).await;
+        ensure!(begun.elapsed() < TIMEOUT, "node {node} did not receive all writes");
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Bytes of memory that is no file's.
+/// Returns the anonymous resident memory of the cluster's processes, in bytes.
 fn memory<C: Cluster>(cluster: &C) -> Result<f64> {
     let of = |process: &u32| {
-        let text = fs::read_to_string(format!("/proc/{process}/status")).context("this needs Linux")?;
+        let text = fs::read_to_string(format!("/proc/{process}/status")).context("measuring memory requires Linux")?;
         let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
         anyhow::Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? * 1024.0)
     };

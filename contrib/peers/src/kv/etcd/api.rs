@@ -1,4 +1,4 @@
-//! What is needed of etcd's API, version 3: `rpc.proto` and `kv.proto`, without fields that are not asked for.
+//! The subset of etcd's v3 API (`rpc.proto` and `kv.proto`) that the benchmark uses. Unused fields are omitted.
 
 use anyhow::Result;
 use futures_util::Stream;
@@ -41,7 +41,7 @@ pub(super) struct Txn {
 
 /// `TxnResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Revised {
+pub(super) struct TxnResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<Header>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Range {
     pub(super) key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     pub(super) range_end: Vec<u8>,
-    /// What the asked member has, without a question to others.
+    /// Reads the member's local state, without consulting the others.
     #[prost(bool, tag = "7")]
     pub(super) serializable: bool,
     #[prost(bool, tag = "9")]
@@ -62,7 +62,7 @@ pub(super) struct Range {
 
 /// `RangeResponse`.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct RangeAnswer {
+pub(super) struct RangeResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) header: Option<Header>,
     #[prost(int64, tag = "4")]
@@ -115,12 +115,12 @@ pub(super) struct MemberAdd {
     pub(super) urls: Vec<String>,
 }
 
-/// An answer of which nothing is needed.
+/// A response whose fields are all ignored.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Nothing {}
+pub(super) struct IgnoredResponse {}
 
-/// Asks a member once.
-pub(super) async fn call<Q, A>(channel: &Channel, path: &'static str, question: Q) -> Result<A>
+/// Makes a unary call to a member.
+pub(super) async fn call<Q, A>(channel: &Channel, path: &'static str, request: Q) -> Result<A>
 where
     Q: Message + Default + 'static,
     A: Message + Default + 'static,
@@ -128,14 +128,14 @@ where
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<Q, A>::default();
-    Ok(grpc.unary(Request::new(question), PathAndQuery::from_static(path), codec).await?.into_inner())
+    Ok(grpc.unary(Request::new(request), PathAndQuery::from_static(path), codec).await?.into_inner())
 }
 
-/// Begins a conversation with a member.
+/// Opens a bidirectional stream to a member.
 pub(super) async fn open<Q, A>(
     channel: &Channel,
     path: &'static str,
-    questions: impl Stream<Item = Q> + Send + 'static,
+    requests: impl Stream<Item = Q> + Send + 'static,
 ) -> Result<Streaming<A>>
 where
     Q: Message + Default + 'static,
@@ -144,5 +144,5 @@ where
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
     let codec = ProstCodec::<Q, A>::default();
-    Ok(grpc.streaming(Request::new(questions), PathAndQuery::from_static(path), codec).await?.into_inner())
+    Ok(grpc.streaming(Request::new(requests), PathAndQuery::from_static(path), codec).await?.into_inner())
 }
