@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// After this time without an answer, an operation has an unknown outcome.
 pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same for a forwarded request, which waits for as long as its owner is cut off.
+/// The timeout of a forwarded request, which waits for as long as its owner is cut off.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Client {

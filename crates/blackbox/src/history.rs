@@ -70,7 +70,7 @@ pub(crate) struct Entry {
 #[derive(Debug)]
 pub(crate) struct History {
     pub(crate) nodes: NodeSet,
-    /// In the order in which they ended.
+    /// The entries, ordered by their end time.
     pub(crate) entries: Vec<Entry>,
 }
 

@@ -1,4 +1,4 @@
-//! Numbers that agents say, and what they add up to.
+//! `bruit agg`: gauges, queries over them, watches and standing queries.
 
 use crate::http::get;
 use crate::machine::{Agent, Machine, ends, text, three_with};
@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Lines};
 use std::process::{Child, ChildStdout, Stdio};
 
-/// Three agents with `x` 1, 2 and 3, that know of each other's.
-fn counting(machine: &Machine, more: &[&str]) -> [Agent; 3] {
-    let agents = three_with(machine, more);
+/// Starts three agents with the gauge `x` set to 1, 2 and 3, and waits until a query on each of them covers all three.
+fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
+    let agents = three_with(machine, extra_args);
     for (name, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
         ends(&machine.bruit(&["agg", "set", "x", value, "--agent", name]), 0);
     }
@@ -19,14 +19,14 @@ fn counting(machine: &Machine, more: &[&str]) -> [Agent; 3] {
     agents
 }
 
-/// What this agent finds of `x`, until it is right: some may be missing meanwhile.
+/// Queries `x` on `agent` until the result satisfies `predicate`. Earlier queries may fail or be incomplete.
 #[track_caller]
-fn until(machine: &Machine, agent: &str, more: &[&str], right: impl Fn(&Value) -> bool) -> Value {
+fn until(machine: &Machine, agent: &str, extra_args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
     let deadline = Deadline::new();
     loop {
-        let out = machine.bruit(&[&["agg", "get", "x", "-o", "json", "--agent", agent], more].concat());
+        let out = machine.bruit(&[&["agg", "get", "x", "-o", "json", "--agent", agent], extra_args].concat());
         let answer: Value = serde_json::from_slice(&out.stdout).unwrap_or_default();
-        if right(&answer) {
+        if predicate(&answer) {
             return answer;
         }
         deadline.pause(format_args!("{answer} {}", text(&out.stderr)));
@@ -34,35 +34,35 @@ fn until(machine: &Machine, agent: &str, more: &[&str], right: impl Fn(&Value) -
 }
 
 #[test]
-fn one_asks_and_all_answer() {
+fn query_aggregates_all_members() {
     let machine = Machine::new();
-    let _agents = counting(&machine, &[]);
-    let told = |args: &[&str]| {
+    let _agents = start_with_gauges(&machine, &[]);
+    let run_ok = |args: &[&str]| {
         let out = machine.bruit(&[args, &["--wait", "20s", "--agent", "b"]].concat());
         ends(&out, 0);
         text(&out.stdout)
     };
     let shown = "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 answered\n";
-    assert_eq!(told(&["agg", "get", "x"]), shown);
-    for (figure, line) in [
+    assert_eq!(run_ok(&["agg", "get", "x"]), shown);
+    for (function, line) in [
         ("avg", "2  (3 of 3 answered)\n"),
         ("p0", "1  ("),
         ("max", "3  (3 of 3 answered)\n"),
         ("count", "3  (3 of 3 answered)\n"),
         ("top:2", "3 c  2 b  (3 of 3 answered)\n"),
     ] {
-        assert!(told(&["agg", "get", "x", "--fn", figure]).starts_with(line), "{figure}");
+        assert!(run_ok(&["agg", "get", "x", "--fn", function]).starts_with(line), "{function}");
     }
     let p95 = machine.json(&["agg", "get", "x", "--fn", "p95", "--wait", "20s", "--agent", "c"])["value"].as_f64();
     assert!(p95.is_some_and(|found| (2.97..=3.0).contains(&found)), "{p95:?}");
-    assert_eq!(told(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]), "2  (1 of 1 answered)\n");
-    assert_eq!(told(&["agg", "get", "x", "--fn", "sum", "--node", "?"]), "6  (3 of 3 answered)\n");
+    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]), "2  (1 of 1 answered)\n");
+    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]), "6  (3 of 3 answered)\n");
 }
 
 #[test]
-fn numbers_are_listed_and_taken_back() {
+fn gauges_are_listed_and_removed() {
     let machine = Machine::new();
-    let _agents = counting(&machine, &[]);
+    let _agents = start_with_gauges(&machine, &[]);
     let nodes = |name: &str| {
         let all = machine.json(&["agg", "ls", "--wait", "20s", "--agent", "a"]);
         let all = all["numbers"].as_array().cloned().unwrap_or_default();
@@ -88,31 +88,31 @@ fn numbers_are_listed_and_taken_back() {
 }
 
 #[test]
-fn what_cannot_be_added_up_is_refused() {
+fn invalid_gauges_are_rejected() {
     let machine = Machine::new();
     let config = machine.path("bruit.toml");
     let schema = |max: u32| std::fs::write(&config, format!("[aggregate.schema.load]\ntype = \"f64\"\nmin = 0\nmax = {max}\n"));
     schema(100).expect("a file");
     let (_a, _) = machine.named("a", &["-c", &config]);
-    let refused = |name: &str, value: &str, parts: &[&str]| {
+    let assert_rejected = |name: &str, value: &str, parts: &[&str]| {
         let out = machine.bruit(&["agg", "set", name, value]);
         ends(&out, 7);
-        let told = text(&out.stderr);
-        parts.iter().for_each(|part| assert!(told.contains(part), "{name} {value}: {told}"));
+        let stderr = text(&out.stderr);
+        parts.iter().for_each(|part| assert!(stderr.contains(part), "{name} {value}: {stderr}"));
     };
-    refused("load", "101", &["load = 101", "outside of 0 to 100"]);
-    refused("load", "1,5", &["`1,5` is no number", "1.5"]);
-    refused("load", "", &["no number"]);
-    refused("x", "nan", &["no number"]);
-    refused("x", "1e999", &["x = 1e999", "no number"]);
-    refused("two words", "1", &["64 bytes without spaces"]);
-    refused(&"n".repeat(65), "1", &["64 bytes without spaces"]);
+    assert_rejected("load", "101", &["load = 101", "outside of 0 to 100"]);
+    assert_rejected("load", "1,5", &["`1,5` is no number", "1.5"]);
+    assert_rejected("load", "", &["no number"]);
+    assert_rejected("x", "nan", &["no number"]);
+    assert_rejected("x", "1e999", &["x = 1e999", "no number"]);
+    assert_rejected("two words", "1", &["64 bytes without spaces"]);
+    assert_rejected(&"n".repeat(65), "1", &["64 bytes without spaces"]);
     for value in ["1e2", " 5 ", "0x10", "1_0", "+.5"] {
         ends(&machine.bruit(&["agg", "set", "load", value]), 0);
     }
-    let held = machine.json(&["agg", "ls"])["numbers"].as_array().map_or(0, Vec::len);
-    (held..64).for_each(|i| ends(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
-    refused("more", "1", &["64 numbers"]);
+    let existing = machine.json(&["agg", "ls"])["numbers"].as_array().map_or(0, Vec::len);
+    (existing..64).for_each(|i| ends(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
+    assert_rejected("more", "1", &["64 numbers"]);
     schema(200).expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.schema"]));
     ends(&machine.bruit(&["agg", "set", "load", "150"]), 0);
@@ -120,12 +120,12 @@ fn what_cannot_be_added_up_is_refused() {
     assert!(shown.contains("[aggregate.schema.\"load\"]\ntype = \"f64\"\n"), "{shown}");
 }
 
-/// Whoever is silent is named; who is known to be dead is missed by nobody.
+/// An unresponsive member is reported as missing. A dead member is not expected to respond.
 #[test]
-fn the_paused_and_the_killed() {
+fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     let machine = Machine::new();
     // In this profile the paused agent stays a member for longer than the query waits.
-    let [_a, b, c] = counting(&machine, &["--profile", "wan"]);
+    let [_a, b, c] = start_with_gauges(&machine, &["--profile", "wan"]);
     c.signal("-STOP");
     let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "4s", "--agent", "a"]);
     c.signal("-CONT");
@@ -138,26 +138,26 @@ fn the_paused_and_the_killed() {
     assert_eq!((&rest["answered"], &rest["missing"], &rest["sum"]), (&json!(2), &json!([]), &json!(4.0)));
 }
 
-/// A command that prints for as long as it runs.
-struct Watching {
+/// A running `bruit agg watch` process and its output.
+struct Watch {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Watching {
-    fn of(machine: &Machine, args: &[&str]) -> Watching {
-        let mut child = machine.command(args).stdout(Stdio::piped()).spawn().expect("it runs");
+impl Watch {
+    fn start(machine: &Machine, args: &[&str]) -> Watch {
+        let mut child = machine.command(args).stdout(Stdio::piped()).spawn().expect("the command runs");
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        Watching { child, lines }
+        Watch { child, lines }
     }
 
-    /// Reads on until a line is as it should be.
+    /// Reads lines until one satisfies `predicate`.
     #[track_caller]
-    fn until(&mut self, right: impl Fn(&str) -> bool) {
+    fn until(&mut self, predicate: impl Fn(&str) -> bool) {
         let deadline = Deadline::new();
         loop {
-            let line = self.lines.next().expect("it goes on").expect("text");
-            if right(&line) {
+            let line = self.lines.next().expect("the stream stays open").expect("UTF-8 text");
+            if predicate(&line) {
                 return;
             }
             deadline.check(line);
@@ -165,42 +165,42 @@ impl Watching {
     }
 }
 
-impl Drop for Watching {
+impl Drop for Watch {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// One agent asks for all who watch. Whichever it is, the others go on when it is gone.
+/// One agent runs the query on behalf of all watchers. If it crashes, another takes over.
 #[test]
-fn a_watch_outlives_whoever_asks() {
+fn watch_survives_crash_of_querying_agent() {
     let machine = Machine::new();
-    let [a, _b, c] = counting(&machine, &[]);
-    let mut watches = ["a", "b", "c"].map(|name| Watching::of(&machine, &["agg", "watch", "x", "--fn", "sum", "--agent", name]));
-    let mut tops = Watching::of(&machine, &["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
+    let [a, _b, c] = start_with_gauges(&machine, &[]);
+    let mut watches = ["a", "b", "c"].map(|name| Watch::start(&machine, &["agg", "watch", "x", "--fn", "sum", "--agent", name]));
+    let mut tops = Watch::start(&machine, &["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
     watches.iter_mut().for_each(|watch| watch.until(|line| line == "6  (3 of 3 answered)"));
     tops.until(|line| line == "3 c  (3 of 3 answered)");
     ends(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
     watches.iter_mut().for_each(|watch| watch.until(|line| line == "15  (3 of 3 answered)"));
-    // Two of three die, one after the other: whoever asked is among them, or it is the one that is left.
-    let [_, of_b, of_c] = &mut watches;
+    // Two of the three agents crash in turn. The querying agent is either one of them or the survivor.
+    let [_, watch_b, watch_c] = &mut watches;
     drop(a);
-    of_b.until(|line| line == "5  (2 of 2 answered)");
-    of_c.until(|line| line == "5  (2 of 2 answered)");
+    watch_b.until(|line| line == "5  (2 of 2 answered)");
+    watch_c.until(|line| line == "5  (2 of 2 answered)");
     drop(c);
-    of_b.until(|line| line == "2  (1 of 1 answered)");
+    watch_b.until(|line| line == "2  (1 of 1 answered)");
     tops.until(|line| line == "2 b  (1 of 1 answered)");
 }
 
-/// What the settings keep is in the metrics, outlives the agent that asks, and goes with the setting.
+/// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is removed with the setting.
 #[test]
-fn what_is_kept_is_in_the_metrics() {
+fn standing_query_is_exported_as_metrics() {
     let machine = Machine::new();
     let config = machine.path("bruit.toml");
     std::fs::write(&config, "[aggregate]\nkeep = [\"x\"]\n").expect("a file");
-    let [_a, b, c] = counting(&machine, &["-c", &config]);
-    let shows = |lines: &[&str]| {
+    let [_a, b, c] = start_with_gauges(&machine, &["-c", &config]);
+    let wait_for_metrics = |lines: &[&str]| {
         let deadline = Deadline::new();
         loop {
             let page = get(&machine, "/metrics").1;
@@ -212,12 +212,12 @@ fn what_is_kept_is_in_the_metrics() {
     };
     let stat = |stat: &str, value: u32| format!("bruit_aggregate{{name=\"x\",stat=\"{stat}\"}} {value}");
     let all = [stat("count", 3), stat("sum", 6), stat("average", 2), stat("min", 1), stat("max", 3)];
-    let page = shows(&all.each_ref().map(String::as_str));
+    let page = wait_for_metrics(&all.each_ref().map(String::as_str));
     assert!(page.contains("\nbruit_aggregate_age_seconds{name=\"x\"} "), "{page}");
     drop(c);
-    shows(&[&stat("sum", 3), "bruit_aggregate_answered{name=\"x\"} 2", "bruit_aggregate_members{name=\"x\"} 2"]);
+    wait_for_metrics(&[&stat("sum", 3), "bruit_aggregate_answered{name=\"x\"} 2", "bruit_aggregate_members{name=\"x\"} 2"]);
     drop(b);
-    shows(&[&stat("sum", 1), "bruit_aggregate_answered{name=\"x\"} 1", "bruit_aggregate_members{name=\"x\"} 1"]);
+    wait_for_metrics(&[&stat("sum", 1), "bruit_aggregate_answered{name=\"x\"} 1", "bruit_aggregate_members{name=\"x\"} 1"]);
     std::fs::write(&config, "# nothing\n").expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.keep"]));
     assert!(!get(&machine, "/metrics").1.contains("bruit_aggregate"));

@@ -1,7 +1,7 @@
-//! The page, in Debian's Chromium, driven by Playwright; its types, by TypeScript.
+//! Tests of the web pages in Debian's Chromium, driven by Playwright, and a TypeScript check of their scripts.
 //!
 //! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked npm packages into
-//! `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` renews the pictures in `docs/`.
+//! `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` updates the pictures in `docs/`.
 
 mod tools;
 
@@ -10,26 +10,27 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Condvar, Mutex};
 
-/// Where this file lies, and the checks.
-const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/browser");
-/// Where the pictures of README.md lie, which, and what each may weigh.
+/// The directory of the JavaScript test files.
+const TEST_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/agent/browser");
+/// The directory of the screenshots that README.md shows.
 const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs");
-const SHOWN: [&str; 2] = ["page.png", "lab-page.png"];
-const PICTURE_BYTES: u64 = 300_000;
-/// Ports that are reserved for the agents of one file of checks.
+/// The file names of those screenshots.
+const SCREENSHOTS: [&str; 2] = ["page.png", "lab-page.png"];
+const MAX_SCREENSHOT_BYTES: u64 = 300_000;
+/// Number of ports reserved for the agents of one JavaScript test file.
 const PORTS: usize = 16;
 
-/// Browsers that run at the same time. Each keeps a core busy while it draws.
-const BROWSERS: usize = 3;
+/// Maximum number of concurrent browsers. Each keeps a core busy while it renders.
+const MAX_BROWSERS: usize = 3;
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static FINISHED: Condvar = Condvar::new();
 
-/// The right to run one of the [`BROWSERS`].
+/// A permit to run a browser; see [`MAX_BROWSERS`].
 struct Slot;
 
 impl Slot {
     fn take() -> Slot {
-        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == BROWSERS).unwrap() += 1;
+        *FINISHED.wait_while(RUNNING.lock().unwrap(), |running| *running == MAX_BROWSERS).unwrap() += 1;
         Slot
     }
 }
@@ -41,92 +42,92 @@ impl Drop for Slot {
     }
 }
 
-/// Runs one program of the installed; all that it says is in the failure.
+/// Runs a command and asserts that it succeeds. The failure message includes all of its output.
 #[track_caller]
-fn passes(command: &mut Command) {
-    let out = command.output().expect("it runs");
-    let said = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
-    println!("{said}");
-    assert!(out.status.success(), "{command:?}: {}\n{said}", out.status);
+fn assert_succeeds(command: &mut Command) {
+    let out = command.output().expect("the command runs");
+    let output = [out.stdout, out.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
+    println!("{output}");
+    assert!(out.status.success(), "{command:?}: {}\n{output}", out.status);
 }
 
-/// The checks in one file, each a test with a name.
+/// Runs the tests in one JavaScript file with Node's test runner.
 #[track_caller]
-fn checks(file: &str) {
+fn run_js_tests(file: &str) {
     let _slot = Slot::take();
     let Some(installed) = tools::installed() else { return };
     let mut node = Command::new("node");
-    node.args(["--test", "--test-reporter=spec"]).arg(Path::new(HERE).join(file));
+    node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
-    passes(node.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("PAGE", &installed).env("PICTURES", PICTURES));
+    assert_succeeds(node.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("PAGE", &installed).env("PICTURES", PICTURES));
 }
 
 #[test]
-fn types_hold() {
+fn page_scripts_pass_type_check() {
     let Some(installed) = tools::installed() else { return };
     let compiler = installed.join("node_modules/.bin/tsc");
-    passes(Command::new(compiler).args(["--project", &format!("{HERE}/tsconfig.json")]));
+    assert_succeeds(Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]));
 }
 
 #[test]
-fn the_cluster_is_shown() {
-    checks("cluster.mjs");
+fn cluster_view() {
+    run_js_tests("cluster.mjs");
 }
 
 #[test]
-fn how_far_an_event_came_is_said_where_it_is_known() {
-    checks("reach.mjs");
+fn event_coverage_is_limited_to_observed_nodes() {
+    run_js_tests("reach.mjs");
 }
 
 #[test]
-fn neighbours_are_shown_where_nobody_knows_everybody() {
-    checks("neighbours.mjs");
+fn partial_membership_view() {
+    run_js_tests("neighbours.mjs");
 }
 
 #[test]
-fn slots_of_the_ring_are_seen_to_move() {
-    checks("ring.mjs");
+fn ring_view_shows_moving_slots() {
+    run_js_tests("ring.mjs");
 }
 
 #[test]
-fn an_exchange_is_shown_as_it_was() {
-    checks("exchange.mjs");
+fn exchange_view_matches_trace() {
+    run_js_tests("exchange.mjs");
 }
 
 #[test]
-fn numbers_become_one_average() {
-    checks("averages.mjs");
+fn averages_converge() {
+    run_js_tests("averages.mjs");
 }
 
 #[test]
-fn a_lost_server_is_found_again() {
-    checks("reconnect.mjs");
+fn page_reconnects_to_restarted_agent() {
+    run_js_tests("reconnect.mjs");
 }
 
 #[test]
-fn everyone_can_read_it() {
-    checks("access.mjs");
+fn accessibility() {
+    run_js_tests("access.mjs");
 }
 
 #[test]
 fn two_hundred_nodes_are_shown() {
-    checks("many.mjs");
+    run_js_tests("many.mjs");
 }
 
 #[test]
-fn a_run_of_the_lab_is_shown_as_it_is() {
-    checks("lab.mjs");
+fn lab_page_matches_command_line() {
+    run_js_tests("lab.mjs");
 }
 
 #[test]
 fn ten_thousand_nodes_are_played() {
-    checks("lab_many.mjs");
+    run_js_tests("lab_many.mjs");
 }
 
 #[test]
-fn the_pictures_of_the_readme_are_small() {
-    for name in SHOWN {
+fn readme_screenshots_are_within_size_limit() {
+    for name in SCREENSHOTS {
         let size = std::fs::metadata(Path::new(PICTURES).join(name)).expect(name).len();
-        assert!(size <= PICTURE_BYTES, "{name}: {size} bytes");
+        assert!(size <= MAX_SCREENSHOT_BYTES, "{name}: {size} bytes");
     }
 }

@@ -59,7 +59,7 @@ const ENDLESS: &[&str] = &["monitor", "state watch", "agg watch", "kv watch", "d
 const NOT_RUN: &[&str] =
     &["agent", "kv merge", "leave", "bench agent", "bench aggregate", "bench kv", "bench ring", "lab article"];
 
-/// A command that can be run, and its help.
+/// A command that can be run, and its help text.
 struct Leaf {
     name: String,
     help: String,
@@ -92,7 +92,7 @@ impl Leaf {
         EXAMPLES.iter().find(|(name, _)| *name == self.name).map_or("", |(_, arguments)| arguments)
     }
 
-    /// Its command lines with `path` in the place of each file or directory that it takes.
+    /// Returns one command line for each file or directory argument of the command, with `path` as its value.
     fn with_path(&self, path: &str) -> Vec<String> {
         let is_path = |word: &str| ["FILE", "DIR"].contains(&word.trim_matches(['<', '>', '[', ']', '.']));
         let line = |line: &str| {
@@ -130,7 +130,7 @@ impl Fixture {
         self.in_shell("", line)
     }
 
-    /// The command, after the shell has run `setup`.
+    /// Returns a command that runs `line` after the shell has run `setup`.
     fn in_shell(&self, setup: &str, line: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{setup} exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_bruit")]);
@@ -151,7 +151,8 @@ impl Fixture {
         }
     }
 
-    /// Runs every command in a new cluster, with standard output going to the file `stdout`, and passes on its name and outcome.
+    /// Runs every command in a new cluster, with standard output going to the file `stdout`, and passes its name and output to
+    /// `check`.
     fn run_all(mut self, format: &str, stdout: &str, check: impl Fn(&str, Output)) {
         let options =
             ["--membership", "both", "--ring", "ready", "--tag", "role=web", "--state-detector", "both", "--profile", "lan"];

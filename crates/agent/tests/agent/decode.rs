@@ -1,4 +1,4 @@
-//! `bruit decode`: what captured packets say. The vectors are those of docs/wire.md.
+//! `bruit decode`, tested with generated packets and the test vectors of docs/wire.md.
 
 use bruit::proto::{PeerId, Record, Tags, Wire};
 use bruit::stacks::Message;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 const PAGE: &str = include_str!("../../../../docs/wire.md");
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
-/// Runs it on this input.
+/// Runs `bruit decode` with `input` on standard input.
 fn decode(args: &[&str], input: &[u8]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
     command.arg("decode").args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().expect("it runs");
-    child.stdin.take().expect("piped").write_all(input).expect("it reads");
-    child.wait_with_output().expect("it ends")
+    let mut child = command.spawn().expect("the command runs");
+    child.stdin.take().expect("piped").write_all(input).expect("the input is written");
+    child.wait_with_output().expect("the process exits")
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -30,22 +30,22 @@ fn objects(out: &Output) -> Vec<Value> {
     text(&out.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// The vectors of this kind: each its words, by key.
+/// Returns the test vectors of this kind, each as a list of key-value pairs.
 fn vectors(kind: &str) -> Vec<Vec<(&'static str, &'static str)>> {
     let blocks = PAGE.split("```vector\n").skip(1).filter_map(|block| block.split("```").next());
     let words = |block: &'static str| block.lines().filter_map(|l| l.split_once(' ')).map(|(k, v)| (k, v.trim())).collect();
     blocks.map(words).filter(|words: &Vec<_>| words.contains(&("kind", kind))).collect()
 }
 
-fn word<'a>(of: &[(&'a str, &'a str)], key: &str) -> &'a str {
-    of.iter().find(|x| x.0 == key).unwrap_or_else(|| panic!("{key}: {of:?}")).1
+fn field<'a>(vector: &[(&'a str, &'a str)], key: &str) -> &'a str {
+    vector.iter().find(|x| x.0 == key).unwrap_or_else(|| panic!("{key}: {vector:?}")).1
 }
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-/// The cluster's key, in a file.
+/// Writes the cluster key to a file and returns its path.
 fn key_file(name: &str) -> String {
     let path = format!("{}/{name}", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&path, KEY).expect("a file");
@@ -53,40 +53,44 @@ fn key_file(name: &str) -> String {
 }
 
 #[test]
-fn vectors_in_the_open_name_their_sender_and_verify_for_a_receiver_that_is_known() {
+fn plaintext_vectors_show_sender_and_verify_for_known_receiver() {
     let vectors = vectors("datagram");
     assert_eq!(vectors.len(), 3);
     for vector in vectors {
-        let (label, to, bytes) = (word(&vector, "label"), word(&vector, "to"), word(&vector, "bytes"));
+        let (label, to, bytes) = (field(&vector, "label"), field(&vector, "to"), field(&vector, "bytes"));
         let named = ["--node", "node-1", "--node", "node-2", "--label", label, "-o", "json"];
         let packet = &objects(&decode(&named, bytes.as_bytes()))[0];
         assert_eq!((&packet["sender"], &packet["verified"]), (&"node-1".into(), &true.into()), "{packet}");
         assert_eq!((&packet["sealed"], &packet["line"]), (&false.into(), &1.into()));
-        // The vectors' messages have tags of a user's own protocol.
-        let said = packet["messages"].as_array().expect("messages");
-        assert!(!said.is_empty() && said.iter().all(|message| message["kind"] == "unknown"), "{packet}");
+        // The messages in the vectors have the tags of a custom protocol.
+        let decoded = packet["messages"].as_array().expect("messages");
+        assert!(!decoded.is_empty() && decoded.iter().all(|message| message["kind"] == "unknown"), "{packet}");
         assert!(packet["unreadable"].is_null(), "{packet}");
-        let alone = &objects(&decode(&["--label", label, "-o", "json"], bytes.as_bytes()))[0];
-        assert_eq!((&alone["sender"], &alone["verified"]), (&"13950d4ef307e655".into(), &(to == "-").into()), "{alone}");
+        let without_names = &objects(&decode(&["--label", label, "-o", "json"], bytes.as_bytes()))[0];
+        assert_eq!(
+            (&without_names["sender"], &without_names["verified"]),
+            (&"13950d4ef307e655".into(), &(to == "-").into()),
+            "{without_names}"
+        );
     }
 }
 
 #[test]
-fn sealed_vectors_show_what_is_visible_and_are_opened_by_the_key() {
+fn encrypted_vectors_show_header_and_decrypt_with_key() {
     let vectors = vectors("sealed");
     assert_eq!(vectors.len(), 2);
     let file = key_file("vectors.key");
     for vector in vectors {
-        let (label, bytes) = (word(&vector, "label"), word(&vector, "bytes"));
-        let receiver: u64 = word(&vector, "receiver").parse().expect("a number");
-        let closed = &objects(&decode(&["-o", "json"], bytes.as_bytes()))[0];
-        assert_eq!((&closed["sealed"], &closed["messages"]), (&true.into(), &Value::Null), "{closed}");
-        assert_eq!((&closed["session"], &closed["counter"]), (&"0000000000000001".into(), &0.into()));
-        assert_eq!(closed["key"]["low_bits"], 0x5a_d8_7a_56 & 0x1F);
+        let (label, bytes) = (field(&vector, "label"), field(&vector, "bytes"));
+        let receiver: u64 = field(&vector, "receiver").parse().expect("a number");
+        let without_key = &objects(&decode(&["-o", "json"], bytes.as_bytes()))[0];
+        assert_eq!((&without_key["sealed"], &without_key["messages"]), (&true.into(), &Value::Null), "{without_key}");
+        assert_eq!((&without_key["session"], &without_key["counter"]), (&"0000000000000001".into(), &0.into()));
+        assert_eq!(without_key["key"]["low_bits"], 0x5a_d8_7a_56 & 0x1F);
         let session = format!("{receiver:x}");
         let args = ["--key-file", &file, "--label", label, "--session", &session, "-o", "json"];
-        let opened = &objects(&decode(&args, bytes.as_bytes()))[0];
-        assert_eq!((&opened["verified"], &opened["key"]["id"]), (&true.into(), &"5ad87a56".into()), "{opened}");
+        let decrypted = &objects(&decode(&args, bytes.as_bytes()))[0];
+        assert_eq!((&decrypted["verified"], &decrypted["key"]["id"]), (&true.into(), &"5ad87a56".into()), "{decrypted}");
         let other = &objects(&decode(&["--key-file", &file, "--label", "other", "-o", "json"], bytes.as_bytes()))[0];
         assert!(other["unreadable"].as_str().is_some_and(|why| why.contains("--label")), "{other}");
     }
@@ -101,7 +105,7 @@ fn swim(message: swim::Message) -> Message {
     Message::Swim(message)
 }
 
-/// Says that n3 is alive, then that it is suspected.
+/// Returns a ping, an update that n3 is alive, and an update that it is suspect.
 fn messages() -> Vec<Message> {
     let (peer, accusers) = (PeerId::named("n3"), vec![PeerId::named("n7")]);
     vec![
@@ -118,7 +122,7 @@ fn packer(envelope: &Envelope) -> Packer {
 }
 
 #[test]
-fn messages_are_written_in_the_notation_of_the_field_with_names_that_were_heard() {
+fn messages_are_printed_with_names_learned_from_the_capture() {
     let envelope = Envelope::clear("test", PeerId::named("n1"));
     let packet = packer(&envelope).seal(&envelope, PeerId::named("n2"));
     let input = format!("# captured on loopback\n{}\n", hex(&packet));
@@ -128,13 +132,13 @@ fn messages_are_written_in_the_notation_of_the_field_with_names_that_were_heard(
 }
 
 #[test]
-fn what_is_sealed_for_a_sender_of_the_capture_is_opened_without_being_told_its_session() {
+fn receiver_session_is_inferred_from_the_capture() {
     let keys = || KeyRing::parse(KEY).expect("a key");
-    let end = |name: &str, session: u64| {
+    let endpoint = |name: &str, session: u64| {
         let seal = Seal { mode: Mode::Require, keys: keys(), session, fresh: Arc::new(|| 99) };
         Envelope::sealed("", PeerId::named(name), seal)
     };
-    let (mut alice, mut bob) = (end("n1", 5), end("n2", 6));
+    let (mut alice, mut bob) = (endpoint("n1", 5), endpoint("n2", 6));
     let at = "127.0.0.1:7946".parse().expect("an address");
     let now = bruit::proto::Time(1);
     let mut packets = Vec::new();
@@ -145,16 +149,17 @@ fn what_is_sealed_for_a_sender_of_the_capture_is_opened_without_being_told_its_s
     }
     let input = packets.iter().map(|packet| hex(packet)).collect::<Vec<_>>().join("\n");
     let out = decode(&["--key-file", &key_file("capture.key"), "--node", "n7", "-o", "json"], input.as_bytes());
-    let opened = objects(&out);
-    assert_eq!(opened.len(), 2);
-    for packet in &opened {
-        let said: Vec<&str> = packet["messages"].as_array().expect("opened").iter().filter_map(|m| m["text"].as_str()).collect();
-        assert_eq!(said, ["ping 12", "alive n3:3", "suspect n3:4 by n7"]);
+    let decrypted = objects(&out);
+    assert_eq!(decrypted.len(), 2);
+    for packet in &decrypted {
+        let decoded: Vec<&str> =
+            packet["messages"].as_array().expect("decrypted messages").iter().filter_map(|m| m["text"].as_str()).collect();
+        assert_eq!(decoded, ["ping 12", "alive n3:3", "suspect n3:4 by n7"]);
     }
 }
 
 #[test]
-fn bad_input_is_named_by_its_line_and_the_rest_is_printed() {
+fn invalid_lines_are_reported_and_the_rest_is_printed() {
     let ping = {
         let envelope = Envelope::clear("", PeerId::named("n1"));
         let mut packer = Packer::new(&envelope, 1_200);
@@ -164,15 +169,15 @@ fn bad_input_is_named_by_its_line_and_the_rest_is_printed() {
     let out = decode(&[], format!("{ping}\n10zz\n\n{ping}\nff00\n").as_bytes());
     assert_eq!(out.status.code(), Some(78));
     assert_eq!(text(&out.stdout).lines().filter(|line| line.ends_with(": ping 12")).count(), 2, "{}", text(&out.stdout));
-    let wrong = text(&out.stderr);
-    let lines: Vec<&str> = wrong.lines().collect();
-    assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is no hex"), "{wrong}");
-    assert!(lines[1].contains("line 5: sealed packet too short"), "{wrong}");
+    let stderr = text(&out.stderr);
+    let lines: Vec<&str> = stderr.lines().collect();
+    assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is no hex"), "{stderr}");
+    assert!(lines[1].contains("line 5: sealed packet too short"), "{stderr}");
     assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(78));
 }
 
 #[test]
-fn a_capture_of_which_nothing_can_be_read_is_an_error() {
+fn capture_without_readable_packets_is_an_error() {
     // A pcap header for Ethernet, and a packet of which 4 of 100 bytes were captured.
     let capture = [0xA1B2_C3D4_u32, 0x0004_0002, 0, 0, 4, 1, 0, 0, 4, 100, 0].map(u32::to_le_bytes).concat();
     let out = decode(&[], &capture);

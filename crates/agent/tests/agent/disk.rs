@@ -1,4 +1,4 @@
-//! Disks that are full, lack something, or hold what a later version wrote.
+//! Data directories that are full, do not support fsync, or were written by a later version.
 
 use crate::debian::{have, run};
 use crate::http::get;
@@ -8,29 +8,29 @@ use serde_json::Value;
 use std::fs;
 use std::process::Command;
 
-/// A file may grow no further than this from now on: as on a full disk, each write fails.
-fn limit(agent: &Agent, bytes: &str) -> bool {
+/// Sets the agent's file size limit and returns whether that succeeded. With a limit of 0 every write fails, as on a full disk.
+fn set_file_size_limit(agent: &Agent, bytes: &str) -> bool {
     let args = ["--pid", &agent.child.id().to_string(), &format!("--fsize={bytes}:unlimited")];
     Command::new("prlimit").args(args).status().is_ok_and(|status| status.success())
 }
 
 #[test]
-fn an_agent_that_cannot_write_says_so_and_when_it_can_again() {
+fn write_failure_and_recovery_are_reported() {
     if let Err(why) = have(&[("util-linux", "prlimit")]) {
         return skipped("a full disk", &why);
     }
     let machine = Machine::new();
     let dir = machine.path("data");
-    // The system would end it for writing beyond the limit.
+    // Ignore SIGXFSZ, which would kill the agent when it writes beyond the limit.
     let mut command = Command::new("sh");
     let script = "trap '' XFSZ; exec \"$0\" agent --node a --bind 127.0.0.1:0 --data-dir \"$1\"";
     command.args(["-c", script, env!("CARGO_BIN_EXE_bruit"), &dir]).env("XDG_RUNTIME_DIR", &machine.0);
     let agent = Agent::of(&mut command);
     ends(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
     assert_eq!(machine.until(&["health"], |health| health["ok"] == true)["disk"], Value::Null);
-    assert!(limit(&agent, "0"));
+    assert!(set_file_size_limit(&agent, "0"));
     ends(&machine.bruit(&["state", "set", "shared/other", "1"]), 0);
-    // It exits 1 when it is not well.
+    // `bruit health` exits 1 when the agent is unhealthy.
     let deadline = Deadline::new();
     let health = loop {
         let out = machine.bruit(&["health", "-o", "json"]);
@@ -42,40 +42,41 @@ fn an_agent_that_cannot_write_says_so_and_when_it_can_again() {
     assert!(health["disk"].as_str().is_some_and(|why| why.contains("File too large")), "{health}");
     assert_eq!((&health["checks"]["stored"], &health["ready"]), (&false.into(), &true.into()));
     assert!(text(&machine.bruit(&["health"]).stdout).contains("cannot be written: File too large"));
-    // Nobody is told that it is safe: the first write is lost by the disk, later ones are refused.
+    // No write is reported as durable: the first fails to reach the disk, and later ones are rejected.
     let put = || machine.bruit(&["kv", "put", "k", "v"]).status.code();
     assert!([Some(5), Some(7)].contains(&put()) && put() == Some(7));
     let page = get(&machine, "/metrics").1;
     assert!(page.contains("\nbruit_storage_failing 1\n") && !page.contains("\nbruit_storage_lost_total 0\n"), "{page}");
-    assert!(limit(&agent, "unlimited"));
+    assert!(set_file_size_limit(&agent, "unlimited"));
     wait::until("writes succeed again", || machine.bruit(&["health"]).status.success() && put() == Some(0));
     assert!(get(&machine, "/metrics").1.contains("\nbruit_storage_failing 0\n"));
     agent.signal("-TERM");
     let log = agent.end().1;
-    let said = |what: &str| log.find(what).unwrap_or_else(|| panic!("{what}: {log}"));
-    assert!(said("the data directory cannot be written") < said("can be written again"), "{log}");
+    let position = |what: &str| log.find(what).unwrap_or_else(|| panic!("{what}: {log}"));
+    assert!(position("the data directory cannot be written") < position("can be written again"), "{log}");
 }
 
 #[test]
-fn a_directory_of_a_later_version_is_refused_and_left_as_it_is() {
+fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
     let machine = Machine::new();
     let dir = machine.path("data");
     fs::create_dir(&dir).expect("a directory");
     fs::write(machine.path("data/table"), b"bruit 2\nrows").expect("a file");
     let out = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
     ends(&out, 78);
-    let told = text(&out.stderr);
+    let stderr = text(&out.stderr);
     for part in ["later version than this one, 0.", "table has format 2", "reads format 1", "another directory"] {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(stderr.contains(part), "{part}: {stderr}");
     }
-    let there: Vec<_> = fs::read_dir(&dir).expect("it is there").map(|entry| entry.expect("an entry").file_name()).collect();
-    assert_eq!(there, ["table"]);
+    let entries: Vec<_> =
+        fs::read_dir(&dir).expect("the path exists").map(|entry| entry.expect("an entry").file_name()).collect();
+    assert_eq!(entries, ["table"]);
 }
 
-/// VirtualBox's shared folders are so: fsync(2) of a directory is EINVAL.
+/// On some file systems, such as VirtualBox's shared folders, fsync(2) on a directory fails with EINVAL.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_first_start_needs_no_fsync_of_directories() {
+fn first_start_works_without_directory_fsync() {
     if let Err(why) = have(&[("gcc", "cc")]) {
         return skipped("directories without fsync", &why);
     }

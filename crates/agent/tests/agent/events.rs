@@ -1,65 +1,65 @@
-//! Events to a group, and who has them.
+//! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
 use crate::http::get;
 use crate::machine::{Machine, ends, live, text, three, three_with};
 
-/// `bruit event leader n1 --wait all`: information spreads to all, and whoever says it knows.
+/// `bruit event leader n1 --wait all` returns once every member has received the event.
 #[test]
-fn a_wait_ends_when_all_have_it() {
+fn wait_ends_when_all_members_have_the_event() {
     let machine = Machine::new();
     let _agents = three(&machine);
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--agent", "a"]);
     ends(&out, 0);
     let line = text(&out.stdout);
     assert!(line.starts_with("3/3 in ") && line.ends_with(" s\n"), "{line}");
-    let some = machine.json(&["event", "leader", "n2", "--wait", "50%", "--agent", "b"]);
-    assert!(some["met"] == true && some["addressed"] == 3 && some["covered"].as_u64() >= Some(2), "{some}");
+    let half = machine.json(&["event", "leader", "n2", "--wait", "50%", "--agent", "b"]);
+    assert!(half["met"] == true && half["addressed"] == 3 && half["covered"].as_u64() >= Some(2), "{half}");
 }
 
 #[test]
-fn a_wait_is_for_those_addressed() {
+fn wait_counts_only_addressed_members() {
     let machine = Machine::new();
     let _agents = three(&machine);
     for group in [["--tag", "role=web"], ["--node", "[b]"], ["--node", "b*"], ["--node", "?"]] {
         let args = ["event", "deploy", "--wait", "all", "--agent", "a", "-o", "json"];
         let out = machine.bruit(&[&args[..], &group].concat());
-        let said = text(&out.stdout);
+        let stdout = text(&out.stdout);
         let (code, expected) = match group[1] {
-            // Nobody is called so: globs know no classes.
+            // Matches no node, because globs do not support character classes.
             "[b]" => (6, "\"addressed\":0"),
             "?" => (0, "\"addressed\":3,\"covered\":3"),
             _ => (0, "\"addressed\":1,\"covered\":1"),
         };
         ends(&out, code);
-        assert!(said.contains(expected), "{group:?}: {said}");
+        assert!(stdout.contains(expected), "{group:?}: {stdout}");
     }
     ends(&machine.bruit(&["event", "deploy", "--wait", "most", "--agent", "a"]), 2);
     ends(&machine.bruit(&["event", "deploy", "--timeout", "1s", "--agent", "a"]), 2);
 }
 
-/// `[events] spread`: rumors, mail or a tree carry it, to all, and how it stands is shown.
+/// Each value of `[events] spread` delivers the event to all members, and `event ls` shows its state.
 #[test]
-fn an_event_travels_as_it_is_set_up() {
-    for way in ["rumor", "mail", "tree"] {
+fn event_uses_configured_dissemination_protocol() {
+    for protocol in ["rumor", "mail", "tree"] {
         let machine = Machine::new();
-        let _agents = three_with(&machine, &["--events-spread", way]);
+        let _agents = three_with(&machine, &["--events-spread", protocol]);
         machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
         ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
-        let here = machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
-        assert!(here[0]["name"] == "deploy" && here[0]["sends_left"].is_null(), "{way}: {here}");
+        let events = machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
+        assert!(events[0]["name"] == "deploy" && events[0]["sends_left"].is_null(), "{protocol}: {events}");
         let (_, page) = get(&machine, "/metrics");
         let carried = |n: u32| page.contains(&format!("\nbruit_event_copies_sent_total{{how=\"carried\"}} {n}\n"));
-        assert!(!carried(0), "{way}: {page}");
-        if way == "mail" {
+        assert!(!carried(0), "{protocol}: {page}");
+        if protocol == "mail" {
             // One copy for each peer, and more if an acknowledgement is late.
-            assert!(here[0]["via"] == "a" && here[0]["hop"] == 1 && !carried(1), "{here}");
+            assert!(events[0]["via"] == "a" && events[0]["hop"] == 1 && !carried(1), "{events}");
         }
     }
 }
 
-/// `--multicast`: one datagram for all on the link; what of it is counted stands in `/metrics`.
+/// With `--multicast`, one datagram reaches all nodes on the link, and `/metrics` counts it.
 #[test]
-fn an_event_is_said_once_to_a_group() {
+fn multicast_sends_an_event_once() {
     let machine = Machine::new();
     let [_, _, a, b] = std::process::id().to_be_bytes();
     let group = format!("239.99.{a}.{b}");
@@ -67,8 +67,8 @@ fn an_event_is_said_once_to_a_group() {
     machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
     ends(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     for agent in ["b", "c"] {
-        let here = machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
-        assert!(here[0]["via"] == "a" && here[0]["hop"] == 1, "{here}");
+        let events = machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
+        assert!(events[0]["via"] == "a" && events[0]["hop"] == 1, "{events}");
     }
     let (_, page) = get(&machine, "/metrics");
     for line in ["bruit_multicast_sent_total 1", "bruit_multicast_received_total 0"] {
@@ -80,18 +80,17 @@ fn an_event_is_said_once_to_a_group() {
 }
 
 #[test]
-fn what_is_no_group_is_said_to_be_none() {
+fn invalid_multicast_group_is_rejected() {
     for (group, why) in [("10.0.0.1", "10.0.0.1 is no group of IP multicast"), ("lan", "`lan` is no address")] {
         let out = Machine::new().bruit(&["config", "validate", "--multicast", group]);
         ends(&out, 78);
-        let told = text(&out.stderr);
-        assert!([why, "--multicast", "224.0.0.0 to 239.255.255.255"].iter().all(|part| told.contains(part)), "{told}");
+        let stderr = text(&out.stderr);
+        assert!([why, "--multicast", "224.0.0.0 to 239.255.255.255"].iter().all(|part| stderr.contains(part)), "{stderr}");
     }
 }
 
-/// One that stands still is missing, and named.
 #[test]
-fn who_does_not_have_it_is_named() {
+fn wait_reports_paused_member_as_missing() {
     let machine = Machine::new();
     // In this profile the paused agent stays a member for longer than the command waits.
     let [_a, _b, c] = three_with(&machine, &["--profile", "wan"]);
@@ -104,15 +103,15 @@ fn who_does_not_have_it_is_named() {
 }
 
 #[test]
-fn how_an_event_stands_and_by_whom_it_came() {
+fn event_ls_shows_state_and_dissemination_tree() {
     let machine = Machine::new();
     let _agents = three(&machine);
     machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
     ends(&machine.bruit(&["event", "ls", "--tree", "--agent", "a"]), 6);
     ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
     let removed = |all: &serde_json::Value| all[0]["state"] == "removed";
-    let here = machine.until(&["event", "ls", "--agent", "b"], removed);
-    let one = &here[0];
+    let events = machine.until(&["event", "ls", "--agent", "b"], removed);
+    let one = &events[0];
     assert!(one["name"] == "deploy" && one["from"] == "a" && one["hop"].as_u64() >= Some(1), "{one}");
     assert!(one["via"] == "a" || one["via"] == "c", "{one}");
     let table = text(&machine.bruit(&["event", "ls", "--agent", "a"]).stdout);

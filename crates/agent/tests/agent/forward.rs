@@ -1,4 +1,4 @@
-//! Agents that bring requests to the owners of their keys.
+//! Forwarding of HTTP requests to the ring owner of their key.
 
 use crate::machine::{Agent, Machine, ends, text};
 use crate::share::address;
@@ -12,22 +12,22 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The keys of all requests that came to a program.
-static SEEN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+/// The keys of all requests that have reached an upstream server.
+static RECEIVED_KEYS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// A program beside an agent: it answers with its name, what was asked, and the body.
-fn program(name: &'static str) -> SocketAddr {
+/// Starts a mock upstream server that responds with its name, the request line and the length of the body.
+fn start_upstream(name: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let at = listener.local_addr().expect("an address");
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            thread::spawn(move || answer(name, stream));
+            thread::spawn(move || serve(name, stream));
         }
     });
     at
 }
 
-fn answer(name: &str, mut stream: TcpStream) -> io::Result<()> {
+fn serve(name: &str, mut stream: TcpStream) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     let (mut first, mut length, mut line) = (String::new(), 0, String::new());
     reader.read_line(&mut first)?;
@@ -36,39 +36,39 @@ fn answer(name: &str, mut stream: TcpStream) -> io::Result<()> {
         if reader.read_line(&mut line)? == 0 {
             return Ok(());
         }
-        assert!(!line.starts_with("ring-passed"), "that is between agents");
+        assert!(!line.starts_with("ring-passed"), "the header must not reach the upstream");
         if let Some(key) = line.strip_prefix("ring-key: ").map(str::trim) {
-            SEEN.lock().expect("nobody panics").insert(key.into());
+            RECEIVED_KEYS.lock().expect("the lock is not poisoned").insert(key.into());
         }
-        if let Some(said) = line.to_lowercase().strip_prefix("content-length:") {
-            length = said.trim().parse().map_err(io::Error::other)?;
+        if let Some(value) = line.to_lowercase().strip_prefix("content-length:") {
+            length = value.trim().parse().map_err(io::Error::other)?;
         }
     }
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
     if body == b"slow" {
-        // Until the agent hangs up, if it does.
+        // Stall for two seconds, or until the agent closes the connection.
         stream.set_read_timeout(Some(Duration::from_secs(2)))?;
         _ = reader.fill_buf();
     }
-    let told = format!("{name} {} {}", first.trim_end(), body.len());
-    write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{told}", told.len())
+    let reply = format!("{name} {} {}", first.trim_end(), body.len());
+    write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{reply}", reply.len())
 }
 
-/// One request by hand: status and body.
-fn ask(to: &str, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
-    ask_on(TcpStream::connect(to)?, method, key, body)
+/// Sends a raw HTTP request and returns the status and the body of the response.
+fn request(to: &str, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
+    request_on(TcpStream::connect(to)?, method, key, body)
 }
 
-fn ask_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
+fn request_on(mut stream: TcpStream, method: &str, key: Option<&str>, body: &[u8]) -> io::Result<(u16, String)> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     let key = key.map_or_else(String::new, |key| format!("Ring-Key: {key}\r\n"));
     let length = body.len();
     write!(stream, "{method} /rooms?x=1 HTTP/1.1\r\nHost: x\r\n{key}Connection: close\r\nContent-Length: {length}\r\n\r\n")?;
     stream.write_all(body)?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
     Ok((head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?, body.to_owned()))
 }
 
@@ -81,7 +81,7 @@ struct Sidecar {
 
 impl Sidecar {
     fn start(machine: &Machine, name: &'static str, join: &[String]) -> Sidecar {
-        Sidecar::at(machine, name, join, address(), program(name).to_string())
+        Sidecar::at(machine, name, join, address(), start_upstream(name).to_string())
     }
 
     fn at(machine: &Machine, name: &'static str, join: &[String], forward: String, upstream: String) -> Sidecar {
@@ -96,7 +96,7 @@ impl Sidecar {
     }
 }
 
-fn three(machine: &Machine) -> Vec<Sidecar> {
+fn start_three_sidecars(machine: &Machine) -> Vec<Sidecar> {
     let first = Sidecar::start(machine, "a", &[]);
     let at = [first.bound(machine)];
     let all = vec![first, Sidecar::start(machine, "b", &at), Sidecar::start(machine, "c", &at)];
@@ -114,88 +114,91 @@ pub(crate) fn all_ready(machine: &Machine, names: &[&str]) {
 }
 
 #[test]
-fn a_request_through_any_agent_is_served_by_its_owner() {
+fn request_through_any_agent_is_served_by_its_owner() {
     let machine = Machine::new();
-    let mut all = three(&machine);
+    let mut all = start_three_sidecars(&machine);
     let owner = |key: &str| text(&machine.bruit(&["ring", "lookup", key, "--agent", "a"]).stdout).trim().to_owned();
     for key in ["user-1", "user-2", "user-3", "user-4", "user-5", "user-6"] {
         let owner = owner(key);
         for through in &all {
-            let got = ask(&through.forward, "GET", Some(key), b"").expect("an answer");
+            let got = request(&through.forward, "GET", Some(key), b"").expect("a response");
             assert_eq!(got, (200, format!("{owner} GET /rooms?x=1 HTTP/1.1 0")), "{key} through {}", through.name);
         }
     }
-    // A body is passed on as it comes, and may be of any length.
+    // The body is streamed, so it may have any length.
     let body = vec![7; 3 << 20];
-    let got = ask(&all[0].forward, "POST", Some("user-1"), &body).expect("an answer");
+    let got = request(&all[0].forward, "POST", Some("user-1"), &body).expect("a response");
     assert_eq!(got, (200, format!("{} POST /rooms?x=1 HTTP/1.1 {}", owner("user-1"), body.len())));
-    let (status, problem) = ask(&all[0].forward, "GET", None, b"").expect("an answer");
+    let (status, problem) = request(&all[0].forward, "GET", None, b"").expect("a response");
     assert!(status == 400 && problem.contains("ring-key"), "{status} {problem}");
 
-    // A crash: the next owner serves at once, long before it is known.
-    let key = (0..).map(|i| format!("room-{i}")).find(|key| owner(key) == "c").expect("one of some");
+    // After a crash the next owner serves the key immediately, long before the failure is detected.
+    let key = (0..).map(|i| format!("room-{i}")).find(|key| owner(key) == "c").expect("a key owned by c");
     drop(all.pop());
-    let (status, served) = ask(&all[0].forward, "GET", Some(&key), b"").expect("an answer");
+    let (status, served) = request(&all[0].forward, "GET", Some(&key), b"").expect("a response");
     assert!(status == 200 && (served.starts_with("a ") || served.starts_with("b ")), "{status} {served}");
 }
 
 #[test]
-fn a_program_that_is_gone_is_named() {
+fn unreachable_upstream_is_reported() {
     let machine = Machine::new();
-    let alone = Sidecar::at(&machine, "a", &[], address(), address());
+    let sidecar = Sidecar::at(&machine, "a", &[], address(), address());
     all_ready(&machine, &["a"]);
-    let (status, problem) = ask(&alone.forward, "GET", Some("x"), b"").expect("an answer");
-    assert!(status == 502 && problem.contains(&format!("a at {}", alone.upstream)), "{status} {problem}");
+    let (status, problem) = request(&sidecar.forward, "GET", Some("x"), b"").expect("a response");
+    assert!(status == 502 && problem.contains(&format!("a at {}", sidecar.upstream)), "{status} {problem}");
     let out = machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]);
     ends(&out, 78);
     assert!(text(&out.stderr).contains("upstream"), "{}", text(&out.stderr));
 }
 
 #[test]
-fn who_was_let_in_before_the_end_is_answered_even_by_a_slow_program() {
+fn connection_accepted_before_shutdown_is_served_by_slow_upstream() {
     let machine = Machine::new();
-    let alone = Sidecar::start(&machine, "a", &[]);
+    let sidecar = Sidecar::start(&machine, "a", &[]);
     all_ready(&machine, &["a"]);
-    let stream = TcpStream::connect(&alone.forward).expect("it listens");
-    alone.agent.signal("-TERM");
-    wait::until("the port closes", || ask(&alone.forward, "GET", Some("x"), b"").is_err());
-    assert_eq!(ask_on(stream, "POST", Some("x"), b"slow").expect("an answer").0, 200);
+    let stream = TcpStream::connect(&sidecar.forward).expect("the server accepts connections");
+    sidecar.agent.signal("-TERM");
+    wait::until("the port closes", || request(&sidecar.forward, "GET", Some("x"), b"").is_err());
+    assert_eq!(request_on(stream, "POST", Some("x"), b"slow").expect("a response").0, 200);
 }
 
-/// Each agent is restarted in turn while clients ask; a client that is refused goes to the next agent.
+/// Restarts each agent in turn under load. A client whose connection is refused tries the next agent.
 #[test]
 fn no_request_is_lost_while_agents_are_restarted() {
     const CLIENTS: u32 = 4;
     let machine = Machine::new();
-    let mut all = three(&machine);
-    let doors: Vec<String> = all.iter().map(|one| one.forward.clone()).collect();
-    let (over, asked) = (AtomicBool::new(false), AtomicU32::new(0));
+    let mut all = start_three_sidecars(&machine);
+    let entry_points: Vec<String> = all.iter().map(|one| one.forward.clone()).collect();
+    let (done, completed) = (AtomicBool::new(false), AtomicU32::new(0));
     let client = |client: u32| {
         let mut lost = Vec::new();
         for i in (client..).step_by(CLIENTS as usize) {
-            if over.load(Ordering::Relaxed) {
+            if done.load(Ordering::Relaxed) {
                 break;
             }
             let key = format!("restart-{i}");
-            let tries = (0..doors.len()).map(|door| ask(&doors[(i as usize + door) % doors.len()], "GET", Some(&key), b""));
-            let refused = |answer: &io::Result<_>| match answer.as_ref().map_err(io::Error::kind) {
+            let tries = (0..entry_points.len())
+                .map(|offset| request(&entry_points[(i as usize + offset) % entry_points.len()], "GET", Some(&key), b""));
+            let refused = |response: &io::Result<_>| match response.as_ref().map_err(io::Error::kind) {
                 Err(ErrorKind::ConnectionRefused) => true,
-                // The system resets who comes between the last accept and the closing of the port.
-                Err(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => !SEEN.lock().expect("nobody panics").contains(&key),
+                // The kernel resets connections that arrive between the last accept and the closing of the port.
+                Err(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
+                    !RECEIVED_KEYS.lock().expect("the lock is not poisoned").contains(&key)
+                }
                 _ => false,
             };
-            match tries.into_iter().find(|answer| !refused(answer)) {
+            match tries.into_iter().find(|response| !refused(response)) {
                 Some(Ok((200, _))) => {}
                 other => lost.push(format!("{key}: {other:?}")),
             }
-            asked.fetch_add(1, Ordering::Relaxed);
+            completed.fetch_add(1, Ordering::Relaxed);
         }
         lost
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let lost: Vec<String> = thread::scope(|scope| {
         let clients: Vec<_> = (0..CLIENTS).map(|i| scope.spawn(move || client(i))).collect();
-        let stop = SetOnDrop(&over);
+        let stop = SetOnDrop(&done);
         for i in 0..all.len() {
             let others = [all[(i + 1) % 3].bound(&machine)];
             let Sidecar { name, agent, forward, upstream } = all.remove(i);
@@ -204,10 +207,10 @@ fn no_request_is_lost_while_agents_are_restarted() {
             all.insert(i, Sidecar::at(&machine, name, &others, forward, upstream));
             all_ready(&machine, &["a", "b", "c"]);
         }
-        wait::until("1,000 requests", || asked.load(Ordering::Relaxed) >= 1_000);
+        wait::until("1,000 requests", || completed.load(Ordering::Relaxed) >= 1_000);
         drop(stop);
-        clients.into_iter().flat_map(|client| client.join().expect("it ends")).collect()
+        clients.into_iter().flat_map(|client| client.join().expect("no panic")).collect()
     });
-    println!("{:.0} requests a second", f64::from(asked.load(Ordering::Relaxed)) / begun.elapsed().as_secs_f64());
-    assert!(lost.is_empty(), "{} of {}: {lost:?}", lost.len(), asked.into_inner());
+    println!("{:.0} requests a second", f64::from(completed.load(Ordering::Relaxed)) / started.elapsed().as_secs_f64());
+    assert!(lost.is_empty(), "{} of {}: {lost:?}", lost.len(), completed.into_inner());
 }

@@ -20,7 +20,7 @@ fn read_until(stream: &mut TcpStream, end: &str) -> String {
     text(&read)
 }
 
-/// A program that returns each request as its body, with a trailer and a false length. After an upgrade it echoes.
+/// Starts a server that returns each request as its body, with a trailer and a false length. After an upgrade it echoes.
 fn echo() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let at = listener.local_addr().unwrap().to_string();
@@ -41,12 +41,12 @@ fn echo() -> String {
 }
 
 /// Starts an agent for each upstream; returns them and the address of the first forwarder.
-fn cluster(machine: &Machine, upstreams: &[&str], more: &[&str]) -> (Vec<Agent>, String) {
+fn cluster(machine: &Machine, upstreams: &[&str], extra_args: &[&str]) -> (Vec<Agent>, String) {
     let (names, seed, entry) = (&["a", "b", "c"][..upstreams.len()], address(), address());
     let start = |(name, upstream): (&&str, &&str)| {
         let (bind, forward) = if *name == "a" { (seed.clone(), entry.clone()) } else { (address(), address()) };
         let args = ["--ring", "ready", "--join", &seed, "--forward", &forward, "--upstream", upstream];
-        machine.named_at(name, &bind, &[&args, more].concat()).0
+        machine.named_at(name, &bind, &[&args, extra_args].concat()).0
     };
     let agents = names.iter().zip(upstreams).map(start).collect();
     all_ready(machine, names);
@@ -60,7 +60,7 @@ fn send(to: &str, request: &str) -> TcpStream {
     stream
 }
 
-fn ask(to: &str, key: u32, head: &str, body: &str) -> String {
+fn round_trip(to: &str, key: u32, head: &str, body: &str) -> String {
     read_until(&mut send(to, &format!("{head}\r\nRing-Key: {key}\r\nConnection: close\r\n\r\n{body}")), "\0")
 }
 
@@ -73,13 +73,13 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
     for key in 0..24 {
         let head = "GET http://app.test/x HTTP/1.1\r\nHost: other\r\nX-Forwarded-For: 192.0.2.1\r\nX-Forwarded-For: 192.0.2.2\r\n\
                     TE: trailers\r\nTrailer: sum\r\nTransfer-Encoding: chunked";
-        let response = ask(&at, key, head, "5\r\nquery\r\n0\r\nsum: in\r\n\r\n");
+        let response = round_trip(&at, key, head, "5\r\nquery\r\n0\r\nsum: in\r\n\r\n");
         for part in ["GET /x HTTP/1.1", "host: app.test", "192.0.2.1, 192.0.2.2, ", "1.1 bruit", "query", "sum: in", "sum: out"] {
             assert!(response.contains(part), "{part}: {response}");
         }
         assert!(!["content-length", "expect", "ring-target"].iter().any(|name| response.contains(name)), "{response}");
-        assert!(ask(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", "").contains("host: "));
-        assert!(!ask(&at, key, "HEAD / HTTP/1.1\r\nHost: x", "").contains("content-length"));
+        assert!(round_trip(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", "").contains("host: "));
+        assert!(!round_trip(&at, key, "HEAD / HTTP/1.1\r\nHost: x", "").contains("content-length"));
     }
     for (head, status) in [
         ("GET / HTTP/1.1", 400),
@@ -87,7 +87,7 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
         ("GET / HTTP/1.1\r\nHost: a\r\nRing-Target: 1/2", 421),
         ("OPTIONS / HTTP/1.1\r\nHost: a\r\nMax-Forwards: 0", 200),
     ] {
-        let response = ask(&at, 0, head, "");
+        let response = round_trip(&at, 0, head, "");
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")) && !response.contains("via:"), "{head}: {response}");
     }
     let mut socket = send(&at, UPGRADE);
@@ -108,9 +108,9 @@ fn a_tunnel_holds_its_connection_slot_until_it_closes() {
     let (_agents, at) = cluster(&machine, &[&echo()], &["-c", &config]);
     let mut socket = send(&at, UPGRADE);
     assert!(read_until(&mut socket, "\r\n\r\n").starts_with("HTTP/1.1 101"));
-    assert!(ask(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 503"));
+    assert!(round_trip(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 503"));
     drop(socket);
-    wait::until("the slot is free", || ask(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 200"));
+    wait::until("the slot is free", || round_trip(&at, 0, "GET / HTTP/1.1\r\nHost: x", "").starts_with("HTTP/1.1 200"));
 }
 
 #[test]
@@ -129,9 +129,9 @@ fn nginx_stores_uploads_that_other_owners_could_not_take() {
     let (_agents, at) = cluster(&machine, &[&address(), &address(), &nginx], &[]);
     for key in 0..24 {
         let body = "x".repeat([10, 300_000][key as usize % 2]);
-        let stored = ask(&at, key, &format!("PUT /{key} HTTP/1.1\r\nHost: x\r\nContent-Length: {}", body.len()), &body);
+        let stored = round_trip(&at, key, &format!("PUT /{key} HTTP/1.1\r\nHost: x\r\nContent-Length: {}", body.len()), &body);
         assert!(stored.starts_with("HTTP/1.1 201"), "{stored}");
-        assert!(ask(&at, key, &format!("GET /{key} HTTP/1.1\r\nHost: x"), "").ends_with(&format!("\r\n\r\n{body}")));
+        assert!(round_trip(&at, key, &format!("GET /{key} HTTP/1.1\r\nHost: x"), "").ends_with(&format!("\r\n\r\n{body}")));
     }
 }
 

@@ -1,4 +1,4 @@
-//! The house rules: what ARCHITECTURE.md and the other documents claim, checked.
+//! Checks of the repository against the rules stated in ARCHITECTURE.md and the other documents.
 
 mod documents;
 mod imports;

@@ -1,28 +1,28 @@
-//! HTTP by hand, as programs that are not ours would speak it.
+//! A minimal HTTP client for the control socket, independent of the client that the binary uses.
 
 use crate::machine::Machine;
 use crate::wait::TIMEOUT;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 
-/// One request, written by hand: status and body.
+/// Sends a raw request and returns the status and the body of the response.
 pub(crate) fn http(machine: &Machine, agent: &str, request: &str) -> (u16, String) {
-    ask(machine, agent, request).expect("answered")
+    try_http(machine, agent, request).expect("a response")
 }
 
-/// As [`http`], of an agent that may end before it has answered.
-pub(crate) fn ask(machine: &Machine, agent: &str, request: &str) -> io::Result<(u16, String)> {
+/// Like [`http`], but returns an error if the agent is not running or exits before it responds.
+pub(crate) fn try_http(machine: &Machine, agent: &str, request: &str) -> io::Result<(u16, String)> {
     let mut stream = open(machine, agent)?;
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or(ErrorKind::UnexpectedEof)?;
     let status = head.split(' ').nth(1).and_then(|s| s.parse().ok()).ok_or(ErrorKind::InvalidData)?;
     Ok((status, body.to_owned()))
 }
 
 pub(crate) fn connect(machine: &Machine, agent: &str) -> UnixStream {
-    open(machine, agent).expect("it listens")
+    open(machine, agent).expect("the server accepts connections")
 }
 
 fn open(machine: &Machine, agent: &str) -> io::Result<UnixStream> {

@@ -1,4 +1,4 @@
-//! The database: written at one agent, whole on all.
+//! The key-value store: replication, commands and HTTP routes.
 
 use crate::http::http;
 use crate::machine::{Agent, Machine, ends, text, three, three_with};
@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
 
-/// Asks for a key until it is as it should be.
+/// Runs `kv get` until its output satisfies `predicate`.
 #[track_caller]
-fn until(machine: &Machine, agent: &str, key: &str, right: impl Fn(&Output) -> bool) -> Output {
+fn until(machine: &Machine, agent: &str, key: &str, predicate: impl Fn(&Output) -> bool) -> Output {
     let deadline = Deadline::new();
     loop {
         let out = machine.bruit(&["kv", "get", key, "--agent", agent]);
-        if right(&out) {
+        if predicate(&out) {
             return out;
         }
         deadline.pause(format_args!("{}{}", text(&out.stdout), text(&out.stderr)));
@@ -21,62 +21,67 @@ fn until(machine: &Machine, agent: &str, key: &str, right: impl Fn(&Output) -> b
 }
 
 #[track_caller]
-pub(crate) fn has(machine: &Machine, agent: &str, key: &str, value: &[u8]) {
+pub(crate) fn wait_for_value(machine: &Machine, agent: &str, key: &str, value: &[u8]) {
     until(machine, agent, key, |out| out.status.success() && out.stdout == value);
 }
 
 #[track_caller]
-pub(crate) fn lacks(machine: &Machine, agent: &str, key: &str) {
+pub(crate) fn wait_for_absence(machine: &Machine, agent: &str, key: &str) {
     until(machine, agent, key, |out| out.status.code() == Some(6));
 }
 
-/// A command that reads this.
-fn fed(machine: &Machine, args: &[&str], input: &[u8]) -> Output {
-    let mut child =
-        machine.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
+/// Runs a command with `input` on standard input.
+fn run_with_input(machine: &Machine, args: &[&str], input: &[u8]) -> Output {
+    let mut child = machine
+        .command(args)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the command runs");
     let mut stdin = child.stdin.take().expect("piped");
     let input = input.to_vec();
     let writing = std::thread::spawn(move || _ = stdin.write_all(&input));
-    let out = child.wait_with_output().expect("it ends");
+    let out = child.wait_with_output().expect("the process exits");
     writing.join().expect("written");
     out
 }
 
 #[test]
-fn what_one_wrote_all_have_when_it_is_gone() {
+fn write_is_replicated_and_survives_its_writer() {
     let machine = Machine::new();
     let [a, b, c] = three(&machine);
     let out = machine.bruit(&["kv", "put", "bucket/photos", "n_val=3", "--agent", "a"]);
     ends(&out, 0);
     assert!(text(&out.stdout).starts_with("bucket/photos is in this node's memory, in version "), "{}", text(&out.stdout));
     for name in ["a", "b", "c"] {
-        has(&machine, name, "bucket/photos", b"n_val=3");
+        wait_for_value(&machine, name, "bucket/photos", b"n_val=3");
     }
     let traced = |name: &str| machine.json(&["kv", "get", "bucket/photos", "--agent", name]);
-    let (here, there) = (traced("a"), traced("c"));
-    assert_eq!((&here["by"], &here["via"], &here["value"]), (&json!("a"), &Value::Null, &json!("n_val=3")));
-    assert_eq!((&there["by"], &there["version"]), (&here["by"], &here["version"]));
-    assert!(there["via"] == "a" || there["via"] == "b", "{there}");
-    let told = text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
-    assert!(told.starts_with("n_val=3\nwritten    ") && told.contains(" by a\nversion    "), "{told}");
+    let (at_writer, at_replica) = (traced("a"), traced("c"));
+    assert_eq!((&at_writer["by"], &at_writer["via"], &at_writer["value"]), (&json!("a"), &Value::Null, &json!("n_val=3")));
+    assert_eq!((&at_replica["by"], &at_replica["version"]), (&at_writer["by"], &at_writer["version"]));
+    assert!(at_replica["via"] == "a" || at_replica["via"] == "b", "{at_replica}");
+    let output = text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
+    assert!(output.starts_with("n_val=3\nwritten    ") && output.contains(" by a\nversion    "), "{output}");
     drop(a);
     machine.sees("b", "a", "dead");
-    has(&machine, "b", "bucket/photos", b"n_val=3");
+    wait_for_value(&machine, "b", "bucket/photos", b"n_val=3");
     assert_eq!(traced("b")["by"], "a");
     ends(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 0);
-    lacks(&machine, "c", "bucket/photos");
+    wait_for_absence(&machine, "c", "bucket/photos");
     ends(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 6);
     drop((b, c));
 }
 
-/// A node that was away while a key was deleted has it on its disk, and does not bring it back.
+/// A node that was down during a delete still has the key on disk, and must not resurrect it.
 #[test]
-fn what_was_deleted_meanwhile_stays_so() {
+fn restarted_node_does_not_resurrect_deleted_key() {
     let machine = Machine::new();
     let (one, two) = (machine.path("1"), machine.path("2"));
     let (_a, at) = machine.named("a", &["--data-dir", &one]);
-    let away = |machine: &Machine| machine.named("b", &["--data-dir", &two, "--join", &at]).0;
-    let b = away(&machine);
+    let start_b = |machine: &Machine| machine.named("b", &["--data-dir", &two, "--join", &at]).0;
+    let b = start_b(&machine);
     machine.sees("a", "b", "alive");
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == json!(["b"]));
     let out = machine.bruit(&["kv", "put", "k", "v", "--ack", "2", "--wait", "20s", "--agent", "a"]);
@@ -87,24 +92,24 @@ fn what_was_deleted_meanwhile_stays_so() {
     ends(&out, 5);
     assert!(text(&out.stderr).contains("1 of 2 nodes"), "{}", text(&out.stderr));
     assert_eq!(text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout), "k is deleted on this node's disk\n");
-    let _b = away(&machine);
-    has(&machine, "b", "other", b"v");
-    lacks(&machine, "b", "k");
-    lacks(&machine, "a", "k");
+    let _b = start_b(&machine);
+    wait_for_value(&machine, "b", "other", b"v");
+    wait_for_absence(&machine, "b", "k");
+    wait_for_absence(&machine, "a", "k");
 }
 
 #[test]
-fn values_are_bytes_however_they_come() {
+fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let large: Vec<u8> = (0..1 << 20).map(|i: u32| (i.wrapping_mul(i) >> 7) as u8).collect();
     std::fs::write(machine.path("value"), &large).expect("a file");
     ends(&machine.bruit(&["kv", "put", "file", &format!("@{}", machine.path("value"))]), 0);
-    ends(&fed(&machine, &["kv", "put", "input", "-"], &large), 0);
+    ends(&run_with_input(&machine, &["kv", "put", "input", "-"], &large), 0);
     for key in ["file", "input"] {
         assert!(machine.bruit(&["kv", "get", key]).stdout == large, "{key}");
     }
-    ends(&fed(&machine, &["kv", "put", "more", "-"], &[0; (1 << 20) + 1]), 7);
+    ends(&run_with_input(&machine, &["kv", "put", "more", "-"], &[0; (1 << 20) + 1]), 7);
     let missing = machine.bruit(&["kv", "put", "at", "@daily"]);
     ends(&missing, 78);
     assert!(text(&missing.stderr).contains("cannot read daily") && text(&missing.stderr).contains("standard input"));
@@ -126,7 +131,7 @@ fn values_are_bytes_however_they_come() {
 }
 
 #[test]
-fn a_write_on_a_condition_and_a_value_that_ends() {
+fn conditional_write_and_ttl() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let put = |args: &[&str]| machine.bruit(&[&["kv", "put", "k"], args].concat());
@@ -134,21 +139,21 @@ fn a_write_on_a_condition_and_a_value_that_ends() {
     ends(&put(&["2", "--if", "none"]), 7);
     let version = machine.json(&["kv", "get", "k"])["version"].as_str().expect("a version").to_owned();
     ends(&put(&["2", "--if", &version]), 0);
-    let late = put(&["3", "--if", &version]);
-    ends(&late, 7);
-    assert!(text(&late.stderr).contains("has version"), "{}", text(&late.stderr));
+    let stale = put(&["3", "--if", &version]);
+    ends(&stale, 7);
+    assert!(text(&stale.stderr).contains("has version"), "{}", text(&stale.stderr));
     ends(&put(&["3", "--if", "yesterday"]), 2);
     ends(&put(&["3", "--ttl", "30"]), 2);
     ends(&put(&["3", "--ttl", "300ms"]), 0);
-    lacks(&machine, "a", "k");
+    wait_for_absence(&machine, "a", "k");
 }
 
 #[test]
-fn an_export_is_imported_up_to_a_bad_line() {
+fn import_round_trips_and_stops_at_invalid_line() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let lines: String = (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
-    let done = fed(&machine, &["kv", "import", "-"], lines.as_bytes());
+    let done = run_with_input(&machine, &["kv", "import", "-"], lines.as_bytes());
     ends(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
@@ -157,27 +162,27 @@ fn an_export_is_imported_up_to_a_bad_line() {
     std::fs::write(machine.path("bad"), bad).expect("a file");
     let out = machine.bruit(&["kv", "import", &machine.path("bad")]);
     ends(&out, 78);
-    let told = text(&out.stderr);
-    assert!(told.contains("bad, line 4: ") && told.contains("the 2 changes before it are written"), "{told}");
+    let output = text(&out.stderr);
+    assert!(output.contains("bad, line 4: ") && output.contains("the 2 changes before it are written"), "{output}");
     assert_eq!(text(&machine.bruit(&["kv", "get", "x1"]).stdout), "2");
     ends(&machine.bruit(&["kv", "get", "x3"]), 6);
     let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\",\"value\":\"\"}\n";
-    let out = fed(&machine, &["kv", "import", "-"], refused.as_bytes());
+    let out = run_with_input(&machine, &["kv", "import", "-"], refused.as_bytes());
     ends(&out, 7);
     assert!(text(&out.stderr).contains("standard input, line 2: "), "{}", text(&out.stderr));
     assert_eq!(machine.json(&["kv", "ls", "y"]).as_array().map(Vec::len), Some(1));
 }
 
-/// Changes, deletions and expiries are lines; from a place on it goes on, from none all is told first.
+/// A watch prints a line for each put, delete and expiry. It resumes from a valid cursor, and otherwise starts with a snapshot.
 #[test]
-fn a_watch_tells_each_change() {
+fn watch_prints_each_change() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     ends(&machine.bruit(&["kv", "put", "app/old", "1"]), 0);
     let watch = |args: &[&str]| {
         let args = [&["kv", "watch", "app/"], args].concat();
-        let mut child = machine.command(&args).stdout(Stdio::piped()).spawn().expect("it runs");
-        let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map(|line| line.expect("text"));
+        let mut child = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
+        let lines = BufReader::new(child.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
         (child, lines)
     };
     let (mut first, mut lines) = watch(&["--from", "0-0"]);
@@ -187,15 +192,15 @@ fn a_watch_tells_each_change() {
     ends(&machine.bruit(&["kv", "put", "other", "1"]), 0);
     ends(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
     assert_eq!((lines.next().as_deref(), lines.next().as_deref()), (Some("put app/new  2"), Some("gone app/new")));
-    let (mut second, mut told) = watch(&["--from", "0-0", "-o", "jsonl"]);
-    let last: Value = told
+    let (mut second, mut json_lines) = watch(&["--from", "0-0", "-o", "jsonl"]);
+    let last: Value = json_lines
         .by_ref()
         .map(|line| serde_json::from_str(&line).expect("JSON"))
         .find(|x: &Value| x["kind"] == "caught")
-        .expect("told");
+        .expect("a `caught` line");
     ends(&machine.bruit(&["kv", "del", "app/old"]), 0);
-    let (mut third, mut again) = watch(&["--from", last["place"].as_str().expect("a place")]);
-    assert_eq!((lines.next().as_deref(), again.next().as_deref()), (Some("gone app/old"), Some("gone app/old")));
+    let (mut third, mut resumed) = watch(&["--from", last["place"].as_str().expect("a cursor")]);
+    assert_eq!((lines.next().as_deref(), resumed.next().as_deref()), (Some("gone app/old"), Some("gone app/old")));
     for child in [&mut first, &mut second, &mut third] {
         let _ = child.kill();
         let _ = child.wait();
@@ -205,20 +210,20 @@ fn a_watch_tells_each_change() {
 
 /// A command waits for a node that is not synced yet, here until the operator accepts its empty copy.
 #[test]
-fn a_node_that_is_not_whole_yet_is_waited_for() {
+fn command_waits_until_node_is_synced() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
     assert!(text(&health.stdout).contains("the key-value store is discovering"), "{}", text(&health.stdout));
-    let mut put = machine.command(&["kv", "put", "k", "v"]).stdout(Stdio::null()).spawn().expect("it runs");
+    let mut put = machine.command(&["kv", "put", "k", "v"]).stdout(Stdio::null()).spawn().expect("the command runs");
     assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes"]).stdout), "this agent's copy is accepted as complete\n");
     assert!(put.wait().is_ok_and(|status| status.success()));
 }
 
-/// Two clusters, each with its data, that are joined: nothing is mixed before somebody says so.
+/// When two clusters that both have data are joined, their data stays separate until an operator merges it.
 #[test]
-fn databases_that_were_written_apart_are_merged_on_demand() {
+fn independently_created_databases_are_merged_on_request() {
     let machine = Machine::new();
     let (_a, at) = machine.named("a", &[]);
     let (_b, _) = machine.named("b", &[]);
@@ -226,7 +231,7 @@ fn databases_that_were_written_apart_are_merged_on_demand() {
     ends(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]), 7);
     ends(&machine.bruit(&["kv", "put", "of/a", "1", "--agent", "a"]), 0);
     ends(&machine.bruit(&["kv", "put", "of/b", "1", "--agent", "b"]), 0);
-    // Younger ones are of nodes that are just meeting, and become one by themselves.
+    // Databases younger than a minute are assumed to belong to a cluster that is still forming, and merge automatically.
     assert!(Command::new("sleep").arg("61").status().is_ok_and(|slept| slept.success()));
     ends(&machine.bruit(&["join", &at, "--agent", "b"]), 0);
     machine.until(&["kv", "status", "--agent", "a"], |status| status["apart"] == json!(["b"]));
@@ -235,8 +240,8 @@ fn databases_that_were_written_apart_are_merged_on_demand() {
     assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
     ends(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "one database with b\n");
-    has(&machine, "a", "of/b", b"1");
-    has(&machine, "b", "of/a", b"1");
+    wait_for_value(&machine, "a", "of/b", b"1");
+    wait_for_value(&machine, "b", "of/a", b"1");
     machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!([]));
 }
 
@@ -246,13 +251,13 @@ pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> St
 }
 
 #[test]
-fn over_http_a_value_is_a_body_and_its_version_an_etag() {
+fn http_maps_value_to_body_and_version_to_etag() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let ask = |method: &str, path: &str, headers: &str, body: &str| http(&machine, "a", &request(method, path, headers, body));
-    let (status, told) = ask("PUT", "/v1/kv/a/b?ttl=1h", "", "one");
-    assert_eq!(status, 200, "{told}");
-    let version = serde_json::from_str::<Value>(&told).expect("JSON")["version"].as_str().expect("a version").to_owned();
+    let (status, response) = ask("PUT", "/v1/kv/a/b?ttl=1h", "", "one");
+    assert_eq!(status, 200, "{response}");
+    let version = serde_json::from_str::<Value>(&response).expect("JSON")["version"].as_str().expect("a version").to_owned();
     assert_eq!(
         (ask("GET", "/v1/kv/a/b", "", ""), ask("GET", "/v1/kv/a%2Fb", "", "")),
         ((200, "one".into()), (200, "one".into()))
@@ -276,9 +281,9 @@ fn over_http_a_value_is_a_body_and_its_version_an_etag() {
         ("POST", "/v1/kv", "", r#"{"changes":[]}"#, 422, "out-of-bounds"),
         ("GET", "/v1/database/stream?from=here", "", "", 400, "bad-request"),
     ] {
-        let (found, told) = ask(method, path, headers, body);
-        let problem: Value = serde_json::from_str(&told).unwrap_or_else(|e| panic!("{e}: {told}"));
-        assert_eq!((found, &problem["code"]), (status, &code.into()), "{method} {path} {headers}{told}");
+        let (found, response) = ask(method, path, headers, body);
+        let problem: Value = serde_json::from_str(&response).unwrap_or_else(|e| panic!("{e}: {response}"));
+        assert_eq!((found, &problem["code"]), (status, &code.into()), "{method} {path} {headers}{response}");
     }
     ends(&machine.bruit(&["kv", "put", "a/b", "3"]), 0);
     let page = |query: &str| serde_json::from_str::<Value>(&ask("GET", &format!("/v1/kv{query}"), "", "").1).expect("JSON");
@@ -288,16 +293,15 @@ fn over_http_a_value_is_a_body_and_its_version_an_etag() {
     assert_eq!(page("?prefix=a/&after=a/c"), json!({ "keys": [], "next": null }));
 }
 
-/// A full database takes no more, and says what to do.
 #[test]
-fn a_full_database_refuses() {
+fn full_store_rejects_writes() {
     let machine = Machine::new();
     let agents: [Agent; 3] = three_with(&machine, &["--kv-max", "1 MiB"]);
     let value = "x".repeat(100_000);
     let refused = (0..20)
         .map(|i| machine.bruit(&["kv", "put", &format!("k{i}"), &value, "--agent", "a"]))
         .find(|out| !out.status.success());
-    let refused = refused.expect("there is an end");
+    let refused = refused.expect("a write is rejected");
     ends(&refused, 7);
     assert!(text(&refused.stderr).contains("the key-value store is full"), "{}", text(&refused.stderr));
     assert!(text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB"));

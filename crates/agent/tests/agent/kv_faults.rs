@@ -1,11 +1,11 @@
-//! The database while processes, disks, networks and clocks fail: of each key the latest write that was acknowledged holds, or a
-//! later one, at all nodes; and what was deleted stays so.
+//! The key-value store under process, disk, network and clock faults. For each key, all nodes must converge on the latest
+//! acknowledged write or a later one, and deleted keys must stay deleted.
 
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run};
-use crate::http::ask;
-use crate::kv::{has, lacks, request};
+use crate::http::try_http;
+use crate::kv::{request, wait_for_absence, wait_for_value};
 use crate::machine::{Agent, Machine, ends, skipped, text};
 use crate::partition::Hosts;
 use crate::share::address;
@@ -22,13 +22,13 @@ use std::thread;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Waits until an agent shares the database with so many others.
+/// Waits until `agent` reports this many other replicas.
 #[track_caller]
-fn shares(machine: &Machine, agent: &str, others: usize) {
+fn wait_for_replicas(machine: &Machine, agent: &str, others: usize) {
     machine.until(&["kv", "status", "--agent", agent], |status| status["members"].as_array().map_or(0, Vec::len) == others);
 }
 
-/// Three agents with data directories, at addresses that they keep.
+/// Three agents with data directories, which keep their addresses across restarts.
 struct Cluster<'a> {
     machine: &'a Machine,
     agents: [Option<Agent>; 3],
@@ -39,7 +39,7 @@ impl<'a> Cluster<'a> {
     fn new(machine: &'a Machine) -> Cluster<'a> {
         let mut cluster = Cluster { machine, agents: [const { None }; 3], at: [const { String::new() }; 3] };
         (0..3).for_each(|i| cluster.start(i));
-        NAMES.iter().for_each(|name| shares(machine, name, 2));
+        NAMES.iter().for_each(|name| wait_for_replicas(machine, name, 2));
         cluster
     }
 
@@ -53,7 +53,7 @@ impl<'a> Cluster<'a> {
         (self.agents[i], self.at[i]) = (Some(agent), at);
     }
 
-    /// As `kill -9` does.
+    /// Kills agent `i` with SIGKILL.
     fn kill(&mut self, i: usize) {
         self.agents[i] = None;
     }
@@ -63,7 +63,7 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// What somebody wrote to a key; no value: it was deleted. Its version is known if it was acknowledged.
+/// An attempted write. `value` is `None` for a delete, and `version` is `None` if the write was not acknowledged.
 #[derive(Debug)]
 struct Written {
     key: String,
@@ -71,11 +71,13 @@ struct Written {
     version: Option<Stamp>,
 }
 
-/// Writes at an agent that may end meanwhile; nothing if it was not there, or refused.
+/// Writes to an agent that may crash during the request. Returns `None` if the agent was not running or rejected the write.
 fn write(machine: &Machine, agent: &str, key: &str, value: Option<&str>) -> Option<Written> {
     let method = if value.is_some() { "PUT" } else { "DELETE" };
-    let version = match ask(machine, agent, &request(method, &format!("/v1/kv/{key}"), "", value.unwrap_or_default())) {
-        Ok((200, told)) => serde_json::from_str::<Value>(&told).ok().and_then(|told| told["version"].as_str()?.parse().ok()),
+    let version = match try_http(machine, agent, &request(method, &format!("/v1/kv/{key}"), "", value.unwrap_or_default())) {
+        Ok((200, output)) => {
+            serde_json::from_str::<Value>(&output).ok().and_then(|output| output["version"].as_str()?.parse().ok())
+        }
         Ok((404 | 429 | 503, _)) => return None,
         Err(why) if matches!(why.kind(), ErrorKind::ConnectionRefused | ErrorKind::NotFound) => return None,
         _ => None,
@@ -83,7 +85,7 @@ fn write(machine: &Machine, agent: &str, key: &str, value: Option<&str>) -> Opti
     Some(Written { key: key.into(), value: value.map(str::to_owned), version })
 }
 
-/// Writes by this writer at these agents in turn, each fifth a delete, to forty keys that all writers share.
+/// Returns an endless sequence of writes to `agents` in turn. Every fifth is a delete, and all writers share forty keys.
 fn attempts<'a>(machine: &'a Machine, agents: &'a [&str], writer: usize) -> impl Iterator<Item = Option<Written>> + 'a {
     (0usize..).map(move |i| {
         let (key, value) = (format!("k{}", (i * 7 + writer) % 40), format!("{writer}-{i}"));
@@ -91,58 +93,58 @@ fn attempts<'a>(machine: &'a Machine, agents: &'a [&str], writer: usize) -> impl
     })
 }
 
-/// So many of them that were not refused.
-fn writes(machine: &Machine, agents: &[&str], writer: usize, many: usize) -> Vec<Written> {
-    attempts(machine, agents, writer).flatten().take(many).collect()
+/// Writes until `count` writes have not been rejected, and returns those.
+fn writes(machine: &Machine, agents: &[&str], writer: usize, count: usize) -> Vec<Written> {
+    attempts(machine, agents, writer).flatten().take(count).collect()
 }
 
-/// Waits until all have the same, and holds it against what was written.
+/// Waits until all replicas have converged, then checks their contents against `written`.
 #[track_caller]
 fn check(machine: &Machine, written: &[Written]) {
     let deadline = Deadline::new();
-    let of = |name: &str| machine.json(&["kv", "status", "--agent", name]);
-    while let [a, b, c] = NAMES.map(of)
+    let status_of = |name: &str| machine.json(&["kv", "status", "--agent", name]);
+    while let [a, b, c] = NAMES.map(status_of)
         && !(a["sum"] == b["sum"] && b["sum"] == c["sum"] && [a, b, c].iter().all(|status| status["stage"] == "whole"))
     {
-        deadline.pause(format_args!("they do not agree: {:#?}", NAMES.map(of)));
+        deadline.pause(format_args!("the replicas have not converged: {:#?}", NAMES.map(status_of)));
     }
     let all = NAMES.map(|name| {
         let Value::Array(all) = machine.json(&["kv", "ls", "--agent", name]) else { panic!("a list") };
-        let text = |x: &Value| x.as_str().expect("text").to_owned();
+        let text = |x: &Value| x.as_str().expect("UTF-8 text").to_owned();
         let entry = |x: &Value| (text(&x["key"]), (text(&x["version"]).parse().expect("a version"), text(&x["value"])));
         all.iter().map(entry).collect::<BTreeMap<String, (Stamp, String)>>()
     });
-    assert!(all[0] == all[1] && all[1] == all[2], "equal sums of {all:#?}");
+    assert!(all[0] == all[1] && all[1] == all[2], "equal checksums but different contents: {all:#?}");
     let mut latest = BTreeMap::new();
     for one in written.iter().filter(|one| one.version.is_some()) {
-        let held = latest.entry(&one.key).or_insert(one);
-        if one.version > held.version {
-            *held = one;
+        let newest = latest.entry(&one.key).or_insert(one);
+        if one.version > newest.version {
+            *newest = one;
         }
     }
     assert!(!latest.is_empty(), "nothing was acknowledged");
     for (key, last) in latest {
-        let unanswered = |value: Option<&String>| {
+        let is_unacknowledged = |value: Option<&String>| {
             written.iter().any(|one| one.key == *key && one.version.is_none() && one.value.as_ref() == value)
         };
-        let right = match all[0].get(key) {
+        let is_explained = match all[0].get(key) {
             Some((version, value)) if Some(*version) == last.version => Some(value) == last.value.as_ref(),
-            Some((version, value)) => Some(*version) > last.version && unanswered(Some(value)),
-            None => last.value.is_none() || unanswered(None),
+            Some((version, value)) => Some(*version) > last.version && is_unacknowledged(Some(value)),
+            None => last.value.is_none() || is_unacknowledged(None),
         };
-        assert!(right, "{last:?} was acknowledged, and there is {:?}", all[0].get(key));
+        assert!(is_explained, "{last:?} was acknowledged, but the store has {:?}", all[0].get(key));
     }
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_by_kill_9() {
+fn acknowledged_writes_survive_sigkill() {
     let machine = Machine::new();
     let mut cluster = Cluster::new(&machine);
-    let (over, acknowledged) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let (done, acknowledged) = (AtomicBool::new(false), AtomicUsize::new(0));
     let written: Vec<Written> = thread::scope(|scope| {
         let load = |writer| {
             let (mut attempts, mut written) = (attempts(&machine, &NAMES, writer), Vec::new());
-            while !over.load(Relaxed) {
+            while !done.load(Relaxed) {
                 let one = attempts.next().flatten();
                 acknowledged.fetch_add(usize::from(one.as_ref().is_some_and(|one| one.version.is_some())), Relaxed);
                 written.extend(one);
@@ -150,7 +152,7 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
             written
         };
         let writers = [0, 1, 2].map(|writer| scope.spawn(move || load(writer)));
-        let end = SetOnDrop(&over);
+        let end = SetOnDrop(&done);
         for killed in [&[0][..], &[1], &[2], &[0, 1, 2], &[0, 2]] {
             let before = acknowledged.load(Relaxed);
             wait::until("100 more writes are acknowledged", || acknowledged.load(Relaxed) >= before + 100);
@@ -158,7 +160,7 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
             killed.iter().for_each(|i| cluster.start(*i));
         }
         drop(end);
-        writers.into_iter().flat_map(|writer| writer.join().expect("it writes")).collect()
+        writers.into_iter().flat_map(|writer| writer.join().expect("the writer does not panic")).collect()
     });
     check(&machine, &written);
 }
@@ -177,7 +179,7 @@ fn both_sides_of_a_partition_write_and_delete() {
     let (_b, c, _a) = (start(2, "b", 7946), start(2, "c", 7947), start(1, "a", 7946));
     let mut written = writes(&machine, &NAMES, 0, 100);
     check(&machine, &written);
-    hosts.cable("down");
+    hosts.set_link("down");
     machine.sees("a", "c", "dead");
     machine.sees("b", "a", "dead");
     written.extend(writes(&machine, &["a"], 1, 100));
@@ -186,24 +188,24 @@ fn both_sides_of_a_partition_write_and_delete() {
     let _c = start(2, "c", 7947);
     written.extend(writes(&machine, &["c"], 3, 50));
     written.extend(writes(&machine, &["a"], 4, 50));
-    hosts.cable("up");
+    hosts.set_link("up");
     check(&machine, &written);
 }
 
-/// Each loses its disk, one after the other: in the end nobody has what it had at first.
+/// Wipes each node's disk in turn, so that no original copy remains at the end.
 #[test]
-fn a_node_with_a_wiped_disk_gets_all_again() {
+fn node_with_wiped_disk_recovers_all_data() {
     let machine = Machine::new();
     let mut cluster = Cluster::new(&machine);
     let mut written = writes(&machine, &NAMES, 0, 60);
     for (i, name) in NAMES.into_iter().enumerate() {
         check(&machine, &written);
         cluster.kill(i);
-        fs::remove_dir_all(cluster.dir(i)).expect("it had one");
+        fs::remove_dir_all(cluster.dir(i)).expect("the directory is removed");
         let others: Vec<&str> = NAMES.into_iter().filter(|other| *other != name).collect();
         written.extend(writes(&machine, &others, i + 1, 60));
         cluster.start(i);
-        // It waits until it has all.
+        // The command blocks until the node is synced.
         ends(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);
         written.extend(write(&machine, name, "k0", Some("after it")));
     }
@@ -218,9 +220,9 @@ fn copy(from: &str, to: &str) {
     }
 }
 
-/// What its directory did not know any more, the others know; and it may be written before it has heard of them.
+/// Peers supply the changes that the backup lacks. The restored node also accepts writes before it has reached them.
 #[test]
-fn an_old_backup_brings_nothing_back() {
+fn restoring_old_backup_resurrects_nothing() {
     let machine = Machine::new();
     let mut cluster = Cluster::new(&machine);
     let mut written = writes(&machine, &NAMES, 0, 100);
@@ -233,8 +235,8 @@ fn an_old_backup_brings_nothing_back() {
     written.extend((0..20).filter_map(|i| write(&machine, "c", &format!("k{i}"), None)));
     check(&machine, &written);
     (0..3).for_each(|i| cluster.kill(i));
-    fs::remove_dir_all(&dir).expect("it had one");
-    fs::rename(&backup, &dir).expect("it is put back");
+    fs::remove_dir_all(&dir).expect("the directory is removed");
+    fs::rename(&backup, &dir).expect("the backup is restored");
     cluster.start(2);
     written.extend(write(&machine, "c", "k39", Some("alone")));
     cluster.start(0);
@@ -242,18 +244,18 @@ fn an_old_backup_brings_nothing_back() {
     check(&machine, &written);
 }
 
-/// The library that gives a process another time of day, as the dynamic linker names it.
+/// Returns the `LD_PRELOAD` value for libfaketime, which shifts the wall clock of a process.
 fn faketime() -> Result<String, String> {
     have(&[("faketime", "faketime")])?;
     run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).map(|path| path.trim().to_owned())
 }
 
-/// An agent whose clock is wrong by so much, as faketime(1) writes it.
-fn wrong(machine: &Machine, name: &str, by: &str, library: &str, more: &[&str]) -> Agent {
+/// Starts an agent whose wall clock is shifted by `offset`, in the format of faketime(1).
+fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library: &str, extra_args: &[&str]) -> Agent {
     let bind = address();
-    let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], more].concat();
+    let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
     let mut command = machine.command(&args);
-    Agent::of(command.env("LD_PRELOAD", library).env("FAKETIME", by).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
+    Agent::status_of(command.env("LD_PRELOAD", library).env("FAKETIME", offset).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
 }
 
 #[test]
@@ -265,32 +267,32 @@ fn clocks_a_year_apart_lose_no_write() {
     let machine = Machine::new();
     let (_a, at) = machine.named("a", &[]);
     let dir = machine.path("data-c");
-    let more = ["--join", &at, "--data-dir", &dir];
-    let _b = wrong(&machine, "b", "-365d", &library, &more[..2]);
-    let c = wrong(&machine, "c", "+365d", &library, &more);
+    let extra_args = ["--join", &at, "--data-dir", &dir];
+    let _b = start_with_clock_offset(&machine, "b", "-365d", &library, &extra_args[..2]);
+    let c = start_with_clock_offset(&machine, "c", "+365d", &library, &extra_args);
     let put = |agent: &str, value: &str| ends(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0);
-    let all_have = |value: &str| NAMES.iter().for_each(|name| has(&machine, name, "k", value.as_bytes()));
+    let all_have = |value: &str| NAMES.iter().for_each(|name| wait_for_value(&machine, name, "k", value.as_bytes()));
     for (agent, value) in [("c", "1"), ("b", "2"), ("a", "3"), ("b", "4"), ("c", "5"), ("a", "6")] {
         put(agent, value);
         all_have(value);
     }
-    let told = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
-    assert!(told.contains("the clock of c was ") && told.contains("correct the wrong clock"), "{told}");
+    let output = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
+    assert!(output.contains("the clock of c was ") && output.contains("correct the wrong clock"), "{output}");
     ends(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
-    NAMES.iter().for_each(|name| lacks(&machine, name, "k"));
-    // A value with an end lasts as long everywhere, also on a disk whose node has the right time from now on.
+    NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "k"));
+    // A TTL lasts equally long on every node, including one that restarts with a corrected clock.
     ends(&machine.bruit(&["kv", "put", "ends", "1", "--ttl", "15s", "--agent", "b"]), 0);
-    has(&machine, "c", "ends", b"1");
+    wait_for_value(&machine, "c", "ends", b"1");
     drop(c);
-    let _c = machine.named("c", &more);
-    NAMES.iter().for_each(|name| lacks(&machine, name, "ends"));
+    let _c = machine.named("c", &extra_args);
+    NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "ends"));
     for (agent, value) in [("b", "7"), ("c", "8"), ("a", "9")] {
         put(agent, value);
         all_have(value);
     }
 }
 
-/// A small disk of its own, which is gone with it.
+/// A 4 MiB tmpfs that is unmounted on drop.
 pub(crate) struct Disk(pub(crate) String);
 
 impl Disk {
@@ -309,7 +311,7 @@ impl Drop for Disk {
 }
 
 #[test]
-fn a_full_disk_takes_no_value_and_deletes_go_on() {
+fn full_disk_rejects_puts_and_accepts_deletes() {
     let machine = Machine::new();
     let disk = match Disk::new(machine.path("disk")) {
         Ok(disk) => disk,
@@ -317,17 +319,17 @@ fn a_full_disk_takes_no_value_and_deletes_go_on() {
     };
     let (_a, at) = machine.named("a", &["--data-dir", &format!("{}/data", disk.0)]);
     let (_b, _) = machine.named("b", &["--join", &at]);
-    shares(&machine, "b", 1);
+    wait_for_replicas(&machine, "b", 1);
     for key in ["old", "older"] {
         ends(&machine.bruit(&["kv", "put", key, "1", "--agent", "a"]), 0);
-        has(&machine, "b", key, b"1");
+        wait_for_value(&machine, "b", key, b"1");
     }
     let filler = format!("{}/filler", disk.0);
     let mut file = File::create(&filler).expect("a file");
     while file.write_all(&[0; 512]).is_ok() {}
-    // An open file would keep its room when it is removed.
+    // Close the file, or removing it would not free its space.
     drop(file);
-    // The first finds it full. Others hear of it, and it is on the disk when there is room.
+    // The first write finds the disk full. It is still replicated, and is persisted once there is space.
     let large = "x".repeat(100_000);
     ends(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
     let refused = machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]);
@@ -336,10 +338,10 @@ fn a_full_disk_takes_no_value_and_deletes_go_on() {
     for key in ["old", "first"] {
         let out = machine.bruit(&["kv", "del", key, "--agent", "a"]);
         assert!([Some(0), Some(5)].contains(&out.status.code()), "{}", text(&out.stderr));
-        NAMES[..2].iter().for_each(|name| lacks(&machine, name, key));
+        NAMES[..2].iter().for_each(|name| wait_for_absence(&machine, name, key));
     }
-    fs::remove_file(&filler).expect("it was there");
+    fs::remove_file(&filler).expect("the file is removed");
     wait::until("there is room again", || machine.bruit(&["kv", "put", "second", "2", "--agent", "a"]).status.success());
-    has(&machine, "b", "second", b"2");
+    wait_for_value(&machine, "b", "second", b"2");
     machine.until(&["kv", "status", "--agent", "a"], |status| status["unsaved"] == 0 && status["failing"] == false);
 }

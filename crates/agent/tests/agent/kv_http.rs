@@ -1,4 +1,4 @@
-//! The database's HTTP routes: preconditions, parameters, limits and delete by prefix.
+//! The key-value store's HTTP routes: preconditions, parameters, limits and delete by prefix.
 
 use crate::http::{connect, http};
 use crate::kv::request;
@@ -12,7 +12,7 @@ fn start(machine: &Machine) -> Agent {
     agent
 }
 
-/// The status, and the body if it is JSON.
+/// Sends a request and returns the status and the JSON body, or null if the body is not JSON.
 fn send(machine: &Machine, method: &str, path: &str, headers: &str, body: &str) -> (u16, Value) {
     let (status, body) = http(machine, "a", &request(method, path, headers, body));
     (status, serde_json::from_str(&body).unwrap_or_default())
@@ -86,7 +86,7 @@ fn preconditions_are_atomic_with_the_write() {
     let _a = start(&machine);
     let successes = |header: &str| {
         let writer = || (0..25).filter(|_| send(&machine, "PUT", "/v1/kv/k", header, "").0 == 200).count();
-        std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(writer)).map(|w| w.join().expect("it ends")))
+        std::thread::scope(|scope| [(); 8].map(|()| scope.spawn(writer)).map(|w| w.join().expect("no panic")))
             .iter()
             .sum::<usize>()
     };

@@ -25,7 +25,7 @@ fn take_all(machine: &Machine) -> Vec<Value> {
     lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// What both servers held.
+/// Returns the entries that both servers held.
 fn expected() -> Vec<Value> {
     vec![
         json!({ "key": "app/", "value": "" }),
@@ -38,7 +38,7 @@ fn expected() -> Vec<Value> {
     ]
 }
 
-/// The same text as editors and shells save it.
+/// Returns `text` in the encodings and line endings that editors and shells produce.
 fn encodings(text: &str) -> Vec<Vec<u8>> {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
@@ -76,7 +76,7 @@ fn every_format_is_read_in_every_layout_and_encoding() {
 }
 
 #[test]
-fn what_cannot_be_imported_faithfully_is_reported() {
+fn lossy_imports_print_warnings() {
     let (machine, _a) = start();
     for (file, warning) in [
         (CONSUL, "flags were dropped: 1"),
@@ -104,7 +104,7 @@ fn empty_exports_import_nothing() {
 }
 
 #[test]
-fn bad_input_is_named_and_never_imported_as_base64() {
+fn invalid_input_is_reported_and_never_imported_as_base64() {
     let (machine, _a) = start();
     let huge = format!("{{\"key\":\"k\",\"value\":\"{}\"}}", "x".repeat(8 << 20));
     for (file, message) in [

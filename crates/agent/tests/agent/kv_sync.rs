@@ -1,7 +1,7 @@
-//! The sync state and the handover, as operators see them: status, probes, exit codes and logs.
+//! Sync state and handover of the key-value store, as operators see them: status, probes, exit codes and logs.
 
 use crate::http::http;
-use crate::kv::{has, request};
+use crate::kv::{request, wait_for_value};
 use crate::machine::{Agent, Machine, ends, text};
 use serde_json::{Value, json};
 
@@ -41,7 +41,7 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     assert!(health.contains("discovering: a seed") && health.contains("bruit kv merge --yes"), "{health}");
     assert!(get(&machine, "b", "/metrics").1.contains("bruit_kv_sync_state{state=\"discovering\"} 1"));
     let _a = machine.named_at("a", &at, &["--data-dir", &dir]);
-    has(&machine, "b", "db/host", b"production");
+    wait_for_value(&machine, "b", "db/host", b"production");
 }
 
 #[test]

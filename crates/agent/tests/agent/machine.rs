@@ -1,4 +1,4 @@
-//! A machine with agents on it: a runtime folder of its own, and processes that end with it.
+//! Test harness that runs agents and commands in an isolated runtime directory.
 
 pub(crate) use crate::debian::skipped;
 use crate::share;
@@ -10,21 +10,23 @@ use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::JoinHandle;
 
+/// A temporary runtime directory, removed on drop. Commands find only the agents that were started in it.
 pub(crate) struct Machine(pub(crate) PathBuf);
 
+/// An agent process, killed with SIGKILL on drop.
 pub(crate) struct Agent {
     pub(crate) child: Child,
-    /// All that it logs, once it has ended.
+    /// The thread that collects standard error and returns it when the process exits.
     log: Option<JoinHandle<String>>,
 }
 
 impl Machine {
-    /// Its folder is short: the path of a socket has 107 bytes at most.
+    /// Creates the directory. Its name is short because a socket path is limited to 107 bytes.
     pub(crate) fn new() -> Machine {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let folder = format!("bruit-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let folder = std::env::temp_dir().join(folder);
-        std::fs::create_dir_all(&folder).expect("a folder");
+        std::fs::create_dir_all(&folder).expect("a directory");
         Machine(folder)
     }
 
@@ -35,10 +37,10 @@ impl Machine {
     }
 
     pub(crate) fn bruit(&self, args: &[&str]) -> Output {
-        self.command(args).output().expect("it runs")
+        self.command(args).output().expect("the command runs")
     }
 
-    /// What a command prints as JSON; it must succeed.
+    /// Runs a command with `-o json`, asserts that it succeeds, and returns its parsed output.
     #[track_caller]
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let out = self.bruit(&[args, &["-o", "json"]].concat());
@@ -46,58 +48,58 @@ impl Machine {
         serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{e}: {}", text(&out.stdout)))
     }
 
-    /// A new key in a file of this name; its path.
+    /// Generates a key file with this name and returns its path.
     pub(crate) fn key(&self, name: &str) -> String {
         let path = self.path(name);
         ends(&self.bruit(&["keys", "generate", "--out", &path]), 0);
         path
     }
 
-    /// The health of an agent, whatever the exit code: on a busy machine the check `punctual` fails now and then.
-    pub(crate) fn health(&self, more: &[&str]) -> Value {
-        serde_json::from_slice(&self.bruit(&[&["health", "-o", "json"], more].concat()).stdout).unwrap_or_default()
+    /// Returns an agent's health report and ignores the exit code, because the check `punctual` can fail on a busy machine.
+    pub(crate) fn health(&self, extra_args: &[&str]) -> Value {
+        serde_json::from_slice(&self.bruit(&[&["health", "-o", "json"], extra_args].concat()).stdout).unwrap_or_default()
     }
 
-    /// Something in its folder.
+    /// Returns the path of `name` in the runtime directory.
     pub(crate) fn path(&self, name: &str) -> String {
         self.0.join(name).to_str().expect("UTF-8").to_owned()
     }
 
-    /// Starts an agent and waits until it runs.
+    /// Starts an agent and waits until it is running.
     pub(crate) fn agent(&self, args: &[&str]) -> Agent {
         Agent::of(&mut self.command(&[&["agent"], args].concat()))
     }
 
-    /// An agent of this name on a free port; its address. Its profile is `local` unless `more` names one.
-    pub(crate) fn named(&self, name: &str, more: &[&str]) -> (Agent, String) {
-        self.named_at(name, &share::address(), more)
+    /// Starts an agent on a free port and returns it with its address. The profile is `local` unless `extra_args` sets one.
+    pub(crate) fn named(&self, name: &str, extra_args: &[&str]) -> (Agent, String) {
+        self.named_at(name, &share::address(), extra_args)
     }
 
-    pub(crate) fn named_at(&self, name: &str, bind: &str, more: &[&str]) -> (Agent, String) {
-        let profile: &[&str] = if more.contains(&"--profile") { &[] } else { &["--profile", "local"] };
-        let agent = self.agent(&[&["--node", name, "--bind", bind], profile, more].concat());
+    pub(crate) fn named_at(&self, name: &str, bind: &str, extra_args: &[&str]) -> (Agent, String) {
+        let profile: &[&str] = if extra_args.contains(&"--profile") { &[] } else { &["--profile", "local"] };
+        let agent = self.agent(&[&["--node", name, "--bind", bind], profile, extra_args].concat());
         let at = self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned();
         (agent, at)
     }
 
-    /// Asks until the answer is right.
+    /// Runs a command until its JSON output satisfies `predicate`, and returns that output.
     #[track_caller]
-    pub(crate) fn until(&self, args: &[&str], right: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn until(&self, args: &[&str], predicate: impl Fn(&Value) -> bool) -> Value {
         let deadline = Deadline::new();
         loop {
-            let answer = self.json(args);
-            if right(&answer) {
-                return answer;
+            let output = self.json(args);
+            if predicate(&output) {
+                return output;
             }
-            deadline.pause(format_args!("{args:?}: {answer}"));
+            deadline.pause(format_args!("{args:?}: {output}"));
         }
     }
 
-    /// Waits until `name` sees `other` so.
+    /// Waits until the agent `name` reports `status` for the member `other`.
     #[track_caller]
     pub(crate) fn sees(&self, name: &str, other: &str, status: &str) {
-        let so = |m: &Value| m["name"] == other && m["status"] == status;
-        self.until(&["members", "--agent", name], |all| all.as_array().is_some_and(|all| all.iter().any(so)));
+        let matches = |m: &Value| m["name"] == other && m["status"] == status;
+        self.until(&["members", "--agent", name], |all| all.as_array().is_some_and(|all| all.iter().any(matches)));
     }
 }
 
@@ -108,24 +110,24 @@ impl Drop for Machine {
 }
 
 impl Agent {
-    /// Starts it and waits until it runs.
+    /// Spawns the command and waits for the log line that the agent is running.
     pub(crate) fn of(command: &mut Command) -> Agent {
-        let mut child = command.stderr(Stdio::piped()).spawn().expect("it starts");
+        let mut child = command.stderr(Stdio::piped()).spawn().expect("the process starts");
         let mut log = BufReader::new(child.stderr.take().expect("piped"));
-        let mut heard = String::new();
-        while !heard.contains("agent runs") {
-            assert_ne!(log.read_line(&mut heard).expect("text"), 0, "it has ended: {heard}");
+        let mut logged = String::new();
+        while !logged.contains("agent runs") {
+            assert_ne!(log.read_line(&mut logged).expect("UTF-8 text"), 0, "the agent exited: {logged}");
         }
         let log = std::thread::spawn(move || {
-            let _ = log.read_to_string(&mut heard);
-            heard
+            let _ = log.read_to_string(&mut logged);
+            logged
         });
         Agent { child, log: Some(log) }
     }
 
-    /// Starts one that logs nothing, not even that it runs.
+    /// Spawns the command without waiting for a log line or reading standard error.
     pub(crate) fn silent(command: &mut Command) -> Agent {
-        Agent { child: command.stderr(Stdio::piped()).spawn().expect("it starts"), log: None }
+        Agent { child: command.stderr(Stdio::piped()).spawn().expect("the process starts"), log: None }
     }
 
     pub(crate) fn signal(&self, signal: &str) {
@@ -133,10 +135,10 @@ impl Agent {
         assert!(sent.success());
     }
 
-    /// Waits for its end: how it exits, and all that it logged.
+    /// Waits for the process to exit and returns its status and its log.
     pub(crate) fn end(mut self) -> (ExitStatus, String) {
-        let status = self.child.wait().expect("it ends");
-        let log = self.log.take().map(|log| log.join().expect("it reads")).unwrap_or_default();
+        let status = self.child.wait().expect("the process exits");
+        let log = self.log.take().map(|log| log.join().expect("no panic")).unwrap_or_default();
         (status, log)
     }
 }
@@ -157,26 +159,27 @@ pub(crate) fn ends(out: &Output, code: i32) {
     assert_eq!(out.status.code(), Some(code), "{}{}", text(&out.stdout), text(&out.stderr));
 }
 
-/// What a listed node says by command: by itself it says in which protocols it takes part.
-pub(crate) fn said(node: &Value) -> Vec<&Value> {
+/// Returns the values of a node in `state ls`, without the keys by which it advertises its protocols.
+pub(crate) fn user_values(node: &Value) -> Vec<&Value> {
     let values = node["values"].as_array().into_iter().flatten();
-    values.filter(|said| said["key"] != "aggregate" && said["key"] != "kv").collect()
+    values.filter(|value| value["key"] != "aggregate" && value["key"] != "kv").collect()
 }
 
+/// Returns the number of alive members in the output of `bruit members`.
 pub(crate) fn live(all: &Value) -> usize {
     all.as_array().map_or(0, |all| all.iter().filter(|m| m["status"] == "alive").count())
 }
 
-/// Three agents that know each other.
+/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag `role=web`.
 pub(crate) fn three(machine: &Machine) -> [Agent; 3] {
     three_with(machine, &[])
 }
 
-/// As [`three`], each with these arguments, too.
-pub(crate) fn three_with(machine: &Machine, more: &[&str]) -> [Agent; 3] {
-    let (a, at) = machine.named("a", more);
-    let (b, _) = machine.named("b", &[&["--join", &at, "--tag", "role=web"], more].concat());
-    let (c, _) = machine.named("c", &[&["--join", &at], more].concat());
+/// Like [`three`], with additional arguments for each agent.
+pub(crate) fn three_with(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
+    let (a, at) = machine.named("a", extra_args);
+    let (b, _) = machine.named("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());
+    let (c, _) = machine.named("c", &[&["--join", &at], extra_args].concat());
     for name in ["a", "b", "c"] {
         machine.until(&["members", "--agent", name], |all| live(all) == 3);
     }

@@ -1,9 +1,10 @@
-//! The binary as people run it: agents, signals, the command line, the pages and the manual.
+//! End-to-end tests of the binary: agents, signals, the command line, the web pages and the manual.
 //!
 //! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`] the external programs.
 #![cfg(unix)]
 
 mod aggregate;
+mod api;
 mod browser;
 mod commands;
 mod contracts;
@@ -11,22 +12,20 @@ mod debian;
 mod decode;
 mod demo;
 mod disk;
+mod encryption;
 mod events;
 mod forward;
 mod forward_http;
 mod house;
 mod http;
-mod interface;
 mod kubernetes;
 mod kv;
 mod kv_faults;
 mod kv_http;
 mod kv_import;
 mod kv_sync;
-mod life;
+mod lifecycle;
 mod machine;
-mod manager;
-mod manners;
 mod metrics;
 mod namespaces;
 mod network_faults;
@@ -41,16 +40,17 @@ mod reload;
 mod restart;
 mod ring;
 mod schema;
-mod sealed;
 mod settings;
 mod share;
-mod slow;
+mod signals;
 mod snapshots;
+mod stalls;
 mod state;
 mod storage;
 mod streams;
 mod swarm;
 mod sweep;
+mod systemd;
 mod tags;
 mod terminal;
 mod wait;

@@ -1,4 +1,4 @@
-//! `/metrics`, as Prometheus would read it.
+//! The Prometheus text format of `/metrics`.
 
 use crate::debian::have;
 use crate::http::get;
@@ -28,7 +28,7 @@ fn metrics_are_prometheus_text() {
 }
 
 #[test]
-fn promtool_has_nothing_to_say() {
+fn promtool_reports_no_problems() {
     if let Err(why) = have(&[("prometheus", "promtool")]) {
         return skipped("promtool", &why);
     }
@@ -42,9 +42,9 @@ fn promtool_has_nothing_to_say() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("it runs");
+        .expect("the command runs");
     check.stdin.take().expect("piped").write_all(page.as_bytes()).expect("read");
-    let out = check.wait_with_output().expect("it ends");
-    let said = format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
-    assert!(out.status.success() && said.trim().is_empty(), "{said}\n{page}");
+    let out = check.wait_with_output().expect("the process exits");
+    let output = format!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+    assert!(out.status.success() && output.trim().is_empty(), "{output}\n{page}");
 }

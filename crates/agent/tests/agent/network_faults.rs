@@ -1,4 +1,4 @@
-//! An agent that cannot exchange data with its cluster says so, with the cause and the remedy.
+//! An agent that cannot exchange data with its cluster reports the cause and the remedy.
 #![cfg(target_os = "linux")]
 
 use crate::debian::have;
@@ -11,18 +11,18 @@ fn health(machine: &Machine, agent: &str) -> Value {
 }
 
 #[track_caller]
-fn until_health(machine: &Machine, agent: &str, holds: impl Fn(&Value) -> bool) -> Value {
+fn until_health(machine: &Machine, agent: &str, predicate: impl Fn(&Value) -> bool) -> Value {
     let deadline = crate::wait::Deadline::new();
     loop {
         let health = health(machine, agent);
-        if holds(&health) {
+        if predicate(&health) {
             return health;
         }
         deadline.pause(health);
     }
 }
 
-fn names(health: &Value, check: &str, word: &str) -> bool {
+fn fails_with(health: &Value, check: &str, word: &str) -> bool {
     health["checks"][check] == false && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
 }
 
@@ -31,8 +31,8 @@ fn log_of(agent: Agent) -> String {
     agent.end().1
 }
 
-fn hosts(which: u32) -> Option<Hosts> {
-    have(&[("iptables", "iptables")]).and_then(|()| Hosts::up(which)).map_err(|why| skipped("network faults", &why)).ok()
+fn hosts(id: u32) -> Option<Hosts> {
+    have(&[("iptables", "iptables")]).and_then(|()| Hosts::up(id)).map_err(|why| skipped("network faults", &why)).ok()
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     until_health(&machine, "b", |health| health["ready"] == true);
 
     hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
-    until_health(&machine, "b", |health| names(health, "reachable", "UDP") && health["ready"] == false);
+    until_health(&machine, "b", |health| fails_with(health, "reachable", "UDP") && health["ready"] == false);
     assert!(text(&machine.bruit(&["health", "--agent", "b"]).stdout).contains("allow UDP"));
     until_health(&machine, "a", |health| health["ok"] == true && health["ready"] == true);
 
@@ -57,12 +57,12 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
 }
 
 #[test]
-fn an_unreachable_advertised_address_is_named() {
+fn unreachable_advertised_address_is_reported() {
     let Some(hosts) = hosts(41) else { return };
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
-    until_health(&machine, "b", |health| names(health, "reachable", "10.79.0.99") && health["ready"] == false);
+    until_health(&machine, "b", |health| fails_with(health, "reachable", "10.79.0.99") && health["ready"] == false);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_loopback_bind_is_blamed_and_not_the_seed() {
     let machine = Machine::new();
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let b = hosts.agent_at(&machine, 1, "b", "127.0.0.1:7946", &[]);
-    until_health(&machine, "b", |health| names(health, "joined", "`bind`"));
+    until_health(&machine, "b", |health| fails_with(health, "joined", "`bind`"));
     let error = text(&machine.bruit(&["join", "10.79.0.2", "--agent", "b"]).stderr);
     assert!(error.contains("loopback") && !error.contains("refused"), "{error}");
     let log = log_of(b);
@@ -87,8 +87,8 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
     let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
     machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
     until_health(&machine, "b", |health| health["ready"] == true);
-    hosts.cable("down");
-    until_health(&machine, "b", |health| names(health, "connected", "no other member") && health["ready"] == false);
+    hosts.set_link("down");
+    until_health(&machine, "b", |health| fails_with(health, "connected", "no other member") && health["ready"] == false);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_survivor_stays_ready_when_its_peers_crash() {
     drop((a, b));
     ["a", "b"].iter().for_each(|peer| machine.sees("c", peer, "dead"));
     let health = health(&machine, "c");
-    assert!(health["ready"] == true && names(&health, "connected", "force-leave"), "{health}");
+    assert!(health["ready"] == true && fails_with(&health, "connected", "force-leave"), "{health}");
 }
 
 #[test]
@@ -121,16 +121,16 @@ fn a_duplicate_name_is_reported_under_partial_membership() {
     let (_b, _) = machine.named("b", &flags);
     machine.sees("a", "b", "alive");
     let (_twin, _) = other.named("b", &flags);
-    let is_reported = |machine| names(&health(machine, "b"), "reachable", "same name");
+    let is_reported = |machine| fails_with(&health(machine, "b"), "reachable", "same name");
     crate::wait::until("one of the two reports the conflict", || is_reported(&machine) || is_reported(&other));
 }
 
 #[test]
-fn a_seed_with_the_same_name_is_named_as_the_cause() {
+fn seed_with_same_name_is_reported_as_cause() {
     let (machine, other) = (Machine::new(), Machine::new());
     let (_a, seed) = machine.named("a", &[]);
     let (_twin, _) = other.named("a", &["--join", &seed]);
-    until_health(&other, "a", |health| names(health, "joined", "name"));
+    until_health(&other, "a", |health| fails_with(health, "joined", "name"));
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn rejected_packets_are_logged_once_with_their_sender() {
     let machine = Machine::new();
     let (a, address) = machine.named("a", &[]);
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    (0..50).for_each(|_| _ = socket.send_to(&[0xFF; 40], &address).expect("it is sent"));
+    (0..50).for_each(|_| _ = socket.send_to(&[0xFF; 40], &address).expect("the packet is sent"));
     // Every call passes through the node's task, which reads its sources in turn.
     (0..3).for_each(|_| drop(machine.json(&["info", "--agent", "a"])));
     let (log, sender) = (log_of(a), socket.local_addr().expect("an address").to_string());

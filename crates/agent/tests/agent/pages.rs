@@ -1,11 +1,11 @@
-//! The manual can be pasted: what its pages show is run, and prints what they say.
+//! Runs the examples in the manual and checks their output.
 //!
-//! * A block marked `sh` is run; all blocks of a page are one script, in their order, and no command of it may fail.
-//! * A block marked `console` is `$ COMMAND` and what that prints, to the byte. `UPDATE_PAGES=1` renews it.
-//! * A block marked `toml` is a file of settings that an agent takes.
-//! * A block marked `sh no_run` installs, builds or asks for another machine.
+//! * `sh` blocks are run. All blocks of a page form one script, in which no command may fail.
+//! * `console` blocks contain `$ COMMAND` lines and their exact output. `UPDATE_PAGES=1` regenerates the output.
+//! * `toml` blocks must be valid agent settings.
+//! * `sh no_run` blocks are skipped, because they install or build something or need another machine.
 //!
-//! Each page has a folder and a loopback address of its own, so it meets no other agent.
+//! Each page has its own directory and loopback address, so that its agents are isolated from those of other tests.
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, skipped};
@@ -17,39 +17,39 @@ use std::process::{Command, Stdio};
 /// A page takes some seconds on an idle machine. This only turns a hang into a failure.
 const TIMEOUT_S: &str = "600";
 const LOOPBACK: &str = "127.0.0.1";
-/// Set, it writes what commands print into the pages.
+/// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The blocks that are marked so, with the line on which each begins.
-fn blocks<'t>(page: &'t str, mark: &str) -> Vec<(usize, &'t str)> {
-    let fence = format!("\n```{mark}\n");
+/// Returns the code blocks with this info string, each with its first line number.
+fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {
+    let fence = format!("\n```{info}\n");
     let start = |at: usize| at + fence.len();
     let block = |at: usize| page[start(at)..].split("```").next().unwrap_or_default();
     page.match_indices(&fence).map(|(at, _)| (page[..start(at)].lines().count() + 1, block(at))).collect()
 }
 
-/// Where a page is run.
-struct Place {
+/// The directory and loopback address in which a page's examples run.
+struct Sandbox {
     folder: PathBuf,
     address: String,
 }
 
-impl Place {
-    /// `number` tells the pages of one process apart.
-    fn new(number: u32) -> Place {
+impl Sandbox {
+    /// Creates a sandbox. `number` must be unique among the pages of this process.
+    fn new(number: u32) -> Sandbox {
         let id = std::process::id();
-        // Its path is short, for it holds sockets.
+        // The name is short because the directory holds sockets, whose paths are limited in length.
         let folder = std::env::temp_dir().join(format!("bruit-page-{id}-{number}"));
-        std::fs::create_dir_all(&folder).expect("a folder");
-        Place { folder, address: format!("127.{}.{}.{}", 1 + number, (id >> 8) & 0xFF, 1 + (id & 0x7F)) }
+        std::fs::create_dir_all(&folder).expect("a directory");
+        Sandbox { folder, address: format!("127.{}.{}.{}", 1 + number, (id >> 8) & 0xFF, 1 + (id & 0x7F)) }
     }
 
     fn bash(&self, script: &str) -> Command {
-        let binary = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a folder");
+        let binary = Path::new(env!("CARGO_BIN_EXE_bruit")).parent().expect("a directory");
         let path = std::env::var("PATH").unwrap_or_default();
         let mut command = if script.contains("bruit agent") { Command::new("timeout") } else { low_priority("timeout") };
         command.args([TIMEOUT_S, "bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
@@ -62,31 +62,31 @@ impl Place {
         command
     }
 
-    /// Runs a script and ends whatever it left behind; whether it succeeded, and all that it printed.
+    /// Runs a script and kills any processes that it leaves behind. Returns whether it succeeded, and its output.
     fn run(&self, script: &str) -> (bool, String) {
         let log = self.folder.join("log");
         let file = std::fs::File::create(&log).expect("a file");
         let mut command = self.bash(script);
         command.stdout(file.try_clone().expect("a file")).stderr(file).process_group(0);
         let mut child = command.spawn().expect("bash");
-        let fine = child.wait().expect("it ends").success();
+        let succeeded = child.wait().expect("the process exits").success();
         let _ = Command::new("kill").args(["-KILL", "--", &format!("-{}", child.id())]).stderr(Stdio::null()).status();
-        (fine, std::fs::read_to_string(log).expect("text"))
+        (succeeded, std::fs::read_to_string(log).expect("UTF-8 text"))
     }
 }
 
-impl Drop for Place {
+impl Drop for Sandbox {
     fn drop(&mut self) {
         let _ = std::fs::remove_dir_all(&self.folder);
     }
 }
 
-/// Runs what a page shows.
+/// Runs all examples of a page.
 #[track_caller]
 fn page(name: &str, number: u32) {
     let file = root().join(name);
     let mut text = std::fs::read_to_string(&file).expect(name);
-    let place = Place::new(number);
+    let sandbox = Sandbox::new(number);
     let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
     if script.iter().any(|block| block.contains("curl "))
         && let Err(why) = have(&[("curl", "curl")])
@@ -94,37 +94,38 @@ fn page(name: &str, number: u32) {
         return skipped(name, &why);
     }
     if !script.is_empty() {
-        let (fine, log) = place.run(&format!("set -x\n{}", script.concat()));
-        assert!(fine, "{name}: a command failed or took too long:\n{log}");
+        let (succeeded, log) = sandbox.run(&format!("set -x\n{}", script.concat()));
+        assert!(succeeded, "{name}: a command failed or took too long:\n{log}");
     }
     for (line, settings) in blocks(&text, "toml") {
-        place.takes(settings).unwrap_or_else(|faults| panic!("{name}:{line}:\n{faults}"));
+        sandbox.validate_settings(settings).unwrap_or_else(|faults| panic!("{name}:{line}:\n{faults}"));
     }
     let consoles: Vec<(usize, String)> = blocks(&text, "console").into_iter().map(|(at, block)| (at, block.into())).collect();
     for (line, block) in consoles {
-        let shown = place.printed(&block);
+        let actual = sandbox.run_console(&block);
         if std::env::var_os(UPDATE).is_some() {
-            text = text.replace(&block, &shown);
+            text = text.replace(&block, &actual);
         }
-        assert!(text.contains(&shown), "{name}:{line} prints something else; {UPDATE}=1 renews it:\n{shown}");
+        assert!(text.contains(&actual), "{name}:{line} has different output; {UPDATE}=1 updates the page:\n{actual}");
     }
     if std::env::var_os(UPDATE).is_some() {
         std::fs::write(&file, text).expect("the page");
     }
 }
 
-impl Place {
-    /// Whether an agent takes these settings; the key file that they name is one of this place.
-    fn takes(&self, settings: &str) -> Result<(), String> {
+impl Sandbox {
+    /// Validates the settings with `bruit config validate`, after pointing their key file at a generated key.
+    fn validate_settings(&self, settings: &str) -> Result<(), String> {
         const KEY: &str = "/etc/bruit/cluster.key";
         let key = self.folder.join("page.key");
         std::fs::write(self.folder.join("page.toml"), settings.replace(KEY, &key.to_string_lossy())).expect("a file");
-        let (fine, faults) = self.run("rm -f page.key; bruit keys generate --out page.key; bruit config validate -c page.toml");
-        if fine { Ok(()) } else { Err(faults) }
+        let (succeeded, faults) =
+            self.run("rm -f page.key; bruit keys generate --out page.key; bruit config validate -c page.toml");
+        if succeeded { Ok(()) } else { Err(faults) }
     }
 
-    /// The commands of a block, each with what it prints now.
-    fn printed(&self, block: &str) -> String {
+    /// Runs the commands of a `console` block and returns the block with their current output.
+    fn run_console(&self, block: &str) -> String {
         let commands = block.lines().filter_map(|line| line.strip_prefix("$ "));
         commands
             .map(|command| {
@@ -136,7 +137,7 @@ impl Place {
     }
 }
 
-/// A test a page, so that they run beside each other.
+/// Defines one test per page, so that the pages run in parallel.
 macro_rules! pages {
     ($($test:ident $name:literal $number:literal)*) => {
         const PAGES: &[&str] = &[$($name),*];
@@ -161,12 +162,12 @@ pages! {
 }
 
 #[test]
-fn every_page_that_can_be_pasted_is_run() {
+fn every_page_with_examples_is_run() {
     let folder = std::fs::read_dir(root().join("docs")).expect("docs/");
     let pages = folder.filter_map(|entry| Some(format!("docs/{}", entry.ok()?.file_name().to_str()?)));
     for name in pages.filter(|name| name.ends_with(".md")).chain(["README.md".to_owned()]) {
         let text = std::fs::read_to_string(root().join(&name)).expect("a page");
-        let runs = ["sh", "console", "toml"].iter().any(|mark| !blocks(&text, mark).is_empty());
-        assert!(!runs || PAGES.contains(&name.as_str()), "{name} is not run: name it in `pages!`");
+        let runs = ["sh", "console", "toml"].iter().any(|info| !blocks(&text, info).is_empty());
+        assert!(!runs || PAGES.contains(&name.as_str()), "{name} is not run: add it to `pages!`");
     }
 }

@@ -1,10 +1,10 @@
-//! Agents that know their neighbours alone.
+//! Agents with partial membership.
 
 use crate::http::get;
 use crate::machine::{Agent, Machine, ends, text};
 
-/// Eight agents, the last of which has another membership.
-fn eight(machine: &Machine, last: &str) -> Vec<Agent> {
+/// Starts eight agents. The last uses the membership mode `last`, and the others use `partial`.
+fn start_eight(machine: &Machine, last: &str) -> Vec<Agent> {
     let (first, at) = machine.named("a0", &["--membership", "partial"]);
     let others = (1..8).map(|i| {
         let membership = if i == 7 { last } else { "partial" };
@@ -14,9 +14,9 @@ fn eight(machine: &Machine, last: &str) -> Vec<Agent> {
 }
 
 #[test]
-fn each_knows_five_and_an_event_reaches_all() {
+fn active_views_are_bounded_and_event_reaches_all() {
     let machine = Machine::new();
-    let _agents = eight(&machine, "partial");
+    let _agents = start_eight(&machine, "partial");
     for i in 0..8 {
         machine.until(&["peers", "--agent", &format!("a{i}")], |peers| peers["size"] == 8 && peers["full"].is_null());
     }
@@ -39,7 +39,7 @@ fn each_knows_five_and_an_event_reaches_all() {
 }
 
 #[test]
-fn what_needs_all_members_is_refused_by_name_and_the_rest_answers() {
+fn only_commands_that_need_full_membership_are_rejected() {
     let machine = Machine::new();
     let (_agent, _) = machine.named("a", &["--membership", "partial"]);
     let refused =
@@ -57,15 +57,15 @@ fn what_needs_all_members_is_refused_by_name_and_the_rest_answers() {
 }
 
 #[test]
-fn one_that_knows_all_has_no_neighbours_and_is_named_to_whoever_looks_for_some() {
+fn full_membership_agent_has_no_neighbours_and_is_reported_by_partial_peer() {
     let machine = Machine::new();
     let (_full, at) = machine.named("full", &[]);
     let none = machine.bruit(&["peers", "--agent", "full"]);
     ends(&none, 7);
     let (_lost, _) = machine.named("lost", &["--membership", "partial", "--join", &at]);
     machine.until(&["peers", "--agent", "lost"], |peers| peers["full"] == "full");
-    let told = text(&machine.bruit(&["peers", "--agent", "lost"]).stdout);
-    assert!(told.contains("full knows all members of its cluster"), "{told}");
+    let stdout = text(&machine.bruit(&["peers", "--agent", "lost"]).stdout);
+    assert!(stdout.contains("full knows all members of its cluster"), "{stdout}");
     let (_both, _) = machine.named("both", &["--membership", "both", "--join", &at]);
     machine.sees("both", "full", "alive");
 }

@@ -1,21 +1,21 @@
-//! What the network does not carry: two hosts, as namespaces, and the cable between them.
+//! Network partitions and address changes between two hosts, which are network namespaces joined by a veth pair.
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run};
-use crate::machine::{Agent, Machine, live, said, skipped};
+use crate::machine::{Agent, Machine, live, skipped, user_values};
 use std::process::Command;
 
 fn ip(line: &str) -> Result<(), String> {
     run(Command::new("ip").args(line.split(' '))).map(drop)
 }
 
-/// Two hosts and a cable: of which process, for which test.
+/// Two connected namespaces. The process id and a per-test number make their names unique.
 pub(crate) struct Hosts(u32, u32);
 
 impl Hosts {
-    pub(crate) fn up(which: u32) -> Result<Hosts, String> {
+    pub(crate) fn up(id: u32) -> Result<Hosts, String> {
         have(&[("iproute2", "ip")])?;
-        let hosts = Hosts(std::process::id(), which);
+        let hosts = Hosts(std::process::id(), id);
         let (one, two) = (hosts.name(1), hosts.name(2));
         ip(&format!("netns add {one}"))?;
         ip(&format!("netns add {two}"))?;
@@ -28,9 +28,9 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// The cable of the first is `up` or `down`.
-    pub(crate) fn cable(&self, way: &str) {
-        ip(&format!("-n {} link set eth0 {way}", self.name(1))).expect("a cable");
+    /// Sets the link of host 1 `up` or `down`.
+    pub(crate) fn set_link(&self, state: &str) {
+        ip(&format!("-n {} link set eth0 {state}", self.name(1))).expect("the link state is set");
     }
 
     /// Runs a command line on a host.
@@ -46,10 +46,10 @@ impl Hosts {
         self.agent_at(machine, i, name, &format!("10.79.0.{i}:{port}"), &[])
     }
 
-    pub(crate) fn agent_at(&self, machine: &Machine, i: u32, name: &str, bind: &str, more: &[&str]) -> Agent {
+    pub(crate) fn agent_at(&self, machine: &Machine, i: u32, name: &str, bind: &str, extra_args: &[&str]) -> Agent {
         let args =
             ["agent", "--node", name, "--bind", bind, "--join", "10.79.0.2:7946", "--profile", "local", "--encrypt", "off"];
-        let inner = machine.command(&[&args[..], more].concat());
+        let inner = machine.command(&[&args[..], extra_args].concat());
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name(i)]).arg(inner.get_program()).args(inner.get_args());
         command.env("XDG_RUNTIME_DIR", &machine.0);
@@ -66,35 +66,35 @@ impl Drop for Hosts {
 }
 
 #[test]
-fn sigterm_while_partitioned_ends_in_time_and_is_no_failure() {
+fn sigterm_during_partition_exits_successfully_in_time() {
     let hosts = match Hosts::up(1) {
         Ok(hosts) => hosts,
         Err(why) => return skipped("network namespaces", &why),
     };
     let machine = Machine::new();
-    // The sockets of control are files: the partition is none to them.
+    // Control sockets are files, so the partition does not affect them.
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _c = hosts.agent(&machine, 2, "c", 7947);
     let a = hosts.agent(&machine, 1, "a", 7946);
     for name in ["a", "b", "c"] {
         machine.until(&["members", "--agent", name], |all| live(all) == 3);
     }
-    hosts.cable("down");
+    hosts.set_link("down");
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    // The protocol gave up by itself, before the agent's own limit of ten seconds.
+    // The protocol stopped waiting for acknowledgements before the agent's leave timeout of ten seconds.
     assert!(log.contains("left") && !log.contains("not acknowledged in time"), "{log}");
-    // It said so to nobody, so the others find out.
+    // The leave reached no peer, so their failure detectors declare the agent dead.
     for name in ["b", "c"] {
         machine.sees(name, "a", "dead");
     }
 }
 
-/// Mission row S2: nodes gossip about themselves and about others they have gossiped about. A and C do not hear each other,
-/// and C's heartbeats reach A through B.
+/// Nodes gossip about third parties as well as about themselves. The link between `a` and `c` is cut, and the heartbeats and
+/// state of `c` reach `a` through `b`.
 #[test]
-fn a_cut_from_c_still_hears_its_heart_through_b() {
+fn heartbeats_are_relayed_around_a_cut_link() {
     let hosts = match Hosts::up(2) {
         Ok(hosts) => hosts,
         Err(why) => return skipped("network namespaces", &why),
@@ -114,18 +114,18 @@ fn a_cut_from_c_still_hears_its_heart_through_b() {
     let of_c = ["state", "ls", "c", "--agent", "a"];
     let cut_at = version(&machine.json(&of_c));
     let pinged = machine.bruit(&["ping", "c", "--agent", "a"]);
-    assert_eq!(pinged.status.code(), Some(8), "the cut is one");
+    assert_eq!(pinged.status.code(), Some(8), "a must not reach c directly");
     machine.until(&of_c, |all| version(all) >= cut_at + 4);
     machine.bruit(&["state", "set", "load", "0.7", "--agent", "c"]);
-    machine.until(&of_c, |all| said(&all[0]).iter().any(|said| said["value"] == "0.7"));
+    machine.until(&of_c, |all| user_values(&all[0]).iter().any(|entry| entry["value"] == "0.7"));
     let alive = |all: &serde_json::Value| live(all) == 3;
     assert!(alive(&machine.json(&["members", "--agent", "a"])), "b reaches both");
 }
 
-/// DHCP, or another Wi-Fi: a node bound to all interfaces is seen alive where its machine is now, and one that was told what to
-/// advertise says what it was told.
+/// When a host's address changes (DHCP, another Wi-Fi network), a node bound to all interfaces advertises the new address. A node
+/// with `--advertise` keeps the configured one.
 #[test]
-fn a_node_bound_to_all_interfaces_goes_with_its_machine() {
+fn node_bound_to_all_interfaces_follows_address_change() {
     let hosts = match Hosts::up(3) {
         Ok(hosts) => hosts,
         Err(why) => return skipped("network namespaces", &why),
@@ -133,19 +133,19 @@ fn a_node_bound_to_all_interfaces_goes_with_its_machine() {
     let machine = Machine::new();
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent_at(&machine, 1, "a", "0.0.0.0:7946", &[]);
-    let _told = hosts.agent_at(&machine, 1, "told", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
+    let _advertising = hosts.agent_at(&machine, 1, "fixed", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
     machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
     let host = hosts.name(1);
-    ip(&format!("-n {host} addr add 10.79.0.7/32 dev eth0")).expect("one more address moves nobody");
-    ip(&format!("-n {host} addr del 10.79.0.1/24 dev eth0")).expect("the old address goes");
-    ip(&format!("-n {host} addr add 10.79.0.8/24 dev eth0")).expect("another one comes");
+    ip(&format!("-n {host} addr add 10.79.0.7/32 dev eth0")).expect("a second address is added");
+    ip(&format!("-n {host} addr del 10.79.0.1/24 dev eth0")).expect("the old address is removed");
+    ip(&format!("-n {host} addr add 10.79.0.8/24 dev eth0")).expect("the new address is added");
     let is_at = |m: &serde_json::Value, at: &str| m["addresses"][0] == at;
     machine.until(&["members", "a", "--agent", "b"], |a| a["status"] == "alive" && is_at(a, "10.79.0.8:7946"));
     assert_eq!(machine.json(&["info", "--agent", "a"])["advertised"][0], "10.79.0.8:7946");
-    assert!(is_at(&machine.json(&["members", "told", "--agent", "told"]), "10.79.0.1:7947"));
+    assert!(is_at(&machine.json(&["members", "fixed", "--agent", "fixed"]), "10.79.0.1:7947"));
 }
 
-/// Both sides of a cut are written. Later each has the latest of both, and what was deleted stays so.
+/// Both sides of a partition accept writes. After it heals, both have all of them, including the delete.
 #[test]
 fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
     let hosts = match Hosts::up(4) {
@@ -162,14 +162,14 @@ fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
     let kv = |args: &[&str]| assert!(machine.bruit(&[&["kv"], args].concat()).status.success(), "{args:?}");
     kv(&["put", "old", "1", "--agent", "a"]);
     keys("b", &["old"]);
-    hosts.cable("down");
+    hosts.set_link("down");
     machine.sees("a", "b", "dead");
     machine.sees("b", "a", "dead");
     kv(&["del", "old", "--agent", "b"]);
     kv(&["put", "of-b", "1", "--agent", "b"]);
     kv(&["put", "of-a", "1", "--agent", "a"]);
     keys("a", &["of-a", "old"]);
-    hosts.cable("up");
+    hosts.set_link("up");
     keys("a", &["of-a", "of-b"]);
     keys("b", &["of-a", "of-b"]);
 }
@@ -188,11 +188,11 @@ fn each_side_of_a_partition_owns_all_keys_until_it_heals() {
         let is_shared = |ring: &serde_json::Value| ring["members"].as_array().map(count) == Some(owners);
         ["a", "b"].map(|name| machine.until(&["ring", "ls", "--agent", name], is_shared)["version"].clone())
     };
-    let whole = versions(2);
-    assert_eq!(whole[0], whole[1]);
-    hosts.cable("down");
-    let apart = versions(1);
-    assert_ne!(apart[0], apart[1]);
-    hosts.cable("up");
-    assert_eq!(versions(2), whole);
+    let healed_versions = versions(2);
+    assert_eq!(healed_versions[0], healed_versions[1]);
+    hosts.set_link("down");
+    let split_versions = versions(1);
+    assert_ne!(split_versions[0], split_versions[1]);
+    hosts.set_link("up");
+    assert_eq!(versions(2), healed_versions);
 }

@@ -1,4 +1,4 @@
-//! A restart costs nothing: what the data directory holds.
+//! Restarts with a data directory: persisted peers and history, locking, copies and corruption.
 
 use crate::machine::{Agent, Machine, ends, live};
 use serde_json::{Value, json};
@@ -6,51 +6,51 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-fn entries(machine: &Machine, name: &str) -> Value {
+fn history(machine: &Machine, name: &str) -> Value {
     machine.json(&["history", "--agent", name])
 }
 
-/// Ends it without a word.
+/// Kills the agent with SIGKILL.
 fn kill(mut agent: Agent) {
-    agent.child.kill().expect("it is stopped");
-    agent.child.wait().expect("it ends");
+    agent.child.kill().expect("the process is killed");
+    agent.child.wait().expect("the process exits");
 }
 
-/// What an agent that does not start says on standard error, and its exit code.
-fn refused(mut command: Command) -> (Option<i32>, String) {
-    let out = command.stdout(Stdio::null()).output().expect("it runs");
+/// Runs an agent that is expected not to start, and returns its exit code and standard error.
+fn run_to_failure(mut command: Command) -> (Option<i32>, String) {
+    let out = command.stdout(Stdio::null()).output().expect("the command runs");
     (out.status.code(), String::from_utf8_lossy(&out.stderr).into_owned())
 }
 
 #[test]
-fn an_agent_comes_back_without_seeds_and_with_the_history() {
+fn agent_rejoins_without_seeds_and_keeps_history() {
     let machine = Machine::new();
     let dirs = ["a", "b", "c"].map(|name| machine.path(&format!("{name}.data")));
     let (_a, at) = machine.named("a", &["--data-dir", &dirs[0]]);
     let (_b, _) = machine.named("b", &["--data-dir", &dirs[1], "--join", &at]);
-    let (c, place) = machine.named("c", &["--data-dir", &dirs[2]]);
+    let (c, address_of_c) = machine.named("c", &["--data-dir", &dirs[2]]);
     machine.json(&["join", &at, "--agent", "c"]);
     for name in ["a", "b", "c"] {
         machine.until(&["members", "--agent", name], |all| live(all) == 3);
-        let told = machine.until(&["history", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == 2));
-        let mut told: Vec<_> = told.as_array().expect("a list").iter().map(|e| [&e["what"], &e["node"], &e["by"]]).collect();
-        told.sort_by_key(|e| e[1].to_string());
-        let who = told[1][2].clone();
-        assert!(who.as_str().expect("who").starts_with("user "));
-        assert_eq!(told, [[&json!("join"), &json!("b"), &json!("b")], [&json!("join"), &json!("c"), &who]]);
+        let joins = machine.until(&["history", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == 2));
+        let mut joins: Vec<_> = joins.as_array().expect("a list").iter().map(|e| [&e["what"], &e["node"], &e["by"]]).collect();
+        joins.sort_by_key(|e| e[1].to_string());
+        let user = joins[1][2].clone();
+        assert!(user.as_str().expect("a user").starts_with("user "));
+        assert_eq!(joins, [[&json!("join"), &json!("b"), &json!("b")], [&json!("join"), &json!("c"), &user]]);
     }
     let before = machine.json(&["members", "c", "--agent", "c"])["incarnation"].as_u64().expect("a number");
-    // A crash, three times: nothing is told of whom to join, it comes back above what it was, and that is no new join.
+    // After each of three crashes, `c` rejoins without seeds, has a higher incarnation, and adds no join to the history.
     let mut running = c;
-    for life in 1..=3 {
+    for restarts in 1..=3 {
         kill(running);
-        running = machine.named_at("c", &place, &["--data-dir", &dirs[2]]).0;
+        running = machine.named_at("c", &address_of_c, &["--data-dir", &dirs[2]]).0;
         machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
         machine.sees("a", "c", "alive");
         let now = machine.json(&["members", "c", "--agent", "c"])["incarnation"].as_u64().expect("a number");
-        assert!(now >= before + life, "life {life}: {now} after {before}");
+        assert!(now >= before + restarts, "restart {restarts}: {now} after {before}");
     }
-    assert_eq!(entries(&machine, "c"), entries(&machine, "a"));
+    assert_eq!(history(&machine, "c"), history(&machine, "a"));
 
     ends(&machine.bruit(&["leave", "--agent", "c"]), 0);
     machine.sees("a", "c", "left");
@@ -59,18 +59,18 @@ fn an_agent_comes_back_without_seeds_and_with_the_history() {
 }
 
 #[test]
-fn one_directory_is_one_agents() {
+fn data_directory_is_exclusive_to_one_agent() {
     let machine = Machine::new();
     let dir = machine.path("data");
     let (_a, _) = machine.named("a", &["--data-dir", &dir]);
-    let (code, told) = refused(machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--data-dir", &dir]));
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("data") && told.contains("in use") && told.contains("another"), "{told}");
+    let (code, stderr) = run_to_failure(machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--data-dir", &dir]));
+    assert_eq!(code, Some(1), "{stderr}");
+    assert!(stderr.contains("data") && stderr.contains("in use") && stderr.contains("another"), "{stderr}");
 }
 
-/// Another machine, or a backup that was put back: both have the name, the one that was there first keeps it.
+/// A cloned machine or a restored backup has the same node name. The node that was running first keeps it.
 #[test]
-fn a_copy_of_a_data_directory_is_told_to_stop() {
+fn agent_with_copied_data_directory_exits() {
     let machine = Machine::new();
     let (dir, copy) = (machine.path("data"), machine.path("copy"));
     let (_a, _) = machine.named("a", &["--data-dir", &dir]);
@@ -80,20 +80,20 @@ fn a_copy_of_a_data_directory_is_told_to_stop() {
     fs::create_dir(&copy).expect("a directory");
     for entry in fs::read_dir(&dir).expect("a directory") {
         let entry = entry.expect("an entry");
-        fs::copy(entry.path(), Path::new(&copy).join(entry.file_name())).expect("it is copied");
+        fs::copy(entry.path(), Path::new(&copy).join(entry.file_name())).expect("the file is copied");
     }
-    // Its own runtime folder: the control socket is not what they fight for.
+    // Use a separate runtime directory, so that the conflict is over the name and not the control socket.
     let elsewhere = Machine::new();
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--profile", "local", "--data-dir", &copy, "--join", &at];
-    let (code, told) = refused(elsewhere.command(&args));
-    assert_eq!(code, Some(1), "{told}");
-    assert!(told.contains("another running node is called \"a\""), "{told}");
+    let (code, stderr) = run_to_failure(elsewhere.command(&args));
+    assert_eq!(code, Some(1), "{stderr}");
+    assert!(stderr.contains("another running node is called \"a\""), "{stderr}");
     machine.sees("b", "a", "alive");
     ends(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);
 }
 
 #[test]
-fn what_is_damaged_is_set_aside_told_and_survived() {
+fn corrupt_files_are_moved_aside_and_reported() {
     let machine = Machine::new();
     let dir = machine.path("data");
     let (a, at) = machine.named("a", &["--data-dir", &dir]);
@@ -104,11 +104,11 @@ fn what_is_damaged_is_set_aside_told_and_survived() {
     for entry in fs::read_dir(&dir).expect("a directory") {
         let path = entry.expect("an entry").path();
         let bytes = fs::read(&path).expect("a file");
-        fs::write(&path, [&bytes[..bytes.len() / 2], b"damage"].concat()).expect("it is damaged");
+        fs::write(&path, [&bytes[..bytes.len() / 2], b"damage"].concat()).expect("the file is overwritten");
     }
     let (a, _) = machine.named_at("a", &at, &["--data-dir", &dir]);
     machine.sees("b", "a", "alive");
-    machine.until(&["history", "--agent", "a"], |all| all == &entries(&machine, "b"));
+    machine.until(&["history", "--agent", "a"], |all| all == &history(&machine, "b"));
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");

@@ -1,9 +1,9 @@
-//! Agents that share the ring.
+//! `bruit ring`: ownership, draining, held slots and mismatched settings.
 
 use crate::machine::{Machine, ends, text, three_with};
 use serde_json::{Value, json};
 
-fn standings(ring: &Value) -> Vec<&str> {
+fn statuses(ring: &Value) -> Vec<&str> {
     ring["members"].as_array().into_iter().flatten().filter_map(|member| member["standing"].as_str()).collect()
 }
 
@@ -11,7 +11,7 @@ fn standings(ring: &Value) -> Vec<&str> {
 fn agents_agree_on_owners_and_one_drains() {
     let machine = Machine::new();
     let _agents = three_with(&machine, &["--ring", "ready"]);
-    let ready = |ring: &Value| standings(ring) == ["ready"; 3];
+    let ready = |ring: &Value| statuses(ring) == ["ready"; 3];
     ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], ready)));
     let rings = ["a", "b", "c"].map(|agent| machine.until(&["ring", "ls", "--agent", agent], ready));
     assert!(rings.iter().all(|ring| ring["version"] == rings[0]["version"] && ring["members"] == rings[0]["members"]));
@@ -32,7 +32,7 @@ fn agents_agree_on_owners_and_one_drains() {
     let moves = |plan: &Value| plan["moves"].as_array().is_some_and(|moves| !moves.is_empty());
     let plan = machine.until(&["ring", "plan", "--agent", "c"], moves);
     assert!(plan["moves"].as_array().unwrap().iter().all(|m| m["from"] == "b" && m["slots"].as_u64() > Some(1000)), "{plan}");
-    assert_eq!(standings(&machine.json(&["ring", "ls", "--agent", "b"])), ["ready", "leaving", "ready"]);
+    assert_eq!(statuses(&machine.json(&["ring", "ls", "--agent", "b"])), ["ready", "leaving", "ready"]);
     assert_eq!(text(&machine.bruit(&["ring", "drain", "--agent", "b"]).stdout), "b has left\n");
     let gone = |ring: &Value| ring["members"][1]["standing"] == "left" && ring["members"][1]["slots"] == 0;
     ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], gone)));
@@ -41,14 +41,14 @@ fn agents_agree_on_owners_and_one_drains() {
 }
 
 #[test]
-fn who_has_no_part_says_how_to_take_one_and_bad_input_is_named() {
+fn ring_errors_name_cause_and_remedy() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let (_b, _) = machine.named("b", &["--ring", "joining"]);
     let out = machine.bruit(&["ring", "lookup", "x", "--agent", "a"]);
     ends(&out, 7);
     assert!(text(&out.stderr).contains("--ring ready"), "{}", text(&out.stderr));
-    let joins = |ring: &Value| standings(ring) == ["joining"];
+    let joins = |ring: &Value| statuses(ring) == ["joining"];
     machine.until(&["ring", "ls", "--agent", "b"], joins);
     let out = machine.bruit(&["ring", "lookup", "x", "--agent", "b"]);
     ends(&out, 6);
@@ -67,14 +67,14 @@ fn who_has_no_part_says_how_to_take_one_and_bad_input_is_named() {
 #[test]
 fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     let machine = Machine::new();
-    let start = |name: &str, more: &[&str]| {
+    let start = |name: &str, extra_args: &[&str]| {
         let (dir, zone) = (machine.path(name), format!("zone={name}"));
-        machine.named(name, &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], more].concat())
+        machine.named(name, &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], extra_args].concat())
     };
-    let sees = |agent: &str, what: &dyn Fn(&Value) -> bool| machine.until(&["ring", "ls", "--agent", agent], what);
+    let sees = |agent: &str, predicate: &dyn Fn(&Value) -> bool| machine.until(&["ring", "ls", "--agent", agent], predicate);
     let (a, at) = start("a", &["--ring", "ready"]);
     let others = ["b", "c"].map(|name| start(name, &["--ring", "ready", "--join", &at]));
-    let version = sees("a", &|ring| standings(ring) == ["ready"; 3])["version"].clone();
+    let version = sees("a", &|ring| statuses(ring) == ["ready"; 3])["version"].clone();
     machine.until(&["kv", "ls", "--agent", "a"], |claims| claims.as_array().is_some_and(|claims| claims.len() == 3));
     drop(others);
     let held = |ring: &Value| ring["version"] == version && (1..3).all(|i| ring["members"][i]["held"] == true);
@@ -90,7 +90,7 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
 }
 
 #[test]
-fn an_agent_that_is_set_up_otherwise_is_named() {
+fn member_with_different_ring_settings_is_reported() {
     let machine = Machine::new();
     let (a, at) = machine.named("a", &["--ring", "ready"]);
     let _b = machine.named("b", &["--ring", "ready", "--ring-crash", "hold", "--join", &at]);

@@ -1,17 +1,17 @@
-//! Where settings come from, and what is said about wrong ones.
+//! Sources and precedence of settings, and errors for invalid ones.
 
 use crate::machine::{Machine, ends, text};
 
 #[test]
-fn every_fault_of_the_settings_is_told_at_once() {
+fn all_invalid_settings_are_reported_at_once() {
     let machine = Machine::new();
     let file = machine.0.join("bruit.toml");
     std::fs::write(&file, "nodee = \"a\"\nprofile = \"lann\"\nbind = \"0.0.0.0:7946\"\n").expect("a file");
     let config = file.to_str().expect("UTF-8");
     for command in [&["agent", "-c", config][..], &["config", "validate", "-c", config], &["config", "show", "-c", config]] {
-        let out = machine.command(command).env("BRUIT_LEAVE_WITHIN", "soon").output().expect("it runs");
+        let out = machine.command(command).env("BRUIT_LEAVE_WITHIN", "soon").output().expect("the command runs");
         ends(&out, 78);
-        let told = text(&out.stderr);
+        let output = text(&out.stderr);
         for part in [
             "bruit.toml:1:1",
             "did you mean `node`?",
@@ -23,18 +23,21 @@ fn every_fault_of_the_settings_is_told_at_once() {
             "--encrypt off",
             "4 faults",
         ] {
-            assert!(told.contains(part), "{part}: {told}");
+            assert!(output.contains(part), "{part}: {output}");
         }
     }
 }
 
 #[test]
-fn beyond_loopback_there_must_be_a_key_or_the_word_that_there_is_none() {
+fn non_loopback_bind_requires_key_or_encrypt_off() {
     let machine = Machine::new();
     let out = machine.bruit(&["agent", "--bind", "0.0.0.0:0"]);
     ends(&out, 78);
-    let told = text(&out.stderr);
-    assert!(told.contains("bruit keys generate") && told.contains("--key-file") && told.contains("--encrypt off"), "{told}");
+    let output = text(&out.stderr);
+    assert!(
+        output.contains("bruit keys generate") && output.contains("--key-file") && output.contains("--encrypt off"),
+        "{output}"
+    );
     ends(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]), 0);
     ends(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
     let key = machine.key("cluster.key");
@@ -45,17 +48,18 @@ fn beyond_loopback_there_must_be_a_key_or_the_word_that_there_is_none() {
 }
 
 #[test]
-fn flags_come_before_variables_before_the_file() {
+fn flags_override_environment_which_overrides_file() {
     let machine = Machine::new();
     let file = machine.0.join("bruit.toml");
     std::fs::write(&file, "node = \"file\"\nprofile = \"wan\"\nlabel = \"blue\"\n[tags]\nrole = \"web\"\nzone = \"a\"\n")
         .expect("a file");
     let config = file.to_str().expect("UTF-8");
     let args = ["config", "show", "--origin", "-c", config, "--node", "flag", "--tag", "zone=b"];
-    let out = machine.command(&args).env("BRUIT_NODE", "env").env("BRUIT_PROFILE", "local").output().expect("it runs");
+    let out = machine.command(&args).env("BRUIT_NODE", "env").env("BRUIT_PROFILE", "local").output().expect("the command runs");
     ends(&out, 0);
-    let told = text(&out.stdout);
-    let line = |start: &str| told.lines().find(|l| l.starts_with(start)).unwrap_or_else(|| panic!("{start}: {told}")).to_owned();
+    let output = text(&out.stdout);
+    let line =
+        |start: &str| output.lines().find(|l| l.starts_with(start)).unwrap_or_else(|| panic!("{start}: {output}")).to_owned();
     assert!(line("node = \"flag\"").ends_with("# --node"));
     assert!(line("profile = \"local\"").ends_with("# BRUIT_PROFILE"));
     assert!(line("label = \"blue\"").ends_with("bruit.toml:3"));
@@ -63,24 +67,24 @@ fn flags_come_before_variables_before_the_file() {
     assert!(line("\"role\" = \"web\"").ends_with("bruit.toml:4"));
     assert!(line("\"zone\" = \"b\"").ends_with("# --tag"));
     let shown = machine.0.join("shown.toml");
-    std::fs::write(&shown, &told).expect("a file");
+    std::fs::write(&shown, &output).expect("a file");
     ends(&machine.bruit(&["config", "validate", "-c", shown.to_str().expect("UTF-8")]), 0);
 }
 
 #[test]
-fn state_has_a_table_of_its_own_and_its_schemas() {
+fn state_table_and_schemas_are_parsed_and_validated() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
-    let said = "[state]\nphi_threshold = 12\npeers = 2\nspread = \"none\"\n[state.schema.load]\ntype = \"f64\"\nmin = 0\n\
+    let settings = "[state]\nphi_threshold = 12\npeers = 2\nspread = \"none\"\n[state.schema.load]\ntype = \"f64\"\nmin = 0\n\
                 max = 100\nmax_change_per_s = 50\n[state.schema.\"bucket/mode\"]\ntype = \"enum\"\nvalues = [\"on\", \"off\"]\n";
-    std::fs::write(&file, said).expect("a file");
+    std::fs::write(&file, settings).expect("a file");
     let show = |format: &str| {
         let mut command = machine.command(&["config", "show", "-c", &file, "--state-detector", "phi", "-o", format]);
-        let out = command.env("BRUIT_STATE_ROUND", "200ms").output().expect("it runs");
+        let out = command.env("BRUIT_STATE_ROUND", "200ms").output().expect("the command runs");
         ends(&out, 0);
         text(&out.stdout)
     };
-    let told: serde_json::Value = serde_json::from_str(&show("json")).expect("JSON");
+    let output: serde_json::Value = serde_json::from_str(&show("json")).expect("JSON");
     let load = serde_json::json!({ "type": "f64", "min": 0.0, "max": 100.0, "max_change_per_s": 50.0 });
     let expected = serde_json::json!({
         "detector": "phi",
@@ -90,12 +94,12 @@ fn state_has_a_table_of_its_own_and_its_schemas() {
         "spread": "none",
         "schema": { "load": load, "bucket/mode": { "type": "enum", "values": ["on", "off"] } },
     });
-    assert_eq!(told["state"], expected);
-    let again = machine.path("again.toml");
-    std::fs::write(&again, show("text")).expect("a file");
-    let read: serde_json::Value = machine.json(&["config", "show", "-c", &again]);
-    assert_eq!(read["state"], expected, "what is shown can be read");
-    for (wrong, part) in [
+    assert_eq!(output["state"], expected);
+    let copy = machine.path("again.toml");
+    std::fs::write(&copy, show("text")).expect("a file");
+    let read: serde_json::Value = machine.json(&["config", "show", "-c", &copy]);
+    assert_eq!(read["state"], expected, "the output of `config show` must round-trip");
+    for (invalid, part) in [
         ("peers = 4", "give 1, 2 or 3"),
         ("phi_threshold = 1000", "give 0.1 to 100"),
         ("round = \"1ms\"", "at least 10 ms"),
@@ -103,37 +107,41 @@ fn state_has_a_table_of_its_own_and_its_schemas() {
         ("schema.load = { type = \"f64\", min = 2, max = 1 }", "the schema of `load`: no value fits it"),
         ("detectr = \"phi\"", "did you mean `state.detector`?"),
     ] {
-        std::fs::write(&file, format!("[state]\n{wrong}\n")).expect("a file");
+        std::fs::write(&file, format!("[state]\n{invalid}\n")).expect("a file");
         let out = machine.bruit(&["config", "validate", "-c", &file]);
         ends(&out, 78);
-        let told = text(&out.stderr);
-        assert!(told.contains(part) && told.contains("bruit.toml:2:"), "{wrong}: {told}");
+        let output = text(&out.stderr);
+        assert!(output.contains(part) && output.contains("bruit.toml:2:"), "{invalid}: {output}");
     }
 }
 
 #[test]
-fn an_agent_shows_what_it_runs_with() {
+fn config_show_prints_settings_of_running_agent() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
     std::fs::write(&file, "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n").expect("a file");
     let (_a, _) = machine.named("a", &["-c", &file, "--join", "127.0.0.1"]);
     let out = machine.bruit(&["config", "show", "--agent", "a", "--origin"]);
     ends(&out, 0);
-    let told = text(&out.stdout);
+    let output = text(&out.stdout);
     for part in
         ["node = \"a\" ", "# --node", "label = \"blue\"", "bruit.toml:1", "join = [\"127.0.0.1:7946\"]", "\"value\" = \"1\""]
     {
-        assert!(told.contains(part), "{part}: {told}");
+        assert!(output.contains(part), "{part}: {output}");
     }
     let shown = machine.json(&["config", "show", "--agent", "a"]);
     assert_eq!((&shown["label"], &shown["tags"]["origin"], &shown["state"]["peers"]), (&"blue".into(), &"x".into(), &1.into()));
     ends(&machine.bruit(&["config", "show", "--agent", "none"]), 3);
-    let asked = machine.json(&["config", "show", "--agent", "a", "--label", "green"]);
-    assert_eq!((&asked["label"], &asked["node"]), (&"green".into(), &serde_json::Value::Null), "what is asked about is given");
+    let with_flags = machine.json(&["config", "show", "--agent", "a", "--label", "green"]);
+    assert_eq!(
+        (&with_flags["label"], &with_flags["node"]),
+        (&"green".into(), &serde_json::Value::Null),
+        "flags take precedence over --agent"
+    );
 }
 
 #[test]
-fn settings_that_are_checked_are_not_taken_for_an_agents() {
+fn config_validate_warns_that_agent_flag_is_ignored() {
     let out = Machine::new().bruit(&["config", "validate", "--agent", "a"]);
     ends(&out, 0);
     assert!(text(&out.stderr).contains("not those of a"));
@@ -142,20 +150,20 @@ fn settings_that_are_checked_are_not_taken_for_an_agents() {
 #[test]
 fn the_remedy_for_a_key_file_fits_the_cause() {
     let machine = Machine::new();
-    let told = |path: &str| {
+    let output = |path: &str| {
         let out = machine.bruit(&["config", "validate", "--key-file", path]);
         ends(&out, 78);
         text(&out.stderr)
     };
-    assert!(told(&machine.path("none")).contains("bruit keys generate"));
+    assert!(output(&machine.path("none")).contains("bruit keys generate"));
     let bad = machine.path("bad");
     std::fs::write(&bad, "no key\n").expect("a file");
-    assert!(told(&bad).contains("line 1") && !told(&bad).contains("generate"), "{}", told(&bad));
+    assert!(output(&bad).contains("line 1") && !output(&bad).contains("generate"), "{}", output(&bad));
 }
 
-/// A fault in a layer that another one overrides is none: the unit of systemd names the key beside the file.
+/// An overridden `key_file` is not read, so it may be invalid. The systemd unit passes `--key-file` in addition to the file.
 #[test]
-fn the_key_file_that_is_named_last_is_the_one_that_is_read() {
+fn only_the_effective_key_file_is_read() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
     std::fs::write(&file, "key_file = \"/no/such/file\"\n").expect("a file");

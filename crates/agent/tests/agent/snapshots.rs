@@ -1,19 +1,19 @@
-//! Every command, as text and as JSON: what it prints and how it ends.
+//! Snapshots of the output and exit code of each command, as text and as JSON.
 
 use crate::machine::{Machine, live, text};
 use crate::wait;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
-/// A machine on which `a` is asked, and what was said so far.
+/// A machine whose agent `a` receives the commands, and the transcript so far.
 struct Session {
     machine: Machine,
-    story: String,
+    transcript: String,
 }
 
 impl Session {
     /// Runs a command in each format.
-    fn ask(&mut self, args: &[&str]) {
+    fn run_in_all_formats(&mut self, args: &[&str]) {
         for format in ["text", "json", "jsonl"] {
             self.run(&[args, &["-o", format]].concat());
         }
@@ -21,12 +21,12 @@ impl Session {
 
     fn run(&mut self, args: &[&str]) {
         let out = self.machine.bruit(&[args, &["--agent", "a"]].concat());
-        let code = out.status.code().expect("it ends by itself");
-        self.story += &format!("$ bruit {}\n{}{}[{code}]\n\n", args.join(" "), text(&out.stdout), text(&out.stderr));
+        let code = out.status.code().expect("an exit code");
+        self.transcript += &format!("$ bruit {}\n{}{}[{code}]\n\n", args.join(" "), text(&out.stdout), text(&out.stderr));
     }
 }
 
-/// What is another each time has a name instead.
+/// Returns snapshot settings that replace values which vary between runs with placeholders.
 fn settings(machine: &Machine) -> insta::Settings {
     let mut settings = insta::Settings::clone_current();
     settings.add_filter(&regex(machine), "[folder]");
@@ -85,7 +85,7 @@ fn every_command_in_every_format() {
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
     machine.until(&["kv", "status", "--agent", "a"], |status| !status["last_comparison_ms"].is_null());
     let settings = settings(&machine);
-    let mut session = Session { machine, story: String::new() };
+    let mut session = Session { machine, transcript: String::new() };
     for args in [
         &["members"][..],
         &["members", "b"],
@@ -149,23 +149,23 @@ fn every_command_in_every_format() {
         &["config", "show", "--origin", "-c", &config],
         &["version"],
     ] {
-        session.ask(args);
+        session.run_in_all_formats(args);
     }
     std::fs::write(&file, "logg = \"info\"\nbind = \"here\"\nleave_within = \"soon\"\n").expect("a file");
-    session.ask(&["config", "validate", "-c", &config]);
-    session.ask(&["reload"]);
+    session.run_in_all_formats(&["config", "validate", "-c", &config]);
+    session.run_in_all_formats(&["reload"]);
     session.run(&["leave", "-o", "json"]);
     session.run(&["info"]);
-    settings.bind(|| insta::assert_snapshot!("commands", session.story));
+    settings.bind(|| insta::assert_snapshot!("commands", session.transcript));
 }
 
 #[test]
-fn what_a_monitor_prints() {
+fn monitor_output() {
     let machine = Machine::new();
     let (_a, at) = machine.named("a", &[]);
     let open = |format| {
         let mut monitor =
-            machine.command(&["monitor", "--agent", "a", "-o", format]).stdout(Stdio::piped()).spawn().expect("it runs");
+            machine.command(&["monitor", "--agent", "a", "-o", format]).stdout(Stdio::piped()).spawn().expect("the command runs");
         let lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
         (monitor, lines)
     };
@@ -173,26 +173,26 @@ fn what_a_monitor_prints() {
     wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 3\n"));
     let (b, _) = machine.named("b", &["--join", &at, "--tag", "role=web"]);
     machine.sees("a", "b", "alive");
-    let said = machine.bruit(&["event", "deploy", "v2\u{1b}[2J", "--agent", "a"]);
-    crate::machine::ends(&said, 0);
+    let sent = machine.bruit(&["event", "deploy", "v2\u{1b}[2J", "--agent", "a"]);
+    crate::machine::ends(&sent, 0);
     drop(b);
     machine.sees("a", "b", "dead");
-    let mut story = String::new();
+    let mut transcript = String::new();
     for (mut monitor, lines) in monitors {
         for line in lines {
-            let line = line.expect("text");
-            // When a node falls quiet, or says in which protocols it takes part, depends on who answers first.
-            if ["infection", "aggregate", "kv"].iter().any(|what| line.contains(what)) {
+            let line = line.expect("UTF-8 text");
+            // The order of infection updates and protocol advertisements depends on which node responds first.
+            if ["infection", "aggregate", "kv"].iter().any(|word| line.contains(word)) {
                 continue;
             }
-            story += &format!("{line}\n");
+            transcript += &format!("{line}\n");
             if line.contains("dead") {
                 break;
             }
         }
-        story += "\n";
-        monitor.kill().expect("it is stopped");
-        monitor.wait().expect("it ends");
+        transcript += "\n";
+        monitor.kill().expect("the process is killed");
+        monitor.wait().expect("the process exits");
     }
-    settings(&machine).bind(|| insta::assert_snapshot!("monitor", story));
+    settings(&machine).bind(|| insta::assert_snapshot!("monitor", transcript));
 }

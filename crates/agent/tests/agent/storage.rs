@@ -1,9 +1,9 @@
-//! The database's log: corruption, a full disk, and what a restart costs.
+//! The key-value store's log file: corruption, a full disk, and the cost of a restart.
 
 #![cfg(target_os = "linux")]
 
 use crate::http::get;
-use crate::kv::{has, lacks};
+use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
 use crate::machine::{Agent, Machine, ends, skipped, text};
 use crate::wait::until;
@@ -19,7 +19,7 @@ fn rows(machine: &Machine, keys: usize, size: usize) -> String {
     path
 }
 
-/// A field of the agent's `/proc/PID/status`, in KiB.
+/// Returns a field of the agent's `/proc/PID/status`, in KiB.
 fn memory(agent: &Agent, field: &str) -> f64 {
     let status = fs::read_to_string(format!("/proc/{}/status", agent.child.id())).unwrap();
     status.lines().find_map(|line| line.strip_prefix(field)?.trim_end_matches("kB").trim().parse().ok()).unwrap()
@@ -50,8 +50,8 @@ fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
     }
     drop(agent);
     let _agent = machine.named("a", &args);
-    lacks(&machine, "a", "k0");
-    ["k1", "k20", "new2"].iter().for_each(|key| has(&machine, "a", key, value.as_bytes()));
+    wait_for_absence(&machine, "a", "k0");
+    ["k1", "k20", "new2"].iter().for_each(|key| wait_for_value(&machine, "a", key, value.as_bytes()));
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn probes_are_answered_while_the_log_loads() {
     assert!(Command::new("mkfifo").arg(&log).status().unwrap().success());
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &machine.path("data")];
     let agent = Agent::silent(&mut machine.command(&args));
-    until("it listens", || std::os::unix::net::UnixStream::connect(machine.path("bruit/a.sock")).is_ok());
+    until("the agent listens", || std::os::unix::net::UnixStream::connect(machine.path("bruit/a.sock")).is_ok());
     assert_eq!(get(&machine, "/livez"), (200, "ok\n".into()));
     let (status, problem) = get(&machine, "/readyz");
     assert!(status == 503 && problem.contains("has not loaded its data directory"), "{status} {problem}");
@@ -156,13 +156,13 @@ fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
             assert_eq!(get(&machine, "/v1/kv/k1").0, 503);
         }
         let (_a, _b) = (restart(), machine.named_at("b", &at_b, &["--data-dir", &dir_b]));
-        until("it is repaired", || get(&machine, "/v1/kv/k1").0 == 200);
-        keys.iter().for_each(|key| has(&machine, "a", key, b"1"));
+        until("the log is repaired", || get(&machine, "/v1/kv/k1").0 == 200);
+        keys.iter().for_each(|key| wait_for_value(&machine, "a", key, b"1"));
     }
 }
 
 #[test]
-fn a_single_agent_comes_back_by_itself_after_a_torn_write() {
+fn single_agent_recovers_from_torn_write() {
     let machine = Machine::new();
     let args = ["--data-dir", &machine.path("data")];
     let (agent, _) = machine.named("a", &args);
@@ -170,7 +170,7 @@ fn a_single_agent_comes_back_by_itself_after_a_torn_write() {
     drop(agent);
     File::options().append(true).open(machine.path("data/kv")).unwrap().write_all(&[0; 4096]).unwrap();
     let _agent = machine.named("a", &args);
-    has(&machine, "a", "k", b"1");
+    wait_for_value(&machine, "a", "k", b"1");
 }
 
 #[test]
@@ -192,6 +192,6 @@ fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
     let logged = agent.end().1;
     assert!(logged.contains("compaction found damaged records"), "{logged}");
     let _agent = machine.named("a", &args);
-    has(&machine, "a", "limit", b"new");
-    lacks(&machine, "a", "revoked");
+    wait_for_value(&machine, "a", "limit", b"new");
+    wait_for_absence(&machine, "a", "revoked");
 }

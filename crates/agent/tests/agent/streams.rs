@@ -1,4 +1,4 @@
-//! `/v1/stream`, and clients that are slow or say nothing.
+//! `/v1/stream`, and slow or idle clients.
 
 use crate::http::connect;
 use crate::machine::{Machine, ends};
@@ -8,31 +8,31 @@ use std::io::{BufRead, BufReader, Lines, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// The next block of a stream, whose fields these are.
+/// Returns the field lines of the next server-sent event block.
 fn block(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> Vec<String> {
-    let mut lines = lines.by_ref().map(|l| l.expect("text"));
+    let mut lines = lines.by_ref().map(|l| l.expect("UTF-8 text"));
     let first = lines.by_ref().find(|l| l.starts_with("id:") || l.starts_with("event:")).expect("a block");
     [first].into_iter().chain(lines.take_while(|l| !l.is_empty())).collect()
 }
 
-/// The next event of this kind, or of any if none is given: a block without data is no event.
+/// Returns the next event of this kind, or of any kind if `kind` is empty. Skips blocks that carry only an id.
 fn event(lines: &mut impl Iterator<Item = std::io::Result<String>>, kind: &str) -> Vec<String> {
     let kind = format!("event: {kind}");
     std::iter::repeat_with(|| block(lines)).find(|block| block.iter().any(|l| l.starts_with(&kind))).expect("an event")
 }
 
-/// A stream of agent `a`, with these headers.
+/// Opens a stream on agent `a` with these headers, and consumes the response head.
 fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStream>> {
     let mut stream = connect(machine, "a");
     write!(stream, "GET /v1/stream HTTP/1.1\r\nHost: x\r\n{headers}\r\n").expect("sent");
     let mut lines = BufReader::new(stream).lines();
-    let head: Vec<String> = lines.by_ref().map(|l| l.expect("text")).take_while(|l| !l.is_empty()).collect();
+    let head: Vec<String> = lines.by_ref().map(|l| l.expect("UTF-8 text")).take_while(|l| !l.is_empty()).collect();
     assert!(head.iter().any(|l| l == "content-type: text/event-stream"), "{head:?}");
     lines
 }
 
 #[test]
-fn a_stream_has_ids_goes_on_after_them_and_tells_gaps() {
+fn stream_resumes_after_last_event_id_and_reports_gaps() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
     let mut first = open(&machine, "");
@@ -42,34 +42,34 @@ fn a_stream_has_ids_goes_on_after_them_and_tells_gaps() {
     let seen: Vec<Vec<String>> = (0..3).map(|_| event(&mut first, "event")).collect();
     assert!(seen[2][2].contains("\"e2\""), "{seen:?}");
     let id = seen[0][0].trim_start_matches("id:").trim();
-    let mut again = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
-    assert_eq!((event(&mut again, "event"), event(&mut again, "event")), (seen[1].clone(), seen[2].clone()));
+    let mut resumed = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
+    assert_eq!((event(&mut resumed, "event"), event(&mut resumed, "event")), (seen[1].clone(), seen[2].clone()));
     let mut other = open(&machine, "Last-Event-ID: 0000000000000001.5\r\n");
     assert!(event(&mut other, "").join("\n").contains("\"restarted\":true"));
 }
 
-/// A reader whose connection breaks before anything happened goes on where it was.
+/// The initial id lets a client resume without loss if its connection breaks before the first event.
 #[test]
 fn a_stream_begins_with_an_id() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
-    let begins = block(&mut open(&machine, ""));
-    let id = begins[0].strip_prefix("id:").map(str::trim).expect("an id");
-    assert_eq!(begins.len(), 1, "nothing is dispatched: {begins:?}");
+    let first_block = block(&mut open(&machine, ""));
+    let id = first_block[0].strip_prefix("id:").map(str::trim).expect("an id");
+    assert_eq!(first_block.len(), 1, "nothing is dispatched: {first_block:?}");
     ends(&machine.bruit(&["event", "missed"]), 0);
-    let mut again = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
-    assert!(event(&mut again, "").join("\n").contains("\"missed\""));
-    // Of another life of this agent: that is told once, with an id from which to go on.
-    let told = event(&mut open(&machine, "Last-Event-ID: 0000000000000001.5\r\n"), "");
-    let next = told.iter().find_map(|l| l.strip_prefix("id:")).expect("an id").trim();
+    let mut resumed = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
+    assert!(event(&mut resumed, "").join("\n").contains("\"missed\""));
+    // An id from an earlier run of the agent causes one `lagged` event, which has an id to resume from.
+    let lagged = event(&mut open(&machine, "Last-Event-ID: 0000000000000001.5\r\n"), "");
+    let next = lagged.iter().find_map(|l| l.strip_prefix("id:")).expect("an id").trim();
     let mut next = open(&machine, &format!("Last-Event-ID: {next}\r\n"));
     assert!(!event(&mut next, "").join("\n").contains("lagged"));
 }
 
-/// As many files as this process may have.
+/// Raises the limit on open files to its hard maximum.
 fn raise_descriptors() {
     let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it may be raised to its maximum");
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the limit is raised");
 }
 
 fn subscribe(machine: &Machine) -> UnixStream {
@@ -78,21 +78,21 @@ fn subscribe(machine: &Machine) -> UnixStream {
     stream
 }
 
-/// Resident memory of a process, in KiB.
+/// Returns the resident memory of a process, in KiB.
 fn resident(process: u32) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a figure");
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("procfs");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a VmRSS line");
     line.trim().trim_end_matches(" kB").parse().expect("a number")
 }
 
-/// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 are more than the kernel keeps for anyone.
+/// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 events overflow a socket's kernel buffer.
 #[test]
-fn of_a_thousand_subscribers_half_never_read() {
+fn stalled_subscribers_do_not_block_others() {
     const EVENTS: usize = 300;
     raise_descriptors();
     let machine = Machine::new();
     let (a, _) = machine.named("a", &[]);
-    let deaf: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
+    let stalled: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
             let mut streams: Vec<_> = (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
@@ -100,7 +100,8 @@ fn of_a_thousand_subscribers_half_never_read() {
                 // A line from each in turn, so that none is left unread until the server closes it.
                 let last = format!("\"e{}\"", EVENTS - 1);
                 while !streams.is_empty() {
-                    streams.retain_mut(|lines| !lines.next().expect("the stream stays open").expect("text").contains(&last));
+                    streams
+                        .retain_mut(|lines| !lines.next().expect("the stream stays open").expect("UTF-8 text").contains(&last));
                 }
             })
         })
@@ -113,18 +114,19 @@ fn of_a_thousand_subscribers_half_never_read() {
         // A request that waited for a subscriber would be answered only when the agent drops that one, after 30 s.
         stream.set_read_timeout(Some(Duration::from_secs(25))).expect("a timeout");
         write!(stream, "POST /v1/events HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
-        let status = BufReader::new(stream).lines().next().expect("a response").expect("it waits for no subscriber");
+        let status =
+            BufReader::new(stream).lines().next().expect("a response").expect("the request does not wait for subscribers");
         assert_eq!(status, "HTTP/1.1 200 OK");
     }
-    readers.into_iter().for_each(|reader| reader.join().expect("each of those who read has the last event"));
+    readers.into_iter().for_each(|reader| reader.join().expect("every reader receives the last event"));
     assert_eq!(machine.health(&[])["checks"]["connected"], true);
-    // 16 KiB to read and to write for each, and what the tasks themselves take.
+    // The bound allows 16 KiB of read and write buffer per connection, plus the memory of the tasks.
     assert!(resident(a.child.id()) < 96 << 10, "{} KiB", resident(a.child.id()));
-    drop(deaf);
+    drop(stalled);
 }
 
 #[test]
-fn thousands_of_idle_connections_keep_nobody_out() {
+fn idle_connections_do_not_lock_out_clients() {
     raise_descriptors();
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &[]);
@@ -141,14 +143,14 @@ Content-Length: 60000
             );
         }
         idle.push(connection);
-        // A command gives up after 2.5 s, long before the ten seconds after which idle connections are closed anyway. Asked
-        // often, it never queues behind more connections than a slow machine accepts in that time.
+        // A command times out after 2.5 s, long before idle connections are closed after ten seconds. Running it often ensures
+        // that it never queues behind more connections than a slow machine accepts in that time.
         if i % 100 == 0 {
             ends(&machine.bruit(&["info"]), 0);
         }
     }
     ends(&machine.bruit(&["event", "e"]), 0);
-    assert!(stream.any(|line| line.expect("a stream is no idle connection").contains("\"e\"")));
+    assert!(stream.any(|line| line.expect("the stream is not closed as idle").contains("\"e\"")));
 }
 
 /// A mock agent breaks the first stream in the middle of an event, as an agent does when the reader stalls.
@@ -171,8 +173,8 @@ fn monitor_resumes_after_the_last_complete_event() {
             last_id
         })
     });
-    let output = Machine::new().bruit(&["monitor", "-o", "jsonl", "--agent", path.to_str().expect("text")]);
+    let output = Machine::new().bruit(&["monitor", "-o", "jsonl", "--agent", path.to_str().expect("UTF-8 text")]);
     assert_eq!(String::from_utf8_lossy(&output.stdout), "{\"n\":1}\n{\"n\":2}\n");
     assert_eq!(agent.join().expect("no panic"), [None, Some("1.1".to_owned())]);
-    assert_eq!(output.status.code(), Some(3), "the agent has stopped in the end");
+    assert_eq!(output.status.code(), Some(3), "the monitor exits once the agent is gone");
 }

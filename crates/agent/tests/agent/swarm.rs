@@ -1,7 +1,7 @@
-//! The swarm: whole nodes under faults that a seed draws, and the faults that are planted to see whether anybody notices.
+//! Swarm testing: full nodes in the simulator under faults drawn from a seed, and mutants that verify the checkers.
 //!
-//! The seeds are the same in every run, so that a change that breaks something is the change that broke it; by hand,
-//! `bruit lab check --seeds 500 --seed random` looks further. A run that fails names the command that replays it.
+//! The seeds are fixed, so a failure is caused by the change under test. To explore further, run
+//! `bruit lab check --seeds 500 --seed random`. A failing run prints the command that replays it.
 //!
 //! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/run` runs it with `--ignored`.
 
@@ -17,7 +17,7 @@ fn bruit(args: &[&str]) {
 }
 
 #[test]
-fn a_short_campaign_finds_nothing() {
+fn short_campaign_passes() {
     bruit(&["lab", "check", "--seeds", "16", "--seed", "1"]);
     bruit(&["lab", "check", "--seeds", "1", "--partial"]);
     bruit(&["lab", "check", "--seeds", "2", "--ring"]);
@@ -25,28 +25,28 @@ fn a_short_campaign_finds_nothing() {
 
 #[test]
 #[ignore = "part of the full campaign"]
-fn seeds_find_nothing() {
+fn full_campaign_passes() {
     bruit(&["lab", "check", "--seeds", "240", "--seed", "1"]);
 }
 
 #[test]
 #[ignore = "part of the full campaign"]
-fn seeds_of_partial_views_and_of_the_ring_find_nothing() {
+fn partial_membership_and_ring_campaigns_pass() {
     bruit(&["lab", "check", "--seeds", "8", "--partial"]);
     bruit(&["lab", "check", "--seeds", "12", "--ring"]);
 }
 
-/// Each found a fault once.
+/// Each of these seeds once exposed a bug.
 #[test]
 #[ignore = "part of the full campaign"]
-fn seeds_that_found_something_find_nothing() {
+fn regression_seeds_pass() {
     let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 13216190 13219705";
     for seed in seeds.split(' ') {
         bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
     }
 }
 
-/// Sealed nodes with a database, which join through node 1, keep all invariants under this script.
+/// Asserts that all invariants hold under `script`, for encrypted nodes with a key-value store that join through node 1.
 fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
     let case = json!({
         "seed": 1, "nodes": nodes, "seeds": [1], "links": {}, "tombstone_s": 60, "sealed": true, "kv": true,
@@ -57,15 +57,15 @@ fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {
     bruit(&["lab", "replay", &file]);
 }
 
-/// A value that is taken to fit a packet, and does not once it is sealed, would never arrive (seed 13012063).
+/// A value that fits a packet only before encryption must still be replicated (seed 13012063).
 #[test]
-fn values_of_every_size_around_a_sealed_packet_are_replicated() {
+fn values_around_encrypted_packet_size_are_replicated() {
     let starts = (0..2).map(|node| json!({ "at_ms": node, "do": "start", "node": node }));
     let write = |i| json!({ "at_ms": 10_000 + 100 * i, "do": "write", "node": 1, "key": i, "keys": 1, "bytes": 1_090 + i });
     replay("sizes", 2, 20_000, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
 }
 
-/// K1 asks for no more than docs/database.md promises, at whichever millisecond of the filling it happens.
+/// Invariant K1 requires no more than docs/database.md promises, at whichever millisecond of the bootstrap the donor fails.
 #[test]
 fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
     let act = |at: u32, what: &str, node: u32| json!({ "at_ms": at, "do": what, "node": node });
@@ -83,6 +83,6 @@ fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
 #[test]
 #[ignore = "part of the full campaign"]
 #[cfg(feature = "mutants")]
-fn every_planted_fault_is_caught() {
+fn every_mutant_is_caught() {
     bruit(&["lab", "check", "--mutants"]);
 }

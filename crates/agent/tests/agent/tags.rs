@@ -1,4 +1,4 @@
-//! Tags that commands change: how they survive restarts and reloads, and when the settings win.
+//! Tags changed by commands: how they survive restarts and reloads, and when the settings take precedence.
 
 use crate::machine::{Agent, Machine, ends, text};
 use serde_json::json;
@@ -30,7 +30,7 @@ fn a_changed_tag_lasts_until_its_setting_changes() {
     let agent = start(&machine, r#"role = "db", zone = "a""#);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "db", "note": "x", "zone": "a" }));
 
-    // A change that has ended does not return with the old setting, and one that was undone is gone.
+    // A superseded change does not return with the old setting, and a reverted change leaves nothing behind.
     machine.json(&["tags", "--delete", "note"]);
     drop(agent);
     let _agent = start(&machine, ORIGINAL);
@@ -58,9 +58,9 @@ fn saved_tags_that_are_too_long_or_damaged_are_reported() {
 fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_error() {
     let machine = Machine::new();
     let agent = start(&machine, "");
-    fs::rename(machine.path("data"), machine.path("old")).expect("it is moved");
+    fs::rename(machine.path("data"), machine.path("old")).expect("the directory is moved");
     crate::wait::until("health names the cause", || text(&machine.bruit(&["health"]).stdout).contains("deleted or moved"));
-    fs::remove_dir_all(machine.path("old")).expect("it is deleted");
+    fs::remove_dir_all(machine.path("old")).expect("the directory is removed");
     assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());
     let unsaved = machine.bruit(&["tags", "--set", "role=drained"]);
     ends(&unsaved, 1);

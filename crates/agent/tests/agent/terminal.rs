@@ -1,38 +1,38 @@
-//! On a terminal: what is coloured and drawn, and where not.
+//! Use of colour and drawing on terminals.
 
 use crate::debian::have;
 use crate::machine::{Machine, ends, skipped, text};
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 
-/// An escape sequence begins so.
+/// The first character of an ANSI escape sequence.
 const ESCAPE: char = '\u{1b}';
 
-/// Runs this on a terminal of its own, by script(1).
+/// Runs `bruit` with these arguments on a pseudo-terminal, using script(1).
 fn on_terminal(machine: &Machine, words: &str, (term, no_color): (&str, &str)) -> Child {
     let mut command = Command::new("script");
     command.args(["-qec", &format!("{} {words}", env!("CARGO_BIN_EXE_bruit")), "/dev/null"]);
     command.env("XDG_RUNTIME_DIR", &machine.0).env("TERM", term).env("NO_COLOR", no_color);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("it starts")
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the process starts")
 }
 
 #[test]
-fn a_log_is_coloured_only_where_that_is_wanted() {
+fn log_colour_respects_term_and_no_color() {
     if let Err(why) = have(&[("bsdutils", "script")]) {
         return skipped("a terminal", &why);
     }
-    for (how, coloured) in [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)] {
+    for (environment, coloured) in [(("xterm", ""), true), (("xterm", "1"), false), (("dumb", ""), false)] {
         let machine = Machine::new();
-        let mut child = on_terminal(&machine, "agent --node a --bind 127.0.0.1:0", how);
+        let mut child = on_terminal(&machine, "agent --node a --bind 127.0.0.1:0", environment);
         let mut log = BufReader::new(child.stdout.take().expect("piped"));
-        let mut said = String::new();
-        while !said.contains("agent runs") {
-            assert_ne!(log.read_line(&mut said).expect("text"), 0, "it has ended: {said}");
+        let mut output = String::new();
+        while !output.contains("agent runs") {
+            assert_ne!(log.read_line(&mut output).expect("UTF-8 text"), 0, "the agent exited: {output}");
         }
         ends(&machine.bruit(&["leave", "--agent", "a"]), 0);
-        log.read_to_string(&mut said).expect("text");
-        assert_eq!(said.contains(ESCAPE), coloured, "{how:?}: {said}");
-        assert!(child.wait().expect("it ends").success());
+        log.read_to_string(&mut output).expect("UTF-8 text");
+        assert_eq!(output.contains(ESCAPE), coloured, "{environment:?}: {output}");
+        assert!(child.wait().expect("the process exits").success());
     }
 }
 
@@ -47,6 +47,6 @@ fn the_demo_draws_nothing_on_a_dumb_terminal() {
     let read = child.stdout.take().expect("piped").read(&mut first);
     let _ = child.kill();
     let _ = child.wait();
-    let first = text(&first[..read.expect("it says something")]);
+    let first = text(&first[..read.expect("the demo prints output")]);
     assert!(!first.is_empty() && !first.contains(ESCAPE), "{first:?}");
 }

@@ -33,9 +33,9 @@ impl Deadline {
 
 /// Polls until the condition holds.
 #[track_caller]
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Deadline::new();
-    while !holds() {
+    while !condition() {
         deadline.pause(what);
     }
 }

@@ -18,7 +18,7 @@ struct Checker<'a> {
     timeline: &'a Timeline<'a>,
     /// The sends that were not refused.
     sends: BTreeMap<Serial, (&'a Entry, &'a Send)>,
-    /// In the order of the history.
+    /// Sorted in the order of the history.
     deliveries: Vec<(&'a Entry, &'a Delivery)>,
     /// The first delivery of each event at each node.
     first_deliveries: BTreeMap<(Serial, Node), (&'a Entry, &'a Delivery)>,

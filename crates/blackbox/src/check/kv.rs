@@ -49,7 +49,7 @@ struct Observation<'a> {
 struct Checker<'a> {
     history: &'a History,
     timeline: &'a Timeline<'a>,
-    /// By key, the greatest version first.
+    /// The writes to each key, greatest version first.
     updates: BTreeMap<&'a str, Vec<Update<'a>>>,
     /// Nodes whose clocks were stepped at some time.
     skewed: NodeSet,
@@ -179,7 +179,7 @@ impl<'a> Checker<'a> {
     }
 
     fn check_order(&self, key: &str, updates: &[Update<'_>], verdict: &mut Verdict) {
-        // A version from a wrong clock carries over to the writes that replace it, so it affects its key for good.
+        // A version from a wrong clock carries over to the writes that replace it, so it affects its key permanently.
         let has_true_times = updates.iter().all(|update| !self.skewed.contains(update.node));
         for update in updates.iter().filter(|update| update.is_acknowledged) {
             let span = update.entry.span;

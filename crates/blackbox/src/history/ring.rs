@@ -6,7 +6,7 @@ use crate::node::{Node, NodeSet};
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Owners {
     pub(crate) slot: usize,
-    /// In order of rank. These are all members of the ring that the node knows.
+    /// All ring members known to the node, in order of rank.
     pub(crate) nodes: Vec<Node>,
     /// Owners that keep their slots but do not serve them.
     pub(crate) held: NodeSet,

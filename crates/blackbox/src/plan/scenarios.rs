@@ -389,7 +389,7 @@ impl Script<'_> {
         }
     }
 
-    /// Starts an empty node and waits until its transfer is likely to be under way.
+    /// Starts an empty node and waits until its transfer is likely to be in progress.
     fn start_transfer(&mut self, node: Node) {
         self.inject(Start(node));
         self.wait(800..2000);

@@ -18,13 +18,13 @@ use std::time::Duration;
 
 const SMALL_PAYLOAD: usize = 16;
 const MAX_PAYLOAD: usize = 512;
-/// With the largest payload, so many events exceed the window of 1 MiB.
+/// The number of events in a flood. With the largest payload, they exceed the window of 1 MiB.
 const FLOOD_EVENTS: usize = 2200;
 /// The pause between two events of a flood.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(2);
 /// A cursor of no process. It makes an agent replay its stream from its start.
 const FROM_START: &str = "0.0";
-/// It is short, so that the deliveries of a short-lived process are seen too.
+/// The pause before a reader reconnects. It is short, so that the deliveries of a short-lived process are seen too.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(30);
 
 pub(super) struct EventsWorkload {

@@ -11,7 +11,7 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// With so many keys, a stale value is rarely overwritten before a snapshot can show it.
+/// Keys per node. With this many, a stale value is rarely overwritten before a snapshot can show it.
 const KEYS: usize = 12;
 const PUBLISHED_KEY: &str = "published";
 

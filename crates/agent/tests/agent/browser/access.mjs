@@ -1,4 +1,4 @@
-// axe-core has nothing serious to say about any view, light or dark.
+// Accessibility: axe-core reports no serious violation in any view, in the light or the dark theme.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -9,7 +9,7 @@ let running, browser;
 before(async () => {
   running = await demo("--play");
   browser = await open();
-  // Something red is to be read, too.
+  // Kill a node, so that the colours of the dead status are checked too.
   const page = await browser.visit(running.page);
   await nodes(page, 24, "alive");
   await page.evaluate(() =>
@@ -42,7 +42,7 @@ for (const colorScheme of ["light", "dark"]) {
   }
 }
 
-test("nothing is wider than a phone, or than a laptop", async () => {
+test("no view overflows a phone or laptop screen", async () => {
   for (const viewport of [PHONE, SCREEN]) {
     for (const view of ["cluster", "exchange", "accusations", "charts"]) {
       const page = await browser.visit(`${running.page}/#${view}`, { viewport });
@@ -54,7 +54,7 @@ test("nothing is wider than a phone, or than a laptop", async () => {
   }
 });
 
-test("the switch turns light into dark, and is remembered", async () => {
+test("the theme switch changes the colours and persists across a reload", async () => {
   const page = await browser.visit(running.page);
   const paper = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
   const light = await paper();

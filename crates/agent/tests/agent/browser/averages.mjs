@@ -1,35 +1,35 @@
-// Numbers become one average: what each node says, what it knows, and the truth in the middle.
+// The averages overlay: each node's gauge, its estimate of the average, and the true average in the centre.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { agent, demo, freePort, machine } from "./bruit.mjs";
-import { nodes, open, PHONE, quiet, shot, until } from "./browser.mjs";
+import { nodes, open, PHONE, assertNoErrors, shot, until } from "./browser.mjs";
 
 let browser;
 before(async () => (browser = await open()));
 after(() => browser?.close());
 
-/** What stands at each node that has a number. */
+/** Returns the value and the average drawn at each node that has a gauge. */
 const drawn = (page) =>
   page.locator(".numbers > g").evaluateAll((all) => {
-    const said = all.map(({ children: [own, average] }) => ({ own: own.textContent, average: average.textContent }));
-    return said.filter(({ own }) => own);
+    const texts = all.map(({ children: [own, average] }) => ({ own: own.textContent, average: average.textContent }));
+    return texts.filter(({ own }) => own);
   });
 const middle = (page) => page.locator("#average").innerText();
 
-/** Waits until so many nodes know the average of what they say, and the page says that it is the truth. */
+/** Waits until `count` nodes show the true average of their values and the page reports convergence. */
 async function agreed(page, count) {
   const right = async () => {
-    const [all, said] = [await drawn(page), await middle(page)];
+    const [all, caption] = [await drawn(page), await middle(page)];
     const truth = all.reduce((sum, { own }) => sum + Number(own), 0) / all.length;
     const shown = String(Number(truth.toPrecision(3)));
     const lines = ["average load", shown, `${count} of ${count} converged`];
-    return all.length === count && all.every(({ average }) => average === shown) && said.split(/\n+/).join() === lines.join();
+    return all.length === count && all.every(({ average }) => average === shown) && caption.split(/\n+/).join() === lines.join();
   };
   await until(right, async () => `${await middle(page)}: ${JSON.stringify(await drawn(page))}`);
 }
 
-test("24 loads become one average, and another one when a node is gone", async () => {
+test("24 nodes converge on the average load, and again after a node is killed", async () => {
   const running = await demo("--play");
   try {
     const page = await browser.visit(running.page);
@@ -44,7 +44,7 @@ test("24 loads become one average, and another one when a node is gone", async (
       const other = await browser.visit(running.page, options);
       await agreed(other, 24);
       await shot(other, name);
-      quiet(other);
+      assertNoErrors(other);
       await other.context().close();
     }
     await page.click('[data-node="n7"] .hit');
@@ -52,38 +52,38 @@ test("24 loads become one average, and another one when a node is gone", async (
     await until(async () => /load\d+, cluster average [\d.]+/.test(await facts()), facts);
     await page.click("#panel >> text=Kill");
     await agreed(page, 23);
-    quiet(page);
+    assertNoErrors(page);
   } finally {
     await running.stop();
   }
 });
 
-/** Runs in the page, before its own script: averages are told by the test. */
-function told() {
+/** Runs in the page before its own script. Lets the test inject `kept` events in place of the server. */
+function interceptKept() {
   const Real = window.EventSource;
   window.EventSource = class extends Real {
     addEventListener(kind, listener) {
-      if (kind === "kept") window.tell = (kept) => listener({ data: JSON.stringify({ at_ms: Date.now(), kept }), lastEventId: "" });
+      if (kind === "kept") window.inject = (kept) => listener({ data: JSON.stringify({ at_ms: Date.now(), kept }), lastEventId: "" });
       else super.addEventListener(kind, listener);
     }
   };
 }
 
-test("an agent's page shows what this one knows, as text, and nothing when nobody wants to know", async () => {
+test("an agent's page shows the local value as escaped text, and hides the overlay without a standing query", async () => {
   const here = machine();
   const one = await agent(here, "a", freePort());
   try {
-    const page = await browser.visit(one.page, { prepare: (page) => page.addInitScript(told) });
+    const page = await browser.visit(one.page, { prepare: (page) => page.addInitScript(interceptKept) });
     await nodes(page, 1, "alive");
     assert.equal(await page.locator("#average").isVisible(), false);
-    const tell = (kept) => page.evaluate((kept) => window.tell(kept), kept);
-    await tell([{ number: "<b>load</b>", group: "zone=<i>", nodes: { a: { own: 1234.5, average: null } } }]);
+    const inject = (kept) => page.evaluate((kept) => window.inject(kept), kept);
+    await inject([{ number: "<b>load</b>", group: "zone=<i>", nodes: { a: { own: 1234.5, average: null } } }]);
     await until(async () => (await middle(page)).startsWith("average <b>load</b> of zone=<i>"), () => middle(page));
     assert.deepEqual(await drawn(page), [{ own: "1.23K", average: "" }]);
-    await tell([]);
+    await inject([]);
     await until(async () => !(await page.locator("#average").isVisible()), () => middle(page));
     assert.deepEqual(await drawn(page), []);
-    quiet(page);
+    assertNoErrors(page);
   } finally {
     await one.stop();
     here.clear();

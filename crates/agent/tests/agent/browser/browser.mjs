@@ -1,11 +1,11 @@
-// Chromium, and pages that remember what went wrong in them.
+// Helpers for Chromium. Each page records its console errors.
 
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { TIMEOUT_MS } from "./bruit.mjs";
 
-/** Where everything is installed, and where screenshots go. */
+/** The directory with the installed npm packages. Screenshots are also written there. */
 export const FOLDER = process.env.PAGE;
 export const installed = createRequire(join(FOLDER, "package.json"));
 
@@ -18,16 +18,16 @@ const ARGS = [
   "--disable-component-update",
   "--disable-sync",
 ];
-/** The driver's remark about software rendering, no fault of the page. */
+/** A warning from the graphics driver about software rendering. The page does not cause it. */
 const HARMLESS = /GPU stall/;
 
 /**
- * Whether a console message shows a fault of the page. The panel polls the selected node, so a poll can cross with a command that
- * kills or pauses that node. The answer is then 409, which the panel handles and Chromium logs all the same.
+  * Returns whether a console message indicates an error in the page. The panel polls the selected node, so a poll can race with a
+  * command that kills or pauses that node. The response is then 409, which the panel handles but Chromium still logs.
  */
-function isFault(said) {
-  const isCrossedPoll = /status of 409/.test(said.text()) && /\/v1\/nodes\/[^/]+$/.test(said.location().url);
-  return ["error", "warning"].includes(said.type()) && !HARMLESS.test(said.text()) && !isCrossedPoll;
+function isFault(message) {
+  const isCrossedPoll = /status of 409/.test(message.text()) && /\/v1\/nodes\/[^/]+$/.test(message.location().url);
+  return ["error", "warning"].includes(message.type()) && !HARMLESS.test(message.text()) && !isCrossedPoll;
 }
 
 export const SCREEN = { width: 1280, height: 800 };
@@ -39,19 +39,19 @@ export async function open() {
     headless: true,
     args: ARGS,
   });
-  /** A page of its own; `faults` is what its console says. */
+  /** Opens a page in a new browser context. Its `faults` property collects console errors and uncaught exceptions. */
   async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
     const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : 1 });
     context.setDefaultTimeout(TIMEOUT_MS);
     const page = await context.newPage();
     const faults = [];
-    page.on("console", (said) => isFault(said) && faults.push(`${said.text()} (${said.location().url})`));
+    page.on("console", (message) => isFault(message) && faults.push(`${message.text()} (${message.location().url})`));
     page.on("pageerror", (error) => faults.push(error.stack));
     await prepare(page);
     await page.goto(address);
     return Object.assign(page, { faults });
   }
-  /** An open page draws all the time, and takes the processor from the next check. */
+  /** Closes all pages. An open page renders continuously and would take CPU time from the next test. */
   const closePages = () => Promise.all(browser.contexts().map((context) => context.close()));
   return { visit, closePages, close: () => browser.close() };
 }
@@ -66,21 +66,21 @@ export async function nodes(page, count, status) {
   );
 }
 
-/** Asks until it is so; says what was missing if it never is. */
-export async function until(so, missing) {
+/** Polls until the condition holds. On timeout, fails with `missing`, a string or a function that returns one. */
+export async function until(condition, missing) {
   const end = Date.now() + TIMEOUT_MS;
-  while (!(await so())) {
-    assert.ok(Date.now() < end, `not within ${TIMEOUT_MS} ms: ${typeof missing === "function" ? await missing() : missing}`);
+  while (!(await condition())) {
+    assert.ok(Date.now() < end, `timed out after ${TIMEOUT_MS} ms: ${typeof missing === "function" ? await missing() : missing}`);
     await new Promise((next) => setTimeout(next, 50));
   }
 }
 
-/** Milliseconds of script that each frame took, the reading of the stream included, as the page measures itself. */
+/** Returns the script time of each frame in milliseconds, including stream processing, as measured by the page. */
 export function frames(page) {
   return page.evaluate(() => performance.getEntriesByName("script").map(({ duration }) => duration));
 }
 
-/** The same in a line to print. It fails no test: a busy machine takes several times as long. */
+/** Formats percentiles of the frame times. They are printed, not asserted: a busy machine takes several times as long. */
 export function cost(frames) {
   const sorted = [...frames].sort((a, b) => a - b);
   const at = (share) => sorted[Math.floor(sorted.length * share)].toFixed(2);
@@ -89,7 +89,7 @@ export function cost(frames) {
 
 const SERIOUS = ["serious", "critical"];
 
-/** What axe-core finds serious, in words. */
+/** Returns the serious and critical violations that axe-core finds, as strings. */
 export async function violations(page) {
   await page.evaluate(installed("axe-core").source);
   const { violations } = await page.evaluate(() => axe.run(document));
@@ -103,7 +103,7 @@ export function shot(page, name) {
   return page.screenshot({ path: join(FOLDER, `${name}.png`) });
 }
 
-/** Nothing was said on the console. */
-export function quiet(page) {
-  assert.deepEqual(page.faults, [], "the console is quiet");
+/** Asserts that the page has logged no errors or warnings. */
+export function assertNoErrors(page) {
+  assert.deepEqual(page.faults, [], "unexpected console errors");
 }

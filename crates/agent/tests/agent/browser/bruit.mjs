@@ -1,4 +1,4 @@
-// The binary under test: a demo, or an agent of its own.
+// Helpers that run the binary under test: a demo, an agent or the lab's server.
 
 import { execFileSync, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -11,7 +11,7 @@ const BRUIT = process.env.BRUIT;
 /** Far longer than any step takes on a loaded machine. It only turns a hang into a failure. */
 export const TIMEOUT_MS = 120_000;
 
-/** A runtime folder of its own, so that agents of other tests are not found. */
+/** Creates a separate runtime directory, so that commands do not find the agents of other tests. */
 export function machine() {
   const folder = mkdtempSync(join(tmpdir(), "bruit-page-"));
   return {
@@ -21,14 +21,14 @@ export function machine() {
   };
 }
 
-/** Starts a command; `ready` is asked with each line that it prints, and now and then without one. */
+/** Starts a command and polls `ready` with the lines printed so far until it returns true. */
 async function start(args, env, ready) {
   const child = spawn(BRUIT, args, { env, stdio: ["ignore", "pipe", "pipe"] });
   const lines = [];
   for (const stream of [child.stdout, child.stderr]) createInterface(stream).on("line", (line) => lines.push(line));
   const end = Date.now() + TIMEOUT_MS;
   while (!(await ready(lines))) {
-    const why = child.exitCode !== null ? `ended with ${child.exitCode}` : Date.now() > end ? "is not ready" : null;
+    const why = child.exitCode !== null ? `exited with ${child.exitCode}` : Date.now() > end ? "is not ready" : null;
     if (why) throw new Error(`bruit ${args.join(" ")} ${why}:\n${lines.join("\n")}`);
     await setTimeout(20);
   }
@@ -38,21 +38,21 @@ async function start(args, env, ready) {
 
 const served = (lines) => lines.map((line) => /^page (http:\S+?)\/?$/.exec(line)?.[1]).find(Boolean);
 
-/** The page of the lab. */
+/** Starts `bruit lab serve`. */
 export async function lab() {
   const { env, clear } = machine();
   const { lines, stop } = await start(["lab", "serve"], env, served);
   return { page: served(lines), stop: async () => (await stop(), clear()) };
 }
 
-/** A demo with its page; without scenes it is just 24 nodes to play with. */
+/** Starts a demo that serves its page. With `--play` it runs no scenes and has 24 nodes by default. */
 export async function demo(...args) {
   const { env, clear } = machine();
   const { lines, stop } = await start(["demo", "--http", "127.0.0.1:0", ...args], env, served);
   return { page: served(lines), stop: async () => (await stop(), clear()) };
 }
 
-/** One agent, which serves its page at this port. */
+/** Starts an agent that serves its page on `port`. */
 export async function agent({ env }, name, port, ...args) {
   const page = `http://127.0.0.1:${port}`;
   const answers = () =>
@@ -67,21 +67,21 @@ export async function agent({ env }, name, port, ...args) {
 
 const ports = process.env.PORTS.split(" ").map(Number);
 
-/** A port that is reserved for this file of checks. */
+/** Returns an unused port from those reserved for this test file. */
 export function freePort() {
   if (ports.length === 0) throw new Error("all reserved ports are used: raise PORTS in browser.rs");
   return ports.pop();
 }
 
-/** What a command prints as JSON. */
+/** Runs a command and returns its parsed JSON output. */
 export function json({ env }, ...args) {
   return JSON.parse(execFileSync(BRUIT, [...args, "-o", "json"], { env, encoding: "utf8", stdio: ["ignore", "pipe", "ignore"] }));
 }
 
-/** The lines of JSON that a command prints. */
+/** Runs a command and returns its output, parsed as JSON lines. */
 export function jsonLines(...args) {
-  const told = execFileSync(BRUIT, [...args, "-o", "json"], { encoding: "utf8", maxBuffer: 1 << 26 });
-  return told.trim().split("\n").map((line) => JSON.parse(line));
+  const output = execFileSync(BRUIT, [...args, "-o", "json"], { encoding: "utf8", maxBuffer: 1 << 26 });
+  return output.trim().split("\n").map((line) => JSON.parse(line));
 }
 
 export function command({ env }, ...args) {

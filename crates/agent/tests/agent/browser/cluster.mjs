@@ -1,11 +1,11 @@
-// The view of the cluster: what is drawn is what is there.
+// The cluster view reflects the state of the demo cluster.
 
 import assert from "node:assert/strict";
 import { copyFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
-import { FOLDER, nodes, open, PHONE, quiet, shot, until } from "./browser.mjs";
+import { FOLDER, nodes, open, PHONE, assertNoErrors, shot, until } from "./browser.mjs";
 
 
 let running, browser, page;
@@ -23,13 +23,13 @@ const label = (name) => page.locator(`[data-node="${name}"]`).getAttribute("aria
 const closed = () => until(async () => !(await page.locator("#panel").isVisible()), "the panel closes");
 const names = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.dataset.node));
 
-test("24 nodes are drawn, and all others think that each is alive", async () => {
+test("24 nodes are drawn, each alive in the views of all others", async () => {
   await nodes(page, 24, "alive");
-  await until(async () => /alive in 23 of 23 views/.test(await label((await names())[0])), "23 of 23 for the first");
+  await until(async () => /alive in 23 of 23 views/.test(await label((await names())[0])), "the first node is alive in 23 of 23 views");
   assert.match(await page.locator("#summary").textContent(), /24 nodes · 24 alive/);
 });
 
-test("an event that is sent from the page leaves its tree", async () => {
+test("an event sent from the page shows its dissemination tree", async () => {
   await page.fill("#control-event", "deploy");
   assert.match(await page.locator("#controls").textContent(), /bruit event deploy v2 --agent /);
   await page.click("#controls >> text=Send");
@@ -38,15 +38,15 @@ test("an event that is sent from the page leaves its tree", async () => {
     () => page.locator("#caption").textContent(),
   );
   const labels = () => page.locator("[data-node]").evaluateAll((all) => all.map((one) => one.getAttribute("aria-label")));
-  const told = async () => (await labels()).filter((one) => /received the event from .+, hop \d+/.test(one)).length;
+  const receivers = async () => (await labels()).filter((one) => /received the event from .+, hop \d+/.test(one)).length;
   await until(
-    async () => (await told()) === 23,
-    async () => `23 have it from somebody, not ${await told()}`,
+    async () => (await receivers()) === 23,
+    async () => `expected 23 receivers, found ${await receivers()}`,
   );
   assert.equal((await labels()).filter((one) => one.includes("origin of the event")).length, 1);
 });
 
-test("a node that is killed by click is suspected, then dead to all", async () => {
+test("a node killed from the page becomes suspect, then dead in all views", async () => {
   const victim = (await names())[12];
   await page.click(`[data-node="${victim}"] .hit`);
   await page.click("#panel >> text=Kill");
@@ -66,7 +66,7 @@ test("a node that is killed by click is suspected, then dead to all", async () =
   await closed();
 });
 
-test("the picture for the README is this one", async () => {
+test("the README screenshot is captured and within its size limit", async () => {
   await shot(page, "cluster-light");
   const dark = await browser.visit(running.page, { colorScheme: "dark" });
   const phone = await browser.visit(running.page, { viewport: PHONE });
@@ -77,7 +77,7 @@ test("the picture for the README is this one", async () => {
     await nodes(other, 24);
     await until(async () => /24 of 24/.test(await other.locator("#caption").textContent()), "the tree");
     await shot(other, name);
-    quiet(other);
+    assertNoErrors(other);
     await other.context().close();
   }
   const width = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
@@ -86,7 +86,7 @@ test("the picture for the README is this one", async () => {
   assert.ok(statSync(join(FOLDER, "cluster-light.png")).size <= 300_000);
 });
 
-test("a node that is open tells its view, timers and packets", async () => {
+test("the node panel shows the view, timers and packets", async () => {
   const [name] = await names();
   await page.click(`[data-node="${name}"] .hit`);
   const part = (id) => page.locator(`#panel [data-part="${id}"]`);
@@ -99,7 +99,7 @@ test("a node that is open tells its view, timers and packets", async () => {
   await closed();
 });
 
-test("the keyboard is enough", async () => {
+test("nodes can be navigated with the keyboard", async () => {
   const [first, second] = await names();
   await page.locator(`[data-node="${first}"]`).focus();
   const focused = () => page.evaluate(() => document.activeElement?.getAttribute("data-node"));
@@ -109,17 +109,17 @@ test("the keyboard is enough", async () => {
       async () => `${why}: ${await focused()}`,
     );
   await page.keyboard.press("ArrowRight");
-  await focuses(second, "the arrow goes to the next");
+  await focuses(second, "ArrowRight focuses the next node");
   await page.keyboard.press("Enter");
-  await until(async () => (await page.locator("#panel h2").textContent()) === second, "Enter opens it");
+  await until(async () => (await page.locator("#panel h2").textContent()) === second, "Enter opens the panel");
   await page.keyboard.press("Escape");
   await closed();
-  await focuses(second, "focus is back where it was");
+  await focuses(second, "Escape restores the focus");
   await page.keyboard.press("Shift+Tab");
-  await focuses(first, "nodes are in order");
+  await focuses(first, "Shift+Tab focuses the previous node");
 });
 
-test("who is paused sees nothing, and sees again what it saw when it goes on", async () => {
+test("the view of a paused node is not counted until it resumes", async () => {
   const [first, second] = await names();
   const seen = (by) => until(async () => (await label(first)).includes(`alive in ${by} of ${by} views`), () => label(first));
   await seen(22);
@@ -132,7 +132,7 @@ test("who is paused sees nothing, and sees again what it saw when it goes on", a
   await closed();
 });
 
-test("scrubbing shows the cluster as it was", async () => {
+test("scrubbing the timeline shows the past state", async () => {
   const victim = (await names())[12];
   assert.equal(await page.locator(`[data-node="${victim}"]`).getAttribute("data-status"), "dead");
   const range = page.locator("#timeline input[type=range]");
@@ -153,7 +153,7 @@ test("scrubbing shows the cluster as it was", async () => {
   );
 });
 
-test("an event from before the page was opened is watched among members as they are known", async () => {
+test("replaying an event from before the page was opened shows the oldest known membership", async () => {
   const late = await browser.visit(running.page);
   await late.click("[data-event] >> nth=0");
   await late.click("text=↺ Replay");
@@ -162,12 +162,12 @@ test("an event from before the page was opened is watched among members as they 
   await late.close();
 });
 
-test("who accuses whom is a table, and the charts share one axis", async () => {
+test("suspicions are shown as a table, and the charts share one axis", async () => {
   await page.click("nav >> text=Suspicions");
   const column = (sign) => page.locator("#view-accusations .grids > :first-child td", { hasText: sign });
   await until(
     async () => (await column("✕").count()) === 23,
-    async () => `23 rows say dead, not ${await column("✕").count()}`,
+    async () => `expected 23 dead cells, found ${await column("✕").count()}`,
   );
   await shot(page, "accusations");
   await page.click("nav >> text=Charts");
@@ -184,4 +184,4 @@ test("who accuses whom is a table, and the charts share one axis", async () => {
   await shot(page, "charts");
 });
 
-test("the console is quiet", () => quiet(page));
+test("the console has no errors", () => assertNoErrors(page));

@@ -1,16 +1,16 @@
-// An exchange on the page is what the API and the command line say that it was.
+// The exchange view matches the trace from the API and the command line.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { agent, command, demo, freePort, json, machine } from "./bruit.mjs";
-import { open, quiet, shot, until } from "./browser.mjs";
+import { open, assertNoErrors, shot, until } from "./browser.mjs";
 
 let browser;
 before(async () => (browser = await open()));
 after(() => browser?.close());
 
-/** What each card shows, line by line. */
+/** Returns the lines of each message card. */
 const cards = (page) =>
   page.evaluate(() => {
     const lines = (name) =>
@@ -18,10 +18,10 @@ const cards = (page) =>
     return { syn: lines("syn"), ack: lines("ack"), ack2: lines("ack2") };
   });
 
-/** More than the packets of a join have room for: an exchange finds the rest. */
+/** More state than can be piggybacked on the packets of a join, so that an exchange must transfer the rest. */
 const VALUES = Array.from({ length: 40 }, (_, i) => [`key-${i}`, "x".repeat(400)]);
 
-/** Asks for the last exchange of a node, and waits until it is shown; what the API said of it. */
+/** Requests the latest exchange of a node, waits until it is shown, and returns the API's response. */
 async function last(page, at) {
   await page.selectOption("#exchange-at", at);
   const answered = page.waitForResponse((answer) => answer.url().includes("/v1/trace"));
@@ -29,12 +29,12 @@ async function last(page, at) {
   const { syn, ack, ack2 } = await (await answered).json();
   await until(
     async () => isDeepStrictEqual(await cards(page), { syn, ack, ack2 }),
-    async () => `${JSON.stringify({ syn, ack, ack2 })} is not what is shown: ${JSON.stringify(await cards(page))}`,
+    async () => `${JSON.stringify({ syn, ack, ack2 })} was expected, but the page shows ${JSON.stringify(await cards(page))}`,
   );
   return { syn, ack, ack2 };
 }
 
-test("the cards of an agent's page are what `bruit state trace` prints", async () => {
+test("the cards on an agent's page match `bruit state trace`", async () => {
   const here = machine();
   const a = await agent(here, "a", freePort());
   let b;
@@ -51,20 +51,20 @@ test("the cards of an agent's page are what `bruit state trace` prints", async (
         }
       });
     await until(async () => traced() !== undefined, "an exchange");
-    const who = traced();
-    const page = await browser.visit(`${who === "a" ? a.page : b.page}/#exchange`);
+    const tracedAt = traced();
+    const page = await browser.visit(`${tracedAt === "a" ? a.page : b.page}/#exchange`);
     const printed = () => {
-      const { syn, ack, ack2 } = json(here, "state", "trace", "--agent", who);
+      const { syn, ack, ack2 } = json(here, "state", "trace", "--agent", tracedAt);
       return { syn, ack, ack2 };
     };
-    // The two may begin another exchange meanwhile.
+    // The agents may start another exchange between the two reads.
     await until(
-      async () => isDeepStrictEqual(await last(page, who), printed()),
+      async () => isDeepStrictEqual(await last(page, tracedAt), printed()),
       () => JSON.stringify(printed()),
     );
     assert.ok((await cards(page)).ack2.length + (await cards(page)).ack.length > 0);
-    assert.equal(await page.locator("#controls").isVisible(), false, "an agent cannot be broken from its page");
-    quiet(page);
+    assert.equal(await page.locator("#controls").isVisible(), false, "an agent's page has no fault injection controls");
+    assertNoErrors(page);
   } finally {
     await b?.stop();
     await a.stop();
@@ -72,11 +72,11 @@ test("the cards of an agent's page are what `bruit state trace` prints", async (
   }
 });
 
-test("the cards of the demo are what /v1/trace says, with what differs lit, and the next can be taken", async () => {
+test("the demo's cards match /v1/trace, differences are highlighted, and the next exchange can be captured", async () => {
   const running = await demo("--play");
   try {
     const page = await browser.visit(`${running.page}/#exchange`);
-    await until(async () => (await page.locator("#exchange-at option").count()) === 24, "24 to choose from");
+    await until(async () => (await page.locator("#exchange-at option").count()) === 24, "24 nodes in the selector");
     const at = await page.locator("#exchange-at option").first().textContent();
     const write = async (i) =>
       page.evaluate(
@@ -106,7 +106,7 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
       sizes.every((size) => /^\d+(\.\d)? k?B$/.test(size)),
       sizes.join(),
     );
-    assert.ok((await page.locator(".message .lit").count()) > 0, "what differs is lit");
+    assert.ok((await page.locator(".message .lit").count()) > 0, "differences are highlighted");
     await shot(page, "exchange");
     await page.click("text=Capture next");
     const title = page.locator("#view-exchange .lead");
@@ -114,7 +114,7 @@ test("the cards of the demo are what /v1/trace says, with what differs lit, and 
       async () => /\d\d:\d\d:\d\d/.test(await title.textContent()),
       () => title.textContent(),
     );
-    quiet(page);
+    assertNoErrors(page);
   } finally {
     await running.stop();
   }

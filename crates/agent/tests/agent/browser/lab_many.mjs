@@ -1,9 +1,9 @@
-// 10,000 nodes as they hear of it, played through.
+// Plays a rumor among 10,000 nodes to the end.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { lab } from "./bruit.mjs";
-import { cost, frames, open, quiet, shot, until } from "./browser.mjs";
+import { cost, frames, open, assertNoErrors, shot, until } from "./browser.mjs";
 
 const NODES = 10_000;
 
@@ -24,5 +24,5 @@ test(`${NODES} nodes are played to the end`, async () => {
   await until(async () => /S 0 .* I 0 /.test(await known()), known);
   console.log(cost(await frames(page)));
   await shot(page, "lab-ten-thousand");
-  quiet(page);
+  assertNoErrors(page);
 });

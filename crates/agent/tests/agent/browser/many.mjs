@@ -1,12 +1,12 @@
-// 200 nodes, all watched, as many packets as a server ever sends, an event and a death.
+// Rendering under load: 200 observed nodes, packets at the server's maximum rate, events and deaths.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
-import { cost, frames, nodes, open, quiet, shot, until } from "./browser.mjs";
+import { cost, frames, nodes, open, assertNoErrors, shot, until } from "./browser.mjs";
 
 const NODES = 200;
-/** Some seconds of them. */
+/** Number of frames to render, which takes a few seconds. */
 const FRAMES = 300;
 
 let running, browser;
@@ -19,7 +19,7 @@ after(async () => {
   await running?.stop();
 });
 
-/** Runs in the page, before its own script: the server, as the page sees it. */
+/** Runs in the page before its own script. Replaces the server with a mock of `count` nodes. */
 function stub(count) {
   const names = Array.from({ length: count }, (_, i) => `n${i + 1}`);
   const any = () => names[Math.floor(Math.random() * count)];
@@ -45,13 +45,13 @@ function stub(count) {
       super();
       setTimeout(() => this.dispatchEvent(new Event("open")));
       let entry = 0;
-      const say = (kind, item) => {
+      const emit = (kind, item) => {
         const data = JSON.stringify({ kind, at_ms: Date.now(), ...item });
         this.dispatchEvent(new MessageEvent(kind, { data, lastEventId: `1.${++entry}` }));
       };
       setInterval(() => {
         for (let i = 0; i < 10; i++)
-          say("packet", { at: any(), from: any(), to: any(), bytes: 90, messages: [["swim.ping", "state.syn", "event"][i % 3]] });
+          emit("packet", { at: any(), from: any(), to: any(), bytes: 90, messages: [["swim.ping", "state.syn", "event"][i % 3]] });
       }, 20);
       let round = 0;
       setInterval(() => {
@@ -59,7 +59,7 @@ function stub(count) {
         names.forEach((name, i) =>
           setTimeout(
             () =>
-              say("event", {
+              emit("event", {
                 at: name,
                 id,
                 name: "deploy",
@@ -72,21 +72,21 @@ function stub(count) {
           ),
         );
         names.forEach((name, i) =>
-          setTimeout(() => say("dead", { at: name, member: { name: victim, addresses: [], tags: {}, incarnation: 1 } }), 500 + i),
+          setTimeout(() => emit("dead", { at: name, member: { name: victim, addresses: [], tags: {}, incarnation: 1 } }), 500 + i),
         );
-        say("traffic", { packets: 5_000, bytes: 500_000, sampled: 500 });
+        emit("traffic", { packets: 5_000, bytes: 500_000, sampled: 500 });
       }, 1_000);
     }
   };
 }
 
-test(`${NODES} nodes are drawn, frame after frame, and by zone`, async () => {
+test(`${NODES} nodes are rendered continuously and can be grouped by zone`, async () => {
   const page = await browser.visit(running.page, { prepare: (page) => page.addInitScript(stub, NODES) });
   await nodes(page, NODES);
   await page.evaluate(() => performance.clearMeasures("script"));
   await until(
     async () => (await frames(page)).length >= FRAMES,
-    async () => `${FRAMES} frames, but ${(await frames(page)).length}`,
+    async () => `expected ${FRAMES} frames, found ${(await frames(page)).length}`,
   );
   console.log(cost(await frames(page)));
   await shot(page, "two-hundred");
@@ -94,5 +94,5 @@ test(`${NODES} nodes are drawn, frame after frame, and by zone`, async () => {
   await until(async () => (await page.locator(".zones circle").count()) === 4, "four zones");
   await nodes(page, NODES);
   await shot(page, "zones");
-  quiet(page);
+  assertNoErrors(page);
 });

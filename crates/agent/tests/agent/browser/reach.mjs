@@ -1,23 +1,23 @@
-// How far an event came, as the page says it: of all nodes in the demo, of itself at an agent.
+// Event coverage: the demo's page reports it for all nodes, an agent's page only for the local node.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { addressed, spread, watchesAll } from "../../../../observer/src/page/events.js";
 
-/** Four nodes that live, of which these are watched. */
+/** Returns a mock cluster of four live nodes, of which the given ones are observed. */
 const world = (...watched) => {
   const nodes = ["n1", "n2", "n3", "n4"].map((name) => [name, { name, runs: "runs", watched: watched.includes(name) }]);
   return { moment: { nodes: new Map(nodes) }, seen: () => ({ shown: "alive" }) };
 };
 
-test("of the others an agent says nothing", () => {
+test("an agent reports only its own reception", () => {
   const agent = world("n1");
   assert.deepEqual([addressed(agent), watchesAll(agent)], [1, false]);
-  const said = spread({ got: 1, of: 1, all: false, hops: 2, took: 0, sending: 1 });
-  assert.deepEqual(said, ["received after 2 hops", "still forwarding"]);
+  const phrases = spread({ got: 1, of: 1, all: false, hops: 2, took: 0, sending: 1 });
+  assert.deepEqual(phrases, ["received after 2 hops", "still forwarding"]);
 });
 
-test("the demo watches all", () => {
+test("the demo reports coverage of all nodes", () => {
   const demo = world("n1", "n2", "n3", "n4");
   assert.deepEqual([addressed(demo), watchesAll(demo)], [4, true]);
   assert.equal(spread({ got: 3, of: 4, all: true, hops: 2, took: 1, sending: 0 })[0], "3 of 4 nodes");

@@ -1,4 +1,4 @@
-// A server that ends and comes again: the page says so, keeps its picture, and goes on.
+// When the server restarts, the page shows a banner, keeps the last state, and reconnects.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
@@ -15,7 +15,7 @@ after(async () => {
   here?.clear();
 });
 
-test("the page outlives its agent and finds the next one", async () => {
+test("the page reconnects to a restarted agent", async () => {
   const port = freePort();
   const first = await agent(here, "a", port);
   const page = await browser.visit(first.page);
@@ -38,14 +38,14 @@ test("the page outlives its agent and finds the next one", async () => {
         body: JSON.stringify({ name: "again" }),
       }),
     );
-    await until(async () => /again/.test(await page.locator("#events").textContent()), "what the new agent says");
-    assert.deepEqual(others(page), [], "nothing but the lost connection on the console");
+    await until(async () => /again/.test(await page.locator("#events").textContent()), "the event from the new agent");
+    assert.deepEqual(others(page), [], "console errors other than the lost connection");
   } finally {
     await second.stop();
   }
 });
 
-test("what the next agent said before it was found is shown", async () => {
+test("events published before the page reconnects are shown", async () => {
   const port = freePort();
   const first = await agent(here, "a", port);
   const page = await browser.visit(first.page);
@@ -55,18 +55,18 @@ test("what the next agent said before it was found is shown", async () => {
   const second = await agent(here, "a", port);
   try {
     command(here, "event", "early", "--agent", "a");
-    await until(async () => /early/.test(await page.locator("#events").textContent()), "what was said early");
+    await until(async () => /early/.test(await page.locator("#events").textContent()), "the early event");
   } finally {
     await second.stop();
   }
 });
 
-test("the last answer of an agent that has ended is no sign of life", async () => {
+test("a delayed response from a stopped agent does not hide the banner", async () => {
   const port = freePort();
   const first = await agent(here, "a", port);
   let asked = 0;
   const [answered, ended] = [gate(), gate()];
-  /** Holds the answer to the second request, which the opened stream causes. */
+  /** Delays the response to the second request, which the page sends when its stream opens. */
   const prepare = (page) =>
     page.route("**/v1/picture", async (route) => {
       asked += 1;
@@ -88,14 +88,14 @@ test("the last answer of an agent that has ended is no sign of life", async () =
   assert.ok(await banner.isVisible());
 });
 
-/** A promise, and what fulfils it. */
+/** Returns a promise and the function that resolves it. */
 function gate() {
   let open = () => {};
   const opened = new Promise((done) => (open = done));
   return { opened, open };
 }
 
-/** What the console says but for the lost connection. */
+/** Returns the console errors other than those about the lost connection. */
 function others({ faults }) {
   const lost = /ERR_CONNECTION_REFUSED|ERR_INCOMPLETE_CHUNKED|ERR_EMPTY_RESPONSE|ERR_CONNECTION_RESET/;
   return faults.filter((fault) => !lost.test(fault));

@@ -1,17 +1,17 @@
-// The ring, and slots that move.
+// The ring view and its display of moving slots.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { agent, command, demo, freePort, json, machine } from "./bruit.mjs";
-import { PHONE, open, quiet, shot, until, violations } from "./browser.mjs";
+import { PHONE, open, assertNoErrors, shot, until, violations } from "./browser.mjs";
 
-/** Waits until so many members stand so. */
-function stand(page, count, standing) {
+/** Waits until `count` members have this ring status. */
+function waitForStatus(page, count, standing) {
   const rows = page.locator(`tr[data-standing="${standing}"]`);
   return until(async () => (await rows.count()) === count, `${count} ${standing}`);
 }
 
-test("a drain is shown before slots move, a crash after", async (t) => {
+test("a drain shows planned moves, and a crash shows completed moves", async (t) => {
   const [here, browser, agents] = [machine(), await open(), []];
   t.after(async () => {
     await browser.close();
@@ -24,27 +24,27 @@ test("a drain is shown before slots move, a crash after", async (t) => {
   }
   const page = await browser.visit(agents[0].page);
   await page.click("nav >> text=Ring");
-  await stand(page, 4, "ready");
+  await waitForStatus(page, 4, "ready");
   assert.equal(await page.locator(".slots td:nth-child(3)").first().textContent(), "<i>x</i>");
   const slots = json(here, "ring", "ls", "--agent", "a").members[3].slots.toLocaleString("en");
   command(here, "ring", "drain", "d", "--within", "1h", "--agent", "a");
-  await stand(page, 1, "leaving");
+  await waitForStatus(page, 1, "leaving");
   assert.match(await page.textContent("#ring-caption"), new RegExp(`${slots} are about to move`));
   assert.equal(await page.locator(".chord.planned").count(), 3);
   assert.deepEqual(await violations(page), []);
   await shot(page, "ring");
   await agents.pop().stop();
-  await stand(page, 1, "gone");
+  await waitForStatus(page, 1, "gone");
   assert.match(await page.textContent("#ring-caption"), new RegExp(`moved ${slots}`));
-  quiet(page);
+  assertNoErrors(page);
 });
 
-test("the nodes of a demo share one", async (t) => {
+test("the demo's ring is shown on a phone", async (t) => {
   const [running, browser] = [await demo("--play", "--ring", "--nodes", "12"), await open()];
   t.after(() => browser.close().then(running.stop));
   const page = await browser.visit(`${running.page}/#ring`, { viewport: PHONE, colorScheme: "dark" });
-  await stand(page, 12, "ready");
+  await waitForStatus(page, 12, "ready");
   await shot(page, "ring-phone");
-  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "it fits a phone");
-  quiet(page);
+  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page overflows a phone screen");
+  assertNoErrors(page);
 });

@@ -1,27 +1,27 @@
-//! Documents cannot rot: what they name is there.
+//! Checks that the links, paths, functions and figures in the documents are up to date.
 
-use super::repository::{Text, none_of, quoted, root, table, texts};
+use super::repository::{TextFile, assert_none, files_with, quoted, root, table};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-const PAPER: [&str; 3] = ["clause", "our function", "our test"];
-/// Clauses that there are at least: with fewer, a header has changed.
-const CLAUSES: usize = 30;
-const HOPS: [&str; 4] = ["hop", "file", "function", "what happens"];
+const PAPER_HEADER: [&str; 3] = ["clause", "our function", "our test"];
+/// A lower bound on the number of clauses. Finding fewer means that a table header has changed.
+const MIN_CLAUSES: usize = 30;
+const HOPS_HEADER: [&str; 4] = ["hop", "file", "function", "what happens"];
 
-/// Whether what is named is defined. Of a path the last segment counts, of `X::{a, b}` each.
+/// Returns whether `name` is defined. Only the last segment of a path is checked; for `X::{a, b}`, both `a` and `b` are.
 fn has(defined: &BTreeSet<&str>, name: &str) -> bool {
     let last = name.rsplit("::").next().unwrap_or_default();
     last.trim_matches(['{', '}']).split(", ").all(|word| defined.contains(word))
 }
 
-/// The names of the functions, types, constants and variants of a file, or the name of a recorded story.
-fn definitions(text: &Text) -> Vec<&str> {
+/// Returns the names of the functions, types, constants and variants in a source file, or the name of a golden trace.
+fn definitions(text: &TextFile) -> Vec<&str> {
     fn identifier(code: &str) -> (&str, &str) {
         code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()))
     }
-    if let Some((_, story)) = text.path.split_once("/stories/") {
-        return story.strip_suffix(".txt").into_iter().collect();
+    if let Some((_, trace)) = text.path.split_once("/stories/") {
+        return trace.strip_suffix(".txt").into_iter().collect();
     }
     let mut names = Vec::new();
     for line in text.text.lines() {
@@ -36,17 +36,17 @@ fn definitions(text: &Text) -> Vec<&str> {
     names
 }
 
-/// The headings of a page, as links name them.
+/// Returns the link anchors of the headings in a Markdown page.
 fn headings(text: &str) -> impl Iterator<Item = String> {
     let heads = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim().to_lowercase());
     heads.map(|head| head.chars().filter(|c| c.is_alphanumeric() || " -_".contains(*c)).collect::<String>().replace(' ', "-"))
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_link_resolves() {
     let mut broken = Vec::new();
-    for document in texts(&["md"]) {
-        let folder = Path::new(&document.path).parent().expect("a folder").to_path_buf();
+    for document in files_with(&["md"]) {
+        let folder = Path::new(&document.path).parent().expect("a directory").to_path_buf();
         for target in document.text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             let (file, heading) = target.split_once('#').unwrap_or((target, ""));
             if file.contains("://") {
@@ -59,42 +59,42 @@ fn every_link_leads_somewhere() {
             }
         }
     }
-    none_of("a link that leads nowhere", &broken);
+    assert_none("broken links", &broken);
 }
 
 #[test]
-fn every_path_that_is_named_is_there() {
+fn every_mentioned_path_exists() {
     let mut missing = Vec::new();
-    for document in texts(&["md"]) {
+    for document in files_with(&["md"]) {
         let paths = quoted(&document.text).filter(|q| ["crates/", "docs/", ".ci/"].iter().any(|p| q.starts_with(p)));
         let absent = paths.filter(|q| !q.contains('*') && !root().join(q).exists());
         missing.extend(absent.map(|q| format!("{}: {q}", document.path)));
     }
-    none_of("a path that is not there", &missing);
+    assert_none("paths that do not exist", &missing);
 }
 
 #[test]
-fn every_clause_of_a_paper_has_its_function_and_its_test() {
-    let code = texts(&["rs", "txt"]);
+fn every_paper_clause_names_existing_function_and_test() {
+    let code = files_with(&["rs", "txt"]);
     let defined: BTreeSet<&str> = code.iter().flat_map(definitions).collect();
     let mut missing = Vec::new();
     let mut clauses = 0;
-    for paper in texts(&["md"]).iter().filter(|t| t.path.starts_with("docs/papers/")) {
-        for row in table(&paper.text, &PAPER) {
+    for paper in files_with(&["md"]).iter().filter(|t| t.path.starts_with("docs/papers/")) {
+        for row in table(&paper.text, &PAPER_HEADER) {
             clauses += 1;
             let names = row[1..3].iter().flat_map(|cell| quoted(cell));
             missing.extend(names.filter(|n| !has(&defined, n)).map(|n| format!("{}: {}: {n}", paper.path, row[0])));
         }
     }
-    none_of("a function or test that is not there", &missing);
-    assert!(clauses >= CLAUSES, "only {clauses} clauses found: has a header changed?");
+    assert_none("functions or tests that do not exist", &missing);
+    assert!(clauses >= MIN_CLAUSES, "only {clauses} clauses found: has a header changed?");
 }
 
 #[test]
-fn every_hop_of_a_packet_is_there() {
-    let code = texts(&["rs"]);
+fn every_data_flow_hop_names_existing_function() {
+    let code = files_with(&["rs"]);
     let document = std::fs::read_to_string(root().join("docs/data-flow.md")).expect("docs/data-flow.md");
-    let rows = table(&document, &HOPS);
+    let rows = table(&document, &HOPS_HEADER);
     let mut missing = Vec::new();
     for row in &rows {
         let path = quoted(row[1]).next().unwrap_or_else(|| panic!("hop {}: no file", row[0]));
@@ -102,23 +102,23 @@ fn every_hop_of_a_packet_is_there() {
         let absent = quoted(row[2]).filter(|n| !file.is_some_and(|f| definitions(f).contains(n)));
         missing.extend(absent.map(|n| format!("hop {}: {path}: {n}", row[0])));
     }
-    none_of("a hop that is not there", &missing);
+    assert_none("functions that do not exist in the file of their hop", &missing);
     assert!(rows.len() >= 8, "only {} hops found: has the header changed?", rows.len());
 }
 
-/// A page of the manual.
+/// Reads a file, given its path from the repository root.
 fn page(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// The pages that whoever uses bruit reads.
-fn manual() -> Vec<Text> {
-    let of = |path: &str| path == "README.md" || path.strip_prefix("docs/").is_some_and(|rest| !rest.contains('/'));
-    texts(&["md"]).into_iter().filter(|t| of(&t.path)).collect()
+/// Returns the user-facing pages: README.md and the files directly in `docs/`.
+fn manual() -> Vec<TextFile> {
+    let is_user_page = |path: &str| path == "README.md" || path.strip_prefix("docs/").is_some_and(|rest| !rest.contains('/'));
+    files_with(&["md"]).into_iter().filter(|t| is_user_page(&t.path)).collect()
 }
 
 #[test]
-fn the_code_of_the_manual_is_compiled() {
+fn rust_blocks_of_the_manual_are_compiled() {
     let compiled = |path: &str| {
         path.contains("/examples/") || ["lib.rs", "testkit.rs"].iter().any(|f| path == format!("crates/bruit/src/{f}"))
     };
@@ -126,12 +126,12 @@ fn the_code_of_the_manual_is_compiled() {
         let bare = text.lines().map(|l| l.trim_start_matches("//!").trim());
         bare.filter(|l| !l.is_empty() && !l.starts_with('#')).map(str::to_owned).collect()
     };
-    let code: Vec<Vec<String>> = texts(&["rs"]).iter().filter(|t| compiled(&t.path)).map(|t| lines(&t.text)).collect();
+    let code: Vec<Vec<String>> = files_with(&["rs"]).iter().filter(|t| compiled(&t.path)).map(|t| lines(&t.text)).collect();
     let mut blocks = 0;
     for page in manual() {
         for block in page.text.split("```rust\n").skip(1).map(|b| lines(b.split("```").next().unwrap_or_default())) {
-            let is_there = code.iter().any(|text| text.windows(block.len()).any(|w| w == block));
-            assert!(is_there, "{} shows code that no example compiles:\n{}", page.path, block.join("\n"));
+            let is_compiled = code.iter().any(|text| text.windows(block.len()).any(|w| w == block));
+            assert!(is_compiled, "{} shows code that no example compiles:\n{}", page.path, block.join("\n"));
             blocks += 1;
         }
     }
@@ -139,7 +139,7 @@ fn the_code_of_the_manual_is_compiled() {
 }
 
 #[test]
-fn the_first_screen_installs_runs_and_tests() {
+fn first_screen_of_readme_installs_runs_and_tests() {
     const SCREEN: usize = 25;
     let readme = page("README.md");
     let first: Vec<&str> = readme.lines().take(SCREEN).collect();
@@ -149,20 +149,21 @@ fn the_first_screen_installs_runs_and_tests() {
 }
 
 #[test]
-fn every_page_is_reached_from_the_readme() {
-    // Its table leads to ARCHITECTURE.md, which has pages of its own.
-    let ways = page("README.md") + &page("ARCHITECTURE.md");
-    let lost = manual().into_iter().map(|t| t.path).filter(|path| path != "README.md" && !ways.contains(&format!("]({path})")));
-    none_of("README.md does not lead to", &lost.collect::<Vec<_>>());
+fn every_page_is_linked_from_the_readme() {
+    // The README links to ARCHITECTURE.md, which links to further pages.
+    let indexes = page("README.md") + &page("ARCHITECTURE.md");
+    let unlinked =
+        manual().into_iter().map(|t| t.path).filter(|path| path != "README.md" && !indexes.contains(&format!("]({path})")));
+    assert_none("pages that neither README.md nor ARCHITECTURE.md links to", &unlinked.collect::<Vec<_>>());
 }
 
 #[test]
-fn headline_figures_are_those_of_the_benchmarks() {
+fn headline_figures_match_the_benchmarks() {
     let (readme, benchmarks) = (page("README.md"), page("docs/benchmarks.md"));
     let figures = readme.split("## Figures").nth(1).and_then(|rest| rest.split("\n## ").next()).expect("figures");
     let values = figures.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |")?.split(" | ").nth(1));
     let values: Vec<&str> = values.collect();
     assert!(values.len() >= 6, "{values:?}");
     let other = values.into_iter().filter(|value| !benchmarks.contains(value)).map(str::to_owned);
-    none_of("docs/benchmarks.md has another figure than README.md", &other.collect::<Vec<_>>());
+    assert_none("figures in README.md that are not in docs/benchmarks.md", &other.collect::<Vec<_>>());
 }

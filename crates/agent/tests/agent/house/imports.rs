@@ -1,16 +1,16 @@
-//! What may import what: the table of ARCHITECTURE.md against what cargo says.
+//! Compares the dependency tables in ARCHITECTURE.md with `cargo metadata`.
 
-use super::repository::{none_of, root, table};
+use super::repository::{assert_none, root, table};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
 const HEADER: [&str; 3] = ["crate", "may use", "and never"];
-const OUTSIDE: [&str; 3] = ["crate", "from the registry", "for"];
-/// What the table's word 'protocols' stands for; the table's own row of them must agree.
+const EXTERNAL_HEADER: [&str; 3] = ["crate", "from the registry", "for"];
+/// The table's shorthand for all protocol crates, which are those in the row that contains `swim`.
 const PROTOCOLS: &str = "protocols";
 
-/// One edge: from a crate to another that it uses. Feature-gated edges count apart.
+/// A dependency of one crate on another. `optional` is set if it is behind a feature.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Edge {
     from: String,
@@ -18,7 +18,7 @@ struct Edge {
     optional: bool,
 }
 
-/// The table: for each crate, whom it may use, and whether only behind a feature.
+/// The allowed dependencies of each crate, each with whether it must be optional.
 type Allowed = BTreeMap<String, BTreeMap<String, bool>>;
 
 fn allowed(document: &str) -> Allowed {
@@ -44,22 +44,22 @@ fn allowed(document: &str) -> Allowed {
     table
 }
 
-/// Every way in which the edges depart from the table.
-fn departures(table: &Allowed, crates: &BTreeSet<String>, edges: &BTreeSet<Edge>) -> Vec<String> {
+/// Returns a description of each difference between the workspace and the table.
+fn differences(table: &Allowed, crates: &BTreeSet<String>, edges: &BTreeSet<Edge>) -> Vec<String> {
     let mut found = Vec::new();
     let listed: BTreeSet<String> = table.keys().cloned().collect();
-    found.extend(crates.difference(&listed).map(|c| format!("{c} is a crate and has no row")));
-    found.extend(listed.difference(crates).map(|c| format!("{c} has a row and is no crate")));
+    found.extend(crates.difference(&listed).map(|c| format!("{c} has no row in the table")));
+    found.extend(listed.difference(crates).map(|c| format!("{c} has a row but is not a crate")));
     for Edge { from, to, optional } in edges {
         match table.get(from).and_then(|uses| uses.get(to)) {
             None => found.push(format!("{from} uses {to}, which its row does not allow")),
-            Some(true) if !optional => found.push(format!("{from} uses {to} always; its row allows it behind a feature only")),
+            Some(true) if !optional => found.push(format!("{from} uses {to}, which its row allows only behind a feature")),
             Some(_) => {}
         }
     }
     let named = table.iter().flat_map(|(from, uses)| uses.keys().map(move |to| (from, to)));
     found.extend(
-        named.filter(|(_, to)| !listed.contains(*to)).map(|(from, to)| format!("{from} may use {to}, which is no crate")),
+        named.filter(|(_, to)| !listed.contains(*to)).map(|(from, to)| format!("{from} may use {to}, which is not a crate")),
     );
     found
 }
@@ -72,12 +72,12 @@ fn metadata() -> Value {
     serde_json::from_slice(&out.stdout).expect("cargo metadata prints JSON")
 }
 
-/// What cargo says of the workspace, dev-dependencies left out. Crates go by the names of their folders.
+/// The crates of the workspace and their dependencies, without dev-dependencies. Crates are identified by directory name.
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
-    /// Edges that leave the workspace.
-    outside: BTreeSet<(String, String)>,
+    /// Dependencies on crates outside the workspace.
+    external: BTreeSet<(String, String)>,
 }
 
 fn workspace() -> Workspace {
@@ -87,18 +87,18 @@ fn workspace() -> Workspace {
     let folder = |path: &str| path.rsplit(['/', '\\']).next().unwrap_or_default().to_owned();
     let short = |p: &Value| folder(text(&p["manifest_path"]).trim_end_matches("Cargo.toml").trim_end_matches(['/', '\\']));
     let by_name: BTreeMap<String, String> = packages.iter().map(|p| (text(&p["name"]), short(p))).collect();
-    let (mut edges, mut outside) = (BTreeSet::new(), BTreeSet::new());
+    let (mut edges, mut external) = (BTreeSet::new(), BTreeSet::new());
     for package in packages {
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         for dependency in dependencies.iter().filter(|d| d["kind"] != "dev") {
             let (from, name, optional) = (short(package), text(&dependency["name"]), dependency["optional"] == true);
             match by_name.get(&name) {
                 Some(to) => drop(edges.insert(Edge { from, to: to.clone(), optional })),
-                None => drop(outside.insert((from, name))),
+                None => drop(external.insert((from, name))),
             }
         }
     }
-    Workspace { crates: by_name.into_values().collect(), edges, outside }
+    Workspace { crates: by_name.into_values().collect(), edges, external }
 }
 
 fn architecture() -> String {
@@ -106,35 +106,38 @@ fn architecture() -> String {
 }
 
 #[test]
-fn the_workspace_keeps_to_the_table() {
+fn workspace_dependencies_match_the_table() {
     let Workspace { crates, edges, .. } = workspace();
-    none_of("ARCHITECTURE.md, 'What may import what'", &departures(&allowed(&architecture()), &crates, &edges));
+    assert_none(
+        "differences from the dependency table in ARCHITECTURE.md",
+        &differences(&allowed(&architecture()), &crates, &edges),
+    );
 }
 
 #[test]
-fn below_the_drivers_little_comes_from_outside() {
+fn external_dependencies_of_sans_io_crates_match_the_table() {
     let document = architecture();
-    let rows = table(&document, &OUTSIDE);
+    let rows = table(&document, &EXTERNAL_HEADER);
     let listed: BTreeSet<(String, String)> =
         rows.iter().flat_map(|r| r[1].split(", ").map(|name| (r[0].to_owned(), name.to_owned()))).collect();
-    let mut used = workspace().outside;
-    used.retain(|(from, _)| !super::tidy::REAL.contains(&from.as_str()));
+    let mut used = workspace().external;
+    used.retain(|(from, _)| !super::tidy::IO_CRATES.contains(&from.as_str()));
     let differ = used.symmetric_difference(&listed).map(|(from, to)| format!("{from}: {to}"));
-    none_of("ARCHITECTURE.md, 'from the registry', differs from what cargo says", &differ.collect::<Vec<_>>());
+    assert_none("differences from the table of external dependencies in ARCHITECTURE.md", &differ.collect::<Vec<_>>());
 }
 
 #[test]
-fn a_departure_is_seen() {
+fn violations_are_detected() {
     let document = "| crate | may use | and never |\n|---|---|---|\n| proto | - | x |\n| swim events | proto | x |\n| lab | protocols | x |\n\
                     | bruit | proto; lab behind feature `testkit` | x |\n";
     let table = allowed(document);
     let crates: BTreeSet<String> = ["proto", "swim", "events", "lab", "bruit"].map(str::to_owned).into();
     let edge = |from: &str, to: &str, optional| Edge { from: from.into(), to: to.into(), optional };
-    let check = |edges: &[Edge]| departures(&table, &crates, &edges.iter().cloned().collect()).len();
+    let check = |edges: &[Edge]| differences(&table, &crates, &edges.iter().cloned().collect()).len();
 
     assert_eq!(check(&[edge("swim", "proto", false), edge("lab", "events", false), edge("bruit", "lab", true)]), 0);
-    assert_eq!(check(&[edge("swim", "events", false)]), 1, "protocols do not know each other");
-    assert_eq!(check(&[edge("proto", "swim", false)]), 1, "nothing below the alphabet");
-    assert_eq!(check(&[edge("bruit", "lab", false)]), 1, "the lab only behind its feature");
-    assert_eq!(departures(&table, &["proto".to_owned()].into(), &BTreeSet::new()).len(), 4, "rows without a crate");
+    assert_eq!(check(&[edge("swim", "events", false)]), 1, "protocols must not depend on each other");
+    assert_eq!(check(&[edge("proto", "swim", false)]), 1, "proto must not have dependencies");
+    assert_eq!(check(&[edge("bruit", "lab", false)]), 1, "the dependency on lab must be optional");
+    assert_eq!(differences(&table, &["proto".to_owned()].into(), &BTreeSet::new()).len(), 4, "rows without a crate");
 }

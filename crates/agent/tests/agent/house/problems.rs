@@ -1,6 +1,6 @@
 //! The OpenAPI document lists exactly the problem codes that the sources can produce.
 
-use super::repository::texts;
+use super::repository::files_with;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ fn literal(text: &str) -> Option<&str> {
 /// A code follows its status, as in `Problem::new(StatusCode::CONFLICT, "leaving", ..)` or `(StatusCode::CONFLICT, "leaving")`.
 #[test]
 fn openapi_lists_every_problem_code() {
-    let files = texts(&["rs"]);
+    let files = files_with(&["rs"]);
     let sources = files.iter().filter(|file| file.is_source() && !file.path.ends_with("tests.rs"));
     let sources: Vec<_> = sources.map(|file| (&file.path, file.text.split("#[cfg(test)]\nmod tests").next().unwrap())).collect();
     let constant =

@@ -1,40 +1,40 @@
-//! What the tests of the house rules share: where the repository is and what lies in it.
+//! Helpers that read the repository's files and parse their Markdown.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The repository.
+/// Returns the root directory of the repository.
 pub(crate) fn root() -> PathBuf {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate lies in crates/");
-    crates.parent().expect("crates/ lies in the repository").to_path_buf()
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in crates/");
+    crates.parent().expect("crates/ is in the repository").to_path_buf()
 }
 
-/// A text of the repository: its path from the root, with forward slashes, and what it says.
-pub(crate) struct Text {
+/// A text file of the repository. `path` is relative to the root and uses forward slashes.
+pub(crate) struct TextFile {
     pub(crate) path: String,
     pub(crate) text: String,
 }
 
-impl Text {
-    /// The folder below `crates/` that it lies in.
+impl TextFile {
+    /// Returns the directory below `crates/` that contains the file.
     pub(crate) fn krate(&self) -> Option<&str> {
         self.path.strip_prefix("crates/")?.split('/').next()
     }
 
-    /// Whether it is compiled into a crate, as opposed to its tests, examples and benches.
+    /// Returns whether the file is in a crate's `src/`, as opposed to its tests, examples and benches.
     pub(crate) fn is_source(&self) -> bool {
         self.path.split('/').nth(2) == Some("src")
     }
 }
 
-/// Every text below the root with one of these extensions, in order of path; build output and hidden folders left out.
-pub(crate) fn texts(extensions: &[&str]) -> Vec<Text> {
+/// Returns every file with one of these extensions, sorted by path. Skips build output and hidden directories.
+pub(crate) fn files_with(extensions: &[&str]) -> Vec<TextFile> {
     let root = root();
     let mut found = Vec::new();
     let mut folders = vec![root.clone()];
     while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of the repository") {
-            let path = entry.expect("an entry of a folder").path();
+        for entry in fs::read_dir(&folder).expect("a readable directory") {
+            let path = entry.expect("a directory entry").path();
             let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
             if path.is_dir() {
                 if !name.starts_with('.') && name != "target" {
@@ -43,21 +43,21 @@ pub(crate) fn texts(extensions: &[&str]) -> Vec<Text> {
             } else if path.extension().and_then(|e| e.to_str()).is_some_and(|e| extensions.contains(&e)) {
                 let text = fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
                 let below = path.strip_prefix(&root).expect("below the root");
-                found.push(Text { path: below.to_string_lossy().replace('\\', "/"), text });
+                found.push(TextFile { path: below.to_string_lossy().replace('\\', "/"), text });
             }
         }
     }
     found.sort_by(|a, b| a.path.cmp(&b.path));
-    assert!(!found.is_empty(), "no texts below {}", root.display());
+    assert!(!found.is_empty(), "no matching files below {}", root.display());
     found
 }
 
-/// Fails with every offence, one a line.
-pub(crate) fn none_of(rule: &str, offences: &[String]) {
-    assert!(offences.is_empty(), "{rule}:\n  {}", offences.join("\n  "));
+/// Asserts that `violations` is empty, and otherwise lists them one per line.
+pub(crate) fn assert_none(rule: &str, violations: &[String]) {
+    assert!(violations.is_empty(), "{rule}:\n  {}", violations.join("\n  "));
 }
 
-/// The cells of the rows of every Markdown table in `text` whose header begins with `header`.
+/// Returns the cells of each row of every Markdown table in `text` whose header begins with `header`.
 pub(crate) fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
     let mut rows = Vec::new();
     let mut inside = false;
@@ -76,7 +76,7 @@ pub(crate) fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
     rows
 }
 
-/// The pieces of `text` between backticks.
+/// Returns the parts of `text` that are between backticks.
 pub(crate) fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }

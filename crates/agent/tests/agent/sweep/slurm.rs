@@ -1,6 +1,6 @@
-//! The script for Slurm, on Debian's Slurm with two nodes on loopback.
+//! Runs the Slurm batch script on Debian's Slurm, with two nodes on loopback.
 
-use super::{Folder, SWEEP, contrib};
+use super::{SWEEP, TempDir, contrib};
 use crate::debian::{have, run, skipped};
 use crate::share::port;
 use crate::wait::Deadline;
@@ -9,30 +9,30 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// Debian's packages, and the program of each.
+/// The required Debian packages, as `(package, program)`.
 const PACKAGES: [(&str, &str); 4] =
     [("slurmctld", "slurmctld"), ("slurmd", "slurmd"), ("slurm-client", "sbatch"), ("munge", "munged")];
 
-/// Installs what is missing.
+/// Installs Slurm if needed, or returns the reason to skip the test.
 fn installed() -> Result<(), String> {
     if run(Command::new("id").arg("-u"))?.trim() != "0" {
-        return Err("its daemons run as root".into());
+        return Err("the Slurm daemons need root".into());
     }
     have(&PACKAGES)
 }
 
-/// A cluster of two nodes of two cores, all on this machine. Its daemons end with it.
+/// A local Slurm cluster of two nodes with two cores each. Its daemons are stopped on drop.
 struct Slurm<'a> {
-    folder: &'a Folder,
+    folder: &'a TempDir,
     daemons: Vec<Child>,
 }
 
 impl Slurm<'_> {
-    fn start(folder: &Folder) -> Slurm<'_> {
+    fn start(folder: &TempDir) -> Slurm<'_> {
         let mut slurm = Slurm { folder, daemons: Vec::new() };
         let at = folder.0.display();
-        ["state", "n0", "n1"].iter().for_each(|name| fs::create_dir_all(folder.0.join(name)).expect("a folder"));
-        // What no daemon of another user may read.
+        ["state", "n0", "n1"].iter().for_each(|name| fs::create_dir_all(folder.0.join(name)).expect("a directory"));
+        // The munge key must not be readable by other users.
         folder.write("key", &"0123456789abcdef".repeat(8));
         fs::set_permissions(folder.0.join("key"), fs::Permissions::from_mode(0o600)).expect("permissions");
         folder.write("slurm.conf", &conf(&folder.0));
@@ -41,7 +41,7 @@ impl Slurm<'_> {
              --log-file={at}/munge.log"
         );
         slurm.daemon("munged", &munge);
-        slurm.until("munge", || fs::exists(folder.0.join("munge")).expect("a folder").then_some(()));
+        slurm.until("munge", || fs::exists(folder.0.join("munge")).expect("a directory").then_some(()));
         slurm.daemon("slurmctld", "-D");
         slurm.daemon("slurmd", "-D -N n0");
         slurm.daemon("slurmd", "-D -N n1");
@@ -52,7 +52,7 @@ impl Slurm<'_> {
         slurm
     }
 
-    /// A program that finds the cluster.
+    /// Returns a command that is configured to use this cluster.
     fn client(&self, program: &str, words: &str) -> Command {
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).env("SLURM_CONF", self.folder.0.join("slurm.conf")).current_dir(&self.folder.0);
@@ -65,12 +65,12 @@ impl Slurm<'_> {
         self.daemons.push(child.unwrap_or_else(|e| panic!("{program}: {e}")));
     }
 
-    /// Asks until there is an answer.
-    fn until<T>(&self, what: &str, answer: impl Fn() -> Option<T>) -> T {
+    /// Polls until `probe` returns a value.
+    fn until<T>(&self, what: &str, probe: impl Fn() -> Option<T>) -> T {
         let deadline = Deadline::new();
         loop {
-            if let Some(answer) = answer() {
-                return answer;
+            if let Some(value) = probe() {
+                return value;
             }
             let log = fs::read_to_string(self.folder.0.join("slurmctld.log")).unwrap_or_default();
             deadline.pause(format_args!("{what}: {log}"));
@@ -80,7 +80,7 @@ impl Slurm<'_> {
 
 impl Drop for Slurm<'_> {
     fn drop(&mut self) {
-        // Jobs first: whoever runs them would outlive its daemon.
+        // Cancel the jobs first, because the processes that run them would outlive the daemons.
         let _ = run(&mut self.client("scancel", "--full --user root"));
         for daemon in self.daemons.iter_mut().rev() {
             let _ = run(Command::new("kill").arg(daemon.id().to_string()));
@@ -107,40 +107,40 @@ fn conf(folder: &Path) -> String {
 }
 
 #[test]
-fn an_array_job_makes_the_report_of_one_process() {
+fn array_job_matches_single_process_sweep() {
     if let Err(why) = installed() {
         return skipped("the array job on Slurm", &why);
     }
-    let folder = Folder::new();
-    folder.told(&format!("{SWEEP} --to whole.csv"));
+    let folder = TempDir::new();
+    folder.succeeds(&format!("{SWEEP} --to whole.csv"));
     let slurm = Slurm::start(&folder);
     let script = contrib("slurm/sweep.sbatch");
     let words = SWEEP.strip_prefix("sweep ").expect("a sweep");
     let mut submit = slurm.client(script.to_str().expect("UTF-8"), words);
     submit.env("BRUIT", env!("CARGO_BIN_EXE_bruit")).env("SWEEP", "shards").env("SHARDS", "5");
     let report = run(&mut submit).expect("two jobs are submitted");
-    slurm.until("the report's end", || {
+    slurm.until("the report job finishes", || {
         let queued = run(&mut slurm.client("squeue", &format!("-h -j {report}")));
         queued.map_or(true, |queued| queued.trim().is_empty()).then_some(())
     });
     for i in 0..5 {
         assert!(folder.read(&format!("shards/{i}.csv")).lines().count() > 9, "{}", folder.read(&format!("shards/{i}.log")));
     }
-    assert_eq!(folder.read("shards/report.txt"), folder.told("report whole.csv"));
+    assert_eq!(folder.read("shards/report.txt"), folder.succeeds("report whole.csv"));
 }
 
-/// A `sbatch` that answers as in a federation and runs nothing; it writes down how it was called.
+/// A mock `sbatch` that logs its arguments, runs nothing, and prints a job id in the format of a federation.
 const FEDERATED: &str = "#!/bin/sh\necho \"$@\" >>calls\necho \"$(wc -l <calls);c1\"\n";
 
 #[test]
-fn it_submits_from_within_an_allocation_and_in_a_federation() {
-    let folder = Folder::new();
+fn script_submits_from_an_allocation_and_in_a_federation() {
+    let folder = TempDir::new();
     // A file that this process has just written may be open in a child of another test, and could not be executed.
     folder.write("sbatch.sh", FEDERATED);
     run(Command::new("install").args(["-m", "755", "sbatch.sh", "sbatch"]).current_dir(&folder.0)).expect("an executable");
     let path = format!("{}:{}", folder.0.display(), std::env::var("PATH").expect("a path"));
     let mut script = Command::new(contrib("slurm/sweep.sbatch"));
-    // As salloc(1) sets it.
+    // salloc(1) sets `SLURM_JOB_ID`.
     script.args(["rumor", "--nodes", "9"]).current_dir(&folder.0).env("PATH", path).env("SLURM_JOB_ID", "7");
     assert_eq!(run(&mut script).as_deref(), Ok("2;c1\n"));
     let calls = folder.read("calls");

@@ -1,4 +1,4 @@
-//! Signals, and what the silent and the leaving answer.
+//! Signals during a graceful leave, the leave timeout, and reporting of unresponsive members.
 
 use crate::machine::{Machine, ends, text, three, three_with};
 use crate::wait;
@@ -7,10 +7,10 @@ use crate::wait;
 const SLOW_LEAVE: [&str; 2] = ["--profile", "wan"];
 
 #[test]
-fn signals_that_come_again_do_not_abort_a_leave() {
+fn second_signal_does_not_abort_leave() {
     let machine = Machine::new();
     let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
-    // Nobody acknowledges the goodbye, so that it takes its time.
+    // Pause the peers, so that the leave is not acknowledged and takes long.
     b.signal("-STOP");
     c.signal("-STOP");
     a.signal("-TERM");
@@ -24,24 +24,24 @@ fn signals_that_come_again_do_not_abort_a_leave() {
 }
 
 #[test]
-fn the_third_signal_forces() {
+fn third_signal_forces_exit() {
     let machine = Machine::new();
     let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
     b.signal("-STOP");
     c.signal("-STOP");
-    // One after the other: of signals of one kind that wait together, one is heard.
+    // Wait after the first signal, because pending signals of the same kind are merged into one.
     a.signal("-TERM");
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
     a.signal("-INT");
     a.signal("-TERM");
     let (status, log) = a.end();
-    // The kernel may deliver the last two in either order, and both are heard.
+    // The kernel may deliver the last two in either order; both are counted.
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("forced to end") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
 }
 
 #[test]
-fn a_leave_that_nobody_hears_has_a_deadline() {
+fn unacknowledged_leave_times_out() {
     let machine = Machine::new();
     let (a, at) = machine.named("a", &["--leave-within", "300ms", "--profile", "wan"]);
     let (b, _) = machine.named("b", &["--join", &at]);
@@ -54,7 +54,7 @@ fn a_leave_that_nobody_hears_has_a_deadline() {
 }
 
 #[test]
-fn the_silent_are_named() {
+fn reachability_lists_unresponsive_members() {
     let machine = Machine::new();
     let [_a, b, _c] = three(&machine);
     ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
@@ -62,9 +62,9 @@ fn the_silent_are_named() {
     b.signal("-STOP");
     let out = machine.bruit(&["reachability", "--agent", "a"]);
     ends(&out, 5);
-    let told = text(&out.stdout);
-    assert!(told.starts_with("1 of 2 members answer\n") && told.contains("\nsilent: b\n"), "{told}");
-    // A dead one is pinged as well, if somebody asks for it by name.
+    let stdout = text(&out.stdout);
+    assert!(stdout.starts_with("1 of 2 members answer\n") && stdout.contains("\nsilent: b\n"), "{stdout}");
+    // `ping` also probes a dead member, whereas `reachability` skips it.
     machine.sees("a", "b", "dead");
     ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);
     ends(&machine.bruit(&["reachability", "--agent", "a"]), 0);

@@ -1,4 +1,4 @@
-//! What the interface answers, and that it is what its document says.
+//! The HTTP API: status codes, problem details, and conformance to the OpenAPI document.
 
 use crate::http::{connect, get, post};
 use crate::machine::{Machine, live};
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 
 #[test]
-fn the_interface_answers_and_refuses() {
+fn routes_return_expected_statuses_and_problems() {
     let machine = Machine::new();
     let (_a, _) = machine.named("a", &["--tag", "role=web"]);
     for path in
@@ -15,7 +15,7 @@ fn the_interface_answers_and_refuses() {
     {
         assert_eq!(get(&machine, path).0, 200, "{path}");
     }
-    let wrong = [
+    let errors = [
         (get(&machine, "/v1/members/nobody"), 404, "unknown-member"),
         (get(&machine, "/v1/members?status=odd"), 400, "bad-request"),
         (get(&machine, "/v1/members?nonsense=1"), 400, "bad-request"),
@@ -48,7 +48,7 @@ fn the_interface_answers_and_refuses() {
         (post(&machine, "DELETE", "/v1/aggregates/x", ""), 404, "unknown-number"),
         (post(&machine, "PUT", "/v1/state/keys/load", &format!("{{\"value\":\"{}\"}}", "v".repeat(600))), 422, "out-of-bounds"),
     ];
-    for ((status, body), expected, code) in wrong {
+    for ((status, body), expected, code) in errors {
         assert_eq!(status, expected, "{body}");
         let problem: Value = serde_json::from_str(&body).unwrap_or_else(|e| panic!("{e}: {body}"));
         assert_eq!(problem["type"], format!("urn:bruit:problem:{code}"));
@@ -60,48 +60,48 @@ fn the_interface_answers_and_refuses() {
     crate::wait::until("the agent is healthy", || machine.health(&[])["ok"] == true);
 }
 
-/// The document that an agent serves.
+/// The OpenAPI document that an agent serves.
 struct Document(Value);
 
 impl Document {
-    fn of(machine: &Machine) -> Document {
+    fn fetch(machine: &Machine) -> Document {
         let (status, body) = get(machine, "/v1/openapi.json");
         assert_eq!(status, 200);
         Document(serde_json::from_str(&body).expect("JSON"))
     }
 
-    /// Checks a value against what the document says of it.
+    /// Validates `value` against a schema of the document.
     #[track_caller]
-    fn allows(&self, schema: &Value, value: &Value) {
+    fn validate(&self, schema: &Value, value: &Value) {
         crate::schema::validate(&self.0, schema, value);
     }
 
-    /// Checks an answer to a request on this path.
+    /// Validates a response against the schema of its method and route.
     #[track_caller]
-    fn holds(&self, method: &str, path: &str, (status, body): (u16, String)) {
+    fn validate_response(&self, method: &str, path: &str, (status, body): (u16, String)) {
         let responses = &self.0["paths"][path][method.to_lowercase()]["responses"];
         let response = if status == 200 { &responses["200"] } else { &responses["default"] };
         let (kind, content) = response["content"].as_object().and_then(|c| c.iter().next()).unwrap_or_else(|| panic!("{path}"));
         let value = if kind.ends_with("json") { serde_json::from_str(&body).expect("JSON") } else { Value::String(body) };
-        self.allows(&content["schema"], &value);
+        self.validate(&content["schema"], &value);
     }
 }
 
 #[test]
-fn every_answer_is_as_the_document_says() {
+fn every_response_matches_openapi() {
     let machine = Machine::new();
     let schemas = machine.path("bruit.toml");
     std::fs::write(&schemas, "[state.schema.load]\ntype = \"f64\"\nmax = 100\n").expect("a file");
-    let beats = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
-    let (_a, at) = machine.named("a", &[&beats[..], &["--tag", "role=web"]].concat());
-    let (_b, other) = machine.named("b", &[&beats[..], &["--join", &at]].concat());
+    let options = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
+    let (_a, at) = machine.named("a", &[&options[..], &["--tag", "role=web"]].concat());
+    let (_b, other) = machine.named("b", &[&options[..], &["--join", &at]].concat());
     machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
     machine.until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
-    let document = Document::of(&machine);
+    let document = Document::fetch(&machine);
     let mut stream = connect(&machine, "a");
     stream.write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n").expect("sent");
 
-    let looks = [
+    let reads = [
         "/v1/info",
         "/v1/config",
         "/v1/health",
@@ -124,12 +124,12 @@ fn every_answer_is_as_the_document_says() {
         "/livez",
         "/readyz",
     ];
-    let mut asked: BTreeSet<(&str, &str)> = BTreeSet::from([("get", "/v1/stream")]);
-    for path in looks {
-        document.holds("GET", path, get(&machine, path));
-        asked.insert(("get", path));
+    let mut covered: BTreeSet<(&str, &str)> = BTreeSet::from([("get", "/v1/stream")]);
+    for path in reads {
+        document.validate_response("GET", path, get(&machine, path));
+        covered.insert(("get", path));
     }
-    let changes = [
+    let requests = [
         ("GET", "/v1/members/{name}", "/v1/members/b", ""),
         ("GET", "/v1/members/{name}", "/v1/members/nobody", ""),
         ("GET", "/v1/members/{name}/why", "/v1/members/b/why", ""),
@@ -210,26 +210,26 @@ fn every_answer_is_as_the_document_says() {
         ("POST", "/v1/reload", "/v1/reload", ""),
         ("POST", "/v1/leave", "/v1/leave", ""),
     ];
-    for (method, path, request, body) in &changes {
-        document.holds(method, path, post(&machine, method, request, body));
+    for (method, path, request, body) in &requests {
+        document.validate_response(method, path, post(&machine, method, request, body));
     }
-    let methods: Vec<String> = changes.iter().map(|x| x.0.to_lowercase()).collect();
-    asked.extend(changes.iter().zip(&methods).map(|(x, method)| (method.as_str(), x.1)));
+    let methods: Vec<String> = requests.iter().map(|x| x.0.to_lowercase()).collect();
+    covered.extend(requests.iter().zip(&methods).map(|(x, method)| (method.as_str(), x.1)));
     let described = document.0["paths"].as_object().expect("paths").iter();
-    let described =
-        described.flat_map(|(path, ways)| ways.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str())));
-    // What only the demo answers is asked in its own tests.
+    let described = described
+        .flat_map(|(path, operations)| operations.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str())));
+    // The routes that only the demo serves are covered by its own tests.
     let described = described.filter(|x| !x.1.starts_with("/v1/demo/") && x.1 != "/v1/scenes");
-    let missed: Vec<_> = described.filter(|x| x.0 != "parameters" && !asked.contains(x)).collect();
-    assert!(missed.is_empty(), "never asked: {missed:?}");
+    let missed: Vec<_> = described.filter(|x| x.0 != "parameters" && !covered.contains(x)).collect();
+    assert!(missed.is_empty(), "routes that were not requested: {missed:?}");
 
     // The agent has left, so the stream ends.
-    let happening = &document.0["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
+    let event_schema = &document.0["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
     let mut kinds = BTreeSet::new();
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
         if let Some(data) = line.strip_prefix("data: ") {
             let data: Value = serde_json::from_str(data).expect("JSON");
-            document.allows(happening, &data);
+            document.validate(event_schema, &data);
             kinds.insert(data["kind"].as_str().expect("a kind").to_owned());
         }
     }

@@ -1,4 +1,4 @@
-//! From the start to the end of an agent.
+//! The lifecycle of an agent: start, join, crash, leave and the control socket.
 
 use crate::http::http;
 use crate::machine::{Machine, ends, live, text, three};
@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 #[test]
-fn three_agents_live_and_die() {
+fn agents_join_crash_rejoin_and_leave() {
     let machine = Machine::new();
     let [_a, b, c] = three(&machine);
     let table = text(&machine.bruit(&["members", "--agent", "a"]).stdout);
@@ -40,13 +40,13 @@ fn three_agents_live_and_die() {
     ends(&machine.bruit(&["force-leave", "nobody", "--agent", "a"]), 6);
 }
 
-/// A slip of the pen, web-1 for web-11, sends nobody away who lives; who was killed a moment ago goes at once.
+/// A typo such as web-1 for web-11 must not remove a live member. A member that has just been killed is removed immediately.
 #[test]
-fn force_leave_spares_whoever_answers() {
+fn force_leave_rejects_responsive_member() {
     let machine = Machine::new();
     let [_a, b, _c] = three(&machine);
-    for how in [&["force-leave", "b", "--agent", "a"][..], &["force-leave", "b", "--prune", "--agent", "a"]] {
-        let refused = machine.bruit(how);
+    for args in [&["force-leave", "b", "--agent", "a"][..], &["force-leave", "b", "--prune", "--agent", "a"]] {
+        let refused = machine.bruit(args);
         ends(&refused, 7);
         assert!(
             text(&refused.stderr).contains("b lives") && text(&refused.stderr).contains("--force"),
@@ -68,14 +68,14 @@ fn an_event_and_tags_reach_a_monitor() {
     let machine = Machine::new();
     let _agents = three(&machine);
     let args = ["monitor", "-o", "jsonl", "--agent", "c"];
-    let mut monitor = machine.command(&args).stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut monitor = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
     let mut lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
-    // The monitor's own stream is one of those that the agent counts.
-    let listens = |page: &str| page.contains("bruit_control_streams 1\n");
+    // The agent's stream count shows when the monitor has subscribed.
+    let is_subscribed = |page: &str| page.contains("bruit_control_streams 1\n");
     let metrics = || http(&machine, "c", "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").1;
-    wait::until("the monitor subscribes", || listens(&metrics()));
+    wait::until("the monitor subscribes", || is_subscribed(&metrics()));
     let mut next = |kind: &str| loop {
-        let line = lines.next().expect("it goes on").expect("text");
+        let line = lines.next().expect("the stream stays open").expect("UTF-8 text");
         let event: Value = serde_json::from_str(&line).expect("JSON");
         if event["kind"] == kind {
             return event;
@@ -89,8 +89,8 @@ fn an_event_and_tags_reach_a_monitor() {
     let tags = machine.json(&["tags", "--set", "zone=eu", "--delete", "role", "--agent", "b"]);
     assert_eq!(tags, serde_json::json!({ "zone": "eu" }));
     assert_eq!(next("changed")["member"]["tags"]["zone"], "eu");
-    monitor.kill().expect("it is stopped");
-    monitor.wait().expect("it ends");
+    monitor.kill().expect("the process is killed");
+    monitor.wait().expect("the process exits");
 }
 
 #[test]
@@ -99,22 +99,22 @@ fn two_agents_need_no_configuration() {
     let (one, two) = (machine.agent(&[]), machine.agent(&[]));
     let out = machine.bruit(&["info"]);
     ends(&out, 2);
-    let said = text(&out.stderr);
-    let names: Vec<&str> = said.rsplit("there are ").next().expect("names").trim().split(", ").collect();
-    assert_eq!(names.len(), 2, "{said}");
+    let stderr = text(&out.stderr);
+    let names: Vec<&str> = stderr.rsplit("there are ").next().expect("names").trim().split(", ").collect();
+    assert_eq!(names.len(), 2, "{stderr}");
     let bound: Vec<Value> = names.iter().map(|name| machine.json(&["info", "--agent", name])["bound"].clone()).collect();
     assert_ne!(bound[0], bound[1]);
     ends(&machine.bruit(&["join", bound[1].as_str().expect("an address"), "--agent", names[0]]), 0);
     machine.until(&["members", "--agent", names[1]], |all| live(all) == 2);
     drop(two);
-    // The socket of the dead is still there, and counts for nothing.
+    // The killed agent's socket file remains, but is ignored.
     ends(&machine.bruit(&["info"]), 0);
     drop(one);
     ends(&machine.bruit(&["info"]), 3);
 }
 
 #[test]
-fn no_agent_is_told() {
+fn missing_agent_exits_3() {
     let machine = Machine::new();
     for args in [&["members"][..], &["info", "--agent", "x"], &["event", "x", "--agent", "/nowhere/x.sock"], &["monitor"]] {
         let out = machine.bruit(args);
@@ -124,11 +124,11 @@ fn no_agent_is_told() {
 }
 
 #[test]
-fn the_socket_is_its_owners_and_groups_and_outlives_nobody() {
+fn control_socket_is_restricted_exclusive_and_removed_on_exit() {
     let machine = Machine::new();
     let (a, _) = machine.named("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
-    let mode = std::fs::metadata(&socket).expect("it is there").permissions().mode();
+    let mode = std::fs::metadata(&socket).expect("the path exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
     let second = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
     ends(&second, 1);
@@ -142,7 +142,7 @@ fn the_socket_is_its_owners_and_groups_and_outlives_nobody() {
 }
 
 #[test]
-fn logs_are_json_if_asked() {
+fn log_format_json() {
     let machine = Machine::new();
     let (a, _) = machine.named("a", &["--log-format", "json"]);
     a.signal("-TERM");
@@ -166,7 +166,7 @@ fn manual_pages_name_the_commands() {
 }
 
 #[test]
-fn an_agent_lives_on_ipv6_alone() {
+fn agents_work_with_ipv6_only() {
     let machine = Machine::new();
     let (_a, at) = machine.named_at("a", "[::1]:0", &[]);
     assert!(at.starts_with("[::1]:"), "{at}");
