@@ -42,21 +42,21 @@ fn query_aggregates_all_members() {
         ends(&out, 0);
         text(&out.stdout)
     };
-    let shown = "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 answered\n";
+    let shown = "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 responded\n";
     assert_eq!(run_ok(&["agg", "get", "x"]), shown);
     for (function, line) in [
-        ("avg", "2  (3 of 3 answered)\n"),
+        ("avg", "2  (3 of 3 responded)\n"),
         ("p0", "1  ("),
-        ("max", "3  (3 of 3 answered)\n"),
-        ("count", "3  (3 of 3 answered)\n"),
-        ("top:2", "3 c  2 b  (3 of 3 answered)\n"),
+        ("max", "3  (3 of 3 responded)\n"),
+        ("count", "3  (3 of 3 responded)\n"),
+        ("top:2", "3 c  2 b  (3 of 3 responded)\n"),
     ] {
         assert!(run_ok(&["agg", "get", "x", "--fn", function]).starts_with(line), "{function}");
     }
     let p95 = machine.json(&["agg", "get", "x", "--fn", "p95", "--wait", "20s", "--agent", "c"])["value"].as_f64();
     assert!(p95.is_some_and(|found| (2.97..=3.0).contains(&found)), "{p95:?}");
-    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]), "2  (1 of 1 answered)\n");
-    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]), "6  (3 of 3 answered)\n");
+    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]), "2  (1 of 1 responded)\n");
+    assert_eq!(run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]), "6  (3 of 3 responded)\n");
 }
 
 #[test]
@@ -75,14 +75,18 @@ fn gauges_are_listed_and_removed() {
         assert!(machine.json(&["agg", "get", name, "--wait", "20s", "--agent", "a"])["max"]["value"].is_number());
     }
     let out = machine.bruit(&["agg", "rm", "x", "--agent", "b"]);
-    assert_eq!(text(&out.stdout), "x is removed\n");
+    assert_eq!(text(&out.stdout), "removed x\n");
     assert_eq!(nodes("x"), Some(json!(2)));
     ends(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
     assert_eq!(text(&machine.bruit(&["agg", "set", "x", "-5", "--agent", "b"]).stdout), "x=-5\n");
     assert_eq!(machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"], json!({ "value": -5.0, "node": "b" }));
     let unknown = machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]);
     ends(&unknown, 6);
-    assert!(text(&unknown.stderr).contains("there are: ") && text(&unknown.stderr).contains("x"), "{}", text(&unknown.stderr));
+    assert!(
+        text(&unknown.stderr).contains("existing gauges: ") && text(&unknown.stderr).contains("x"),
+        "{}",
+        text(&unknown.stderr)
+    );
     ends(&machine.bruit(&["agg", "watch", "y", "--wait", "20s", "--agent", "a"]), 6);
     ends(&machine.bruit(&["agg", "get", "x", "--node", "nobody", "--agent", "a"]), 6);
 }
@@ -100,11 +104,11 @@ fn invalid_gauges_are_rejected() {
         let stderr = text(&out.stderr);
         parts.iter().for_each(|part| assert!(stderr.contains(part), "{name} {value}: {stderr}"));
     };
-    assert_rejected("load", "101", &["load = 101", "outside of 0 to 100"]);
-    assert_rejected("load", "1,5", &["`1,5` is no number", "1.5"]);
-    assert_rejected("load", "", &["no number"]);
-    assert_rejected("x", "nan", &["no number"]);
-    assert_rejected("x", "1e999", &["x = 1e999", "no number"]);
+    assert_rejected("load", "101", &["load = 101", "outside the range 0 to 100"]);
+    assert_rejected("load", "1,5", &["`1,5` is not a number", "1.5"]);
+    assert_rejected("load", "", &["is not a number"]);
+    assert_rejected("x", "nan", &["must be a finite number"]);
+    assert_rejected("x", "1e999", &["x = 1e999", "must be a finite number"]);
     assert_rejected("two words", "1", &["64 bytes without spaces"]);
     assert_rejected(&"n".repeat(65), "1", &["64 bytes without spaces"]);
     for value in ["1e2", " 5 ", "0x10", "1_0", "+.5"] {
@@ -112,7 +116,7 @@ fn invalid_gauges_are_rejected() {
     }
     let existing = machine.json(&["agg", "ls"])["numbers"].as_array().map_or(0, Vec::len);
     (existing..64).for_each(|i| ends(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
-    assert_rejected("more", "1", &["64 numbers"]);
+    assert_rejected("more", "1", &["64 gauges"]);
     schema(200).expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.schema"]));
     ends(&machine.bruit(&["agg", "set", "load", "150"]), 0);
@@ -130,7 +134,7 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "4s", "--agent", "a"]);
     c.signal("-CONT");
     ends(&out, 5);
-    assert_eq!(text(&out.stdout), "3  (2 of 3 answered; missing: c)\n");
+    assert_eq!(text(&out.stdout), "3  (2 of 3 responded; missing: c)\n");
     until(&machine, "a", &[], |all| all["answered"] == 3);
     drop(b);
     machine.sees("a", "b", "dead");
@@ -179,18 +183,18 @@ fn watch_survives_crash_of_querying_agent() {
     let [a, _b, c] = start_with_gauges(&machine, &[]);
     let mut watches = ["a", "b", "c"].map(|name| Watch::start(&machine, &["agg", "watch", "x", "--fn", "sum", "--agent", name]));
     let mut tops = Watch::start(&machine, &["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
-    watches.iter_mut().for_each(|watch| watch.until(|line| line == "6  (3 of 3 answered)"));
-    tops.until(|line| line == "3 c  (3 of 3 answered)");
+    watches.iter_mut().for_each(|watch| watch.until(|line| line == "6  (3 of 3 responded)"));
+    tops.until(|line| line == "3 c  (3 of 3 responded)");
     ends(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
-    watches.iter_mut().for_each(|watch| watch.until(|line| line == "15  (3 of 3 answered)"));
+    watches.iter_mut().for_each(|watch| watch.until(|line| line == "15  (3 of 3 responded)"));
     // Two of the three agents crash in turn. The querying agent is either one of them or the survivor.
     let [_, watch_b, watch_c] = &mut watches;
     drop(a);
-    watch_b.until(|line| line == "5  (2 of 2 answered)");
-    watch_c.until(|line| line == "5  (2 of 2 answered)");
+    watch_b.until(|line| line == "5  (2 of 2 responded)");
+    watch_c.until(|line| line == "5  (2 of 2 responded)");
     drop(c);
-    watch_b.until(|line| line == "2  (1 of 1 answered)");
-    tops.until(|line| line == "2 b  (1 of 1 answered)");
+    watch_b.until(|line| line == "2  (1 of 1 responded)");
+    tops.until(|line| line == "2 b  (1 of 1 responded)");
 }
 
 /// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is removed with the setting.

@@ -94,7 +94,7 @@ fn replay_of_invalid_case_file_exits_78() {
     std::fs::write(&file, "{}").expect("a file");
     let out = bruit(&["lab", "replay", file.to_str().expect("UTF-8")]);
     ends(&out, 78);
-    assert!(text(&out.stderr).contains("no.case is no case"), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("no.case is not a valid case file"), "{}", text(&out.stderr));
     ends(&bruit(&["lab", "replay", "there-is-none"]), 78);
 }
 
@@ -179,7 +179,10 @@ fn paper_results_are_compared_with_published_values() {
         assert!(verdict["ok"] == true && verdict["seen"] == verdict["bound"] && verdict["claim"].is_string(), "{verdict}");
     }
     let output = text(&bruit(&["lab", "paper", "cassandra-wiki"]).stdout);
-    assert!(output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61") && output.contains("nobody asked for"), "{output}");
+    assert!(
+        output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61") && output.contains("that were not requested"),
+        "{output}"
+    );
     let out = bruit(&["lab", "paper", "cassandra-round", "--rounds", "20000", "-o", "json"]);
     ends(&out, 0);
     let paper = &lines(&out)[0];
@@ -202,7 +205,7 @@ fn readme_plot_matches_command_output() {
 #[test]
 fn paper_is_plotted_as_text() {
     let output = text(&bruit(&["lab", "paper", "cassandra-round", "--rounds", "2000", "--plot"]).stdout);
-    let claim = output.lines().find(|line| line.starts_with("healthy, L=63 U=0 S=3: a seed beside") && line.contains('├'));
+    let claim = output.lines().find(|line| line.starts_with("healthy, L=63 U=0 S=3: a seed besides") && line.contains('├'));
     assert!(claim.is_some_and(|line| line.contains('●') && line.contains(" to ")), "{output}");
     let unwritable = scratch().join("no-folder/x.svg");
     let out = bruit(&["lab", "paper", "cassandra-wiki", "--svg", unwritable.to_str().expect("UTF-8")]);
@@ -266,9 +269,9 @@ fn state_run_is_printed_round_by_round() {
     assert!(rounds.iter().all(|round| round["picks"].as_array().is_some_and(|picks| picks.len() == 6)), "{rounds:?}");
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
     let output = text(&bruit(&["lab", "run", "state", "-n", "6", "--seed", "2"]).stdout);
-    assert!(output.contains("round  1:") && output.contains("6 of 6 know it; ") && output.contains("0>"), "{output}");
+    assert!(output.contains("round  1:") && output.contains("6 of 6 have it; ") && output.contains("0>"), "{output}");
     let many = text(&bruit(&["lab", "run", "state", "-n", "20", "--peers", "3"]).stdout);
-    assert!(many.contains("20 of 20 know it; ") && many.contains("were picked"), "{many}");
+    assert!(many.contains("20 of 20 have it; ") && many.contains("nodes were contacted"), "{many}");
 }
 
 #[test]
@@ -324,12 +327,12 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
     let churned = json(&["rumor", "--churn", "1%", "--horizon", "50"]);
     assert!(churned["wasted"].as_f64() > Some(0.0) && churned["cycles"] == 50, "{churned}");
     let output = text(&bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"]).stdout);
-    assert!(output.starts_with("1000 nodes, 0% of messages lost, 1% leave and join in each cycle, seed 1\n"), "{output}");
+    assert!(output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"), "{output}");
     for (invalid, message) in [
-        (&["rumor", "--crash", "root@50%"][..], "no loop of sends that its root could crash in, mail and tree have"),
-        (&["multicast", "--mode", "events"], "mode is direct-mail, tree or gossip, not events"),
+        (&["rumor", "--crash", "root@50%"][..], "has no send loop for the root to crash in (only mail and tree do)"),
+        (&["multicast", "--mode", "events"], "the mode must be direct-mail, tree or gossip, not events"),
         (&["multicast", "--mode", "tree:k=1"], "tree has no setting k"),
-        (&["rumor", "--churn", "11%"], "give the percentage of nodes that leave in each cycle, from 0 to 10"),
+        (&["rumor", "--churn", "11%"], "expected the percentage of nodes that leave per cycle, between 0 and 10"),
     ] {
         let out = bruit(&[&["lab", "run"][..], invalid].concat());
         ends(&out, 2);
@@ -353,7 +356,7 @@ fn protocol_names_are_subcommands() {
         let help = text(&bruit(&["lab", "run", word, "--help"]).stdout);
         assert!([setting, "--loss", "residue ", "t50, t99 "].iter().all(|part| help.contains(part)), "{word}: {help}");
         assert!(
-            !help.starts_with("Usage") && !help.starts_with("What the nodes"),
+            !help.starts_with("Usage") && !help.starts_with("The simulated environment"),
             "the first line must describe this protocol: {help}"
         );
         let output = text(&bruit(&["lab", "run", word, "--nodes", "20"]).stdout);
@@ -401,16 +404,16 @@ fn setups_are_run_and_compared_under_the_same_faults() {
     let table = text(&bruit(&[&["lab", "compare"][..], &setups, &faults].concat()).stdout);
     assert!(table.starts_with("50 nodes, 10% of messages lost, 20%@2 crash, seed 7\n"), "{table}");
     assert!(table.lines().skip(2).zip(setups).all(|(line, setup)| line.starts_with(setup)), "{table}");
-    assert!(table.contains("tree:fan-out=4,repair=ack: no failure detector runs beside this tree"), "{table}");
+    assert!(table.contains("tree:fan-out=4,repair=ack: this tree runs without a failure detector"), "{table}");
     for (invalid, message) in [
-        (&["run", "humor"][..], "there are push, pull, push-pull, gossip, anti-entropy, direct-mail, tree"),
+        (&["run", "humor"][..], "expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree"),
         (&["run", "tree:x=1"], "tree has no setting x"),
         (&["run"], "Usage"),
-        (&["compare", "swim", "tree"], "compare either"),
-        (&["compare", "swim", "--cut", "1..3"], "--churn, --cut, --latency and --horizon are for set-ups"),
-        (&["compare", "swim", "--crash", "20%@5"], "of detectors --crash is a number of nodes"),
-        (&["compare", "tree", "--crash", "3"], "give a share and a cycle"),
-        (&["compare", "tree", "--nodes", "1"], "--nodes is from 2 to 10000000"),
+        (&["compare", "swim", "tree"], "list only one kind"),
+        (&["compare", "swim", "--cut", "1..3"], "--churn, --cut, --latency and --horizon apply only to protocols"),
+        (&["compare", "swim", "--crash", "20%@5"], "for failure detectors, --crash must be a number of nodes"),
+        (&["compare", "tree", "--crash", "3"], "expected a percentage of nodes and a cycle"),
+        (&["compare", "tree", "--nodes", "1"], "--nodes must be from 2 to 10000000"),
     ] {
         let out = bruit(&[&["lab"][..], invalid].concat());
         ends(&out, 2);
@@ -451,7 +454,7 @@ fn detectors_are_compared_on_the_same_crash() {
     assert_eq!((&rows[0]["detector"], &rows[1]["detector"]), (&"phi".into(), &"swim".into()));
     assert!(rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0), "{rows:?}");
     let output = text(&bruit(&["lab", "compare", "swim", "-n", "8"]).stdout);
-    assert!(output.contains("8 nodes, 0 % of packets lost, 1 crash") && !output.contains("phi"), "{output}");
+    assert!(output.contains("8 nodes, 0 % packet loss, 1 crashed") && !output.contains("phi"), "{output}");
     ends(&bruit(&["lab", "compare", "swim", "--crash", "7", "-n", "8"]), 1);
     ends(&bruit(&["lab", "compare"]), 2);
 }

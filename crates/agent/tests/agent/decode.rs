@@ -171,7 +171,7 @@ fn invalid_lines_are_reported_and_the_rest_is_printed() {
     assert_eq!(text(&out.stdout).lines().filter(|line| line.ends_with(": ping 12")).count(), 2, "{}", text(&out.stdout));
     let stderr = text(&out.stderr);
     let lines: Vec<&str> = stderr.lines().collect();
-    assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is no hex"), "{stderr}");
+    assert!(lines.len() == 2 && lines[0].contains("-, line 2: column 3: 'z' is not a hexadecimal digit"), "{stderr}");
     assert!(lines[1].contains("line 5: sealed packet too short"), "{stderr}");
     assert_eq!(decode(&["/nowhere/there-is-none"], b"").status.code(), Some(78));
 }

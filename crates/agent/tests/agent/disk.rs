@@ -65,7 +65,7 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
     let out = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
     ends(&out, 78);
     let stderr = text(&out.stderr);
-    for part in ["later version than this one, 0.", "table has format 2", "reads format 1", "another directory"] {
+    for part in ["later version than this one (0.", "table has format 2", "reads format 1", "another directory"] {
         assert!(stderr.contains(part), "{part}: {stderr}");
     }
     let entries: Vec<_> =

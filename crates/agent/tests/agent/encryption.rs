@@ -65,10 +65,10 @@ fn key_or_label_mismatch_is_reported_on_both_sides() {
     ends(&closed, 1);
     assert!(!["key", "label"].iter().any(|cause| text(&closed.stderr).contains(cause)), "{closed:?}");
     for (agent, causes) in [
-        (encrypted, &["a key that this node does not have", "speaks in the open"][..]),
-        (plaintext, &["another label", &at]),
-        (other_key, &["another key", &at]),
-        (stage, &["another label", &plaintext_at]),
+        (encrypted, &["a key that this node does not have", "sends plaintext"][..]),
+        (plaintext, &["cluster label", &at]),
+        (other_key, &["the keys or cluster labels differ", &at]),
+        (stage, &["cluster label", &plaintext_at]),
     ] {
         agent.signal("-TERM");
         let log = agent.end().1;

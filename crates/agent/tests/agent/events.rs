@@ -81,7 +81,7 @@ fn multicast_sends_an_event_once() {
 
 #[test]
 fn invalid_multicast_group_is_rejected() {
-    for (group, why) in [("10.0.0.1", "10.0.0.1 is no group of IP multicast"), ("lan", "`lan` is no address")] {
+    for (group, why) in [("10.0.0.1", "10.0.0.1 is not a multicast address"), ("lan", "`lan` is not an IP address")] {
         let out = Machine::new().bruit(&["config", "validate", "--multicast", group]);
         ends(&out, 78);
         let stderr = text(&out.stderr);

@@ -30,6 +30,13 @@ pub(crate) fn wait_for_absence(machine: &Machine, agent: &str, key: &str) {
     until(machine, agent, key, |out| out.status.code() == Some(6));
 }
 
+/// Asserts that the output of `kv put` names the key, a version and where the write is stored.
+#[track_caller]
+fn assert_written(out: &Output, key: &str, location: &str) {
+    let line = text(&out.stdout);
+    assert!(line.starts_with(&format!("wrote {key} at version ")) && line.ends_with(&format!(", stored {location}\n")), "{line}");
+}
+
 /// Runs a command with `input` on standard input.
 fn run_with_input(machine: &Machine, args: &[&str], input: &[u8]) -> Output {
     let mut child = machine
@@ -53,7 +60,7 @@ fn write_is_replicated_and_survives_its_writer() {
     let [a, b, c] = three(&machine);
     let out = machine.bruit(&["kv", "put", "bucket/photos", "n_val=3", "--agent", "a"]);
     ends(&out, 0);
-    assert!(text(&out.stdout).starts_with("bucket/photos is in this node's memory, in version "), "{}", text(&out.stdout));
+    assert_written(&out, "bucket/photos", "in this node's memory");
     for name in ["a", "b", "c"] {
         wait_for_value(&machine, name, "bucket/photos", b"n_val=3");
     }
@@ -86,12 +93,15 @@ fn restarted_node_does_not_resurrect_deleted_key() {
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == json!(["b"]));
     let out = machine.bruit(&["kv", "put", "k", "v", "--ack", "2", "--wait", "20s", "--agent", "a"]);
     ends(&out, 0);
-    assert!(text(&out.stdout).starts_with("k is on 2 disks, in version "), "{}", text(&out.stdout));
+    assert_written(&out, "k", "on 2 disks");
     drop(b);
     let out = machine.bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
     ends(&out, 5);
     assert!(text(&out.stderr).contains("1 of 2 nodes"), "{}", text(&out.stderr));
-    assert_eq!(text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout), "k is deleted on this node's disk\n");
+    assert_eq!(
+        text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout),
+        "deleted k, tombstone stored on this node's disk\n"
+    );
     let _b = start_b(&machine);
     wait_for_value(&machine, "b", "other", b"v");
     wait_for_absence(&machine, "b", "k");
@@ -141,7 +151,7 @@ fn conditional_write_and_ttl() {
     ends(&put(&["2", "--if", &version]), 0);
     let stale = put(&["3", "--if", &version]);
     ends(&stale, 7);
-    assert!(text(&stale.stderr).contains("has version"), "{}", text(&stale.stderr));
+    assert!(text(&stale.stderr).contains("the current version of \"k\" is"), "{}", text(&stale.stderr));
     ends(&put(&["3", "--if", "yesterday"]), 2);
     ends(&put(&["3", "--ttl", "30"]), 2);
     ends(&put(&["3", "--ttl", "300ms"]), 0);
@@ -239,7 +249,7 @@ fn independently_created_databases_are_merged_on_request() {
     ends(&health, 1);
     assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
     ends(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
-    assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "one database with b\n");
+    assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "merged with the database of b\n");
     wait_for_value(&machine, "a", "of/b", b"1");
     wait_for_value(&machine, "b", "of/a", b"1");
     machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!([]));

@@ -334,7 +334,7 @@ fn full_disk_rejects_puts_and_accepts_deletes() {
     ends(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
     let refused = machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]);
     ends(&refused, 7);
-    assert!(text(&refused.stderr).contains("the disk does not take what is written"), "{}", text(&refused.stderr));
+    assert!(text(&refused.stderr).contains("writing to disk failed"), "{}", text(&refused.stderr));
     for key in ["old", "first"] {
         let out = machine.bruit(&["kv", "del", key, "--agent", "a"]);
         assert!([Some(0), Some(5)].contains(&out.status.code()), "{}", text(&out.stderr));

@@ -49,7 +49,7 @@ fn force_leave_rejects_responsive_member() {
         let refused = machine.bruit(args);
         ends(&refused, 7);
         assert!(
-            text(&refused.stderr).contains("b lives") && text(&refused.stderr).contains("--force"),
+            text(&refused.stderr).contains("b is alive") && text(&refused.stderr).contains("--force"),
             "{}",
             text(&refused.stderr)
         );
@@ -100,7 +100,7 @@ fn two_agents_need_no_configuration() {
     let out = machine.bruit(&["info"]);
     ends(&out, 2);
     let stderr = text(&out.stderr);
-    let names: Vec<&str> = stderr.rsplit("there are ").next().expect("names").trim().split(", ").collect();
+    let names: Vec<&str> = stderr.rsplit("running agents: ").next().expect("names").trim().split(", ").collect();
     assert_eq!(names.len(), 2, "{stderr}");
     let bound: Vec<Value> = names.iter().map(|name| machine.json(&["info", "--agent", name])["bound"].clone()).collect();
     assert_ne!(bound[0], bound[1]);
@@ -132,7 +132,7 @@ fn control_socket_is_restricted_exclusive_and_removed_on_exit() {
     assert_eq!(mode & 0o777, 0o660);
     let second = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
     ends(&second, 1);
-    assert!(text(&second.stderr).contains("runs already"), "{}", text(&second.stderr));
+    assert!(text(&second.stderr).contains("is already running"), "{}", text(&second.stderr));
     drop(a);
     assert!(socket.exists(), "kill -9 leaves it behind");
     let (a, _) = machine.named("a", &[]);

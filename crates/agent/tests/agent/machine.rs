@@ -115,7 +115,7 @@ impl Agent {
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the process starts");
         let mut log = BufReader::new(child.stderr.take().expect("piped"));
         let mut logged = String::new();
-        while !logged.contains("agent runs") {
+        while !logged.contains("agent started") {
             assert_ne!(log.read_line(&mut logged).expect("UTF-8 text"), 0, "the agent exited: {logged}");
         }
         let log = std::thread::spawn(move || {

@@ -23,7 +23,7 @@ fn active_views_are_bounded_and_event_reaches_all() {
     let peers = machine.json(&["peers", "--agent", "a3"]);
     assert!(peers["neighbours"].as_array().is_some_and(|all| (2..=5).contains(&all.len())), "{peers}");
     let members = text(&machine.bruit(&["members", "--agent", "a3"]).stdout);
-    assert!(members.contains("These are neighbours"), "{members}");
+    assert!(members.contains("Only neighbours are listed"), "{members}");
     ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "8", "--agent", "a5"]), 0);
     for i in 0..8 {
         ends(&machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]), 0);
@@ -35,7 +35,7 @@ fn active_views_are_bounded_and_event_reaches_all() {
     );
     let all = machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a5"]);
     ends(&all, 7);
-    assert!(text(&all.stderr).contains("its membership is partial"), "{all:?}");
+    assert!(text(&all.stderr).contains("this node uses partial membership"), "{all:?}");
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn only_commands_that_need_full_membership_are_rejected() {
     for command in refused {
         let out = machine.bruit(&command.split(' ').collect::<Vec<_>>());
         ends(&out, 7);
-        assert!(text(&out.stderr).contains("its membership is partial"), "{command}: {}", text(&out.stderr));
+        assert!(text(&out.stderr).contains("this node uses partial membership"), "{command}: {}", text(&out.stderr));
     }
     for path in ["/v1/info", "/v1/members", "/v1/peers", "/v1/health", "/v1/events", "/readyz", "/v1/picture"] {
         assert_eq!(get(&machine, path).0, 200, "{path}");
@@ -65,7 +65,7 @@ fn full_membership_agent_has_no_neighbours_and_is_reported_by_partial_peer() {
     let (_lost, _) = machine.named("lost", &["--membership", "partial", "--join", &at]);
     machine.until(&["peers", "--agent", "lost"], |peers| peers["full"] == "full");
     let stdout = text(&machine.bruit(&["peers", "--agent", "lost"]).stdout);
-    assert!(stdout.contains("full knows all members of its cluster"), "{stdout}");
+    assert!(stdout.contains("full uses full membership"), "{stdout}");
     let (_both, _) = machine.named("both", &["--membership", "both", "--join", &at]);
     machine.sees("both", "full", "alive");
 }

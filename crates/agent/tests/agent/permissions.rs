@@ -37,7 +37,7 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
     };
     let out = run_as(&["--clear-groups"]);
     ends(&out, 4);
-    assert!(text(&out.stderr).contains("user 65534 may not"), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("user 65534 is not allowed"), "{}", text(&out.stderr));
     // Membership of the socket's group is enough, even as the last of several supplementary groups.
     ends(&run_as(&["--groups", "7,0"]), 0);
 }
@@ -117,6 +117,6 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
     for change in [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]] {
         let out = machine.bruit(&[change, &["--agent", &at]].concat());
         ends(&out, 4);
-        assert!(text(&out.stderr).contains("can be looked at, not changed"), "{}", text(&out.stderr));
+        assert!(text(&out.stderr).contains("the API is read-only"), "{}", text(&out.stderr));
     }
 }

@@ -47,7 +47,7 @@ fn both_detectors_run_and_disagreements_are_recorded() {
         "{gone}"
     );
     let output = text(&machine.bruit(&LS).stdout);
-    assert!(output.contains("detector both: swim decides") && output.contains("c disagreed on: swim"), "{output}");
+    assert!(output.contains("detector both: swim decides") && output.contains("detectors disagreed on c: swim"), "{output}");
     ends(&machine.bruit(&["state", "ls", "nobody", "--phi", "--agent", "a"]), 6);
 }
 
@@ -94,8 +94,8 @@ fn why_explains_a_dead_node() {
         "one agent must have detected the failure itself: {cases:?}"
     );
     let output = text(&machine.bruit(&["why", "c", "--agent", "a"]).stdout);
-    assert!(output.starts_with("c is dead, for ") && output.contains("\n  +0 ms ") && output.contains("\nended +"), "{output}");
-    assert!(output.contains("own health then ") && output.contains("; phi then "), "{output}");
+    assert!(output.starts_with("c is dead (for ") && output.contains("\n  +0 ms ") && output.contains("\nended +"), "{output}");
+    assert!(output.contains("local health score at the time: ") && output.contains("; phi then "), "{output}");
     ends(&machine.bruit(&["why", "nobody", "--agent", "a"]), 6);
 }
 

@@ -57,7 +57,7 @@ fn invalid_setting_aborts_the_whole_reload() {
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("nothing is changed") && log.contains("did you mean `lan`?"), "{log}");
+    assert!(log.contains("settings are unchanged") && log.contains("did you mean `lan`?"), "{log}");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn log_filter_changes_at_run_time() {
     ends(&machine.bruit(&["log", "loud"]), 2);
     ends(&machine.bruit(&["tags", "--set", "k=v"]), 0);
     let first = BufReader::new(agent.child.stderr.take().expect("piped")).lines().next().expect("a line").expect("UTF-8 text");
-    assert!(first.contains("the log changes") && first.contains("filter=\"info\""), "{first}");
+    assert!(first.contains("log filter changed") && first.contains("filter=\"info\""), "{first}");
 }
 
 /// A full disk or a failed template can leave an empty or truncated file, which must not turn encryption off.
@@ -82,7 +82,7 @@ fn reload_disables_encryption_only_explicitly() {
     std::fs::write(&file, &encrypted).expect("a file");
     let (_a, _) = machine.named_at("a", "0.0.0.0:0", &["-c", &file, "--advertise", "127.0.0.1:0"]);
     for (contents, message) in
-        [("", "the file is empty"), ("\0\0", "the file is empty"), ("[tags]\nrole = \"db\"\n", "name its key_file again")]
+        [("", "the file is empty"), ("\0\0", "the file is empty"), ("[tags]\nrole = \"db\"\n", "set key_file again")]
     {
         std::fs::write(&file, contents).expect("a file");
         let out = machine.bruit(&["reload"]);
@@ -97,7 +97,7 @@ fn reload_disables_encryption_only_explicitly() {
     std::fs::write(&file, "# encrypt = \"off\"\n").expect("a file");
     let out = machine.bruit(&["reload"]);
     ends(&out, 78);
-    assert!(text(&out.stderr).contains("is more than loopback"), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("is not a loopback address"), "{}", text(&out.stderr));
 }
 
 /// A FIFO without a writer simulates a hung mount, because opening it blocks.
@@ -115,10 +115,13 @@ fn blocked_reload_does_not_block_the_agent() {
     let out = reload.wait_with_output().expect("the process exits");
     ends(&out, 78);
     let stderr = text(&out.stderr);
-    assert!(stderr.contains("could not be read") && stderr.contains(&file) && stderr.contains("hangs"), "{stderr}");
+    assert!(
+        stderr.contains("reading the settings timed out") && stderr.contains(&file) && stderr.contains("is hanging"),
+        "{stderr}"
+    );
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
     a.signal("-TERM");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("could not be read") && log.contains("nothing is changed"), "{log}");
+    assert!(log.contains("reading the settings timed out") && log.contains("settings are unchanged"), "{log}");
 }

@@ -87,7 +87,7 @@ fn agent_with_copied_data_directory_exits() {
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--profile", "local", "--data-dir", &copy, "--join", &at];
     let (code, stderr) = run_to_failure(elsewhere.command(&args));
     assert_eq!(code, Some(1), "{stderr}");
-    assert!(stderr.contains("another running node is called \"a\""), "{stderr}");
+    assert!(stderr.contains("the name \"a\" is in use by another running node"), "{stderr}");
     machine.sees("b", "a", "alive");
     ends(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);
 }

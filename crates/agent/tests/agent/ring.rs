@@ -52,7 +52,7 @@ fn ring_errors_name_cause_and_remedy() {
     machine.until(&["ring", "ls", "--agent", "b"], joins);
     let out = machine.bruit(&["ring", "lookup", "x", "--agent", "b"]);
     ends(&out, 6);
-    assert!(text(&out.stderr).contains("1 prepare"), "{}", text(&out.stderr));
+    assert!(text(&out.stderr).contains("1 joining"), "{}", text(&out.stderr));
     ends(&machine.bruit(&["ring", "drain", "nobody", "--agent", "b"]), 6);
     let out = machine.bruit(&["agent", "--ring", "ready", "--tag", &format!("zone={}", "z".repeat(129))]);
     ends(&out, 78);
@@ -97,8 +97,8 @@ fn member_with_different_ring_settings_is_reported() {
     let ls = ["ring", "ls", "--agent", "a"];
     machine.until(&ls, |ring| ring["members"][1]["differs"]["since_ms"].as_u64() > Some(8_000));
     let listed = text(&machine.bruit(&ls).stdout);
-    assert!(listed.contains("b has differed for") && listed.contains("set both alike"), "{listed}");
+    assert!(listed.contains("b has had a different ring for") && listed.contains("use the same setting on both"), "{listed}");
     a.signal("-TERM");
     let (_, log) = a.end();
-    assert_eq!(log.matches("a member has another ring").count(), 1, "{log}");
+    assert_eq!(log.matches("a member's ring differs from the local ring").count(), 1, "{log}");
 }

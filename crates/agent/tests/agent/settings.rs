@@ -21,7 +21,7 @@ fn all_invalid_settings_are_reported_at_once() {
             "bruit.toml:3:8",
             "bruit keys generate",
             "--encrypt off",
-            "4 faults",
+            "4 errors",
         ] {
             assert!(output.contains(part), "{part}: {output}");
         }
@@ -44,7 +44,7 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
     ends(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]), 0);
     let missing = machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", "/no/such/file"]);
     ends(&missing, 78);
-    assert!(text(&missing.stderr).contains("/no/such/file") && text(&missing.stderr).contains("1 fault"));
+    assert!(text(&missing.stderr).contains("/no/such/file") && text(&missing.stderr).contains("1 error"));
 }
 
 #[test]
@@ -100,11 +100,11 @@ fn state_table_and_schemas_are_parsed_and_validated() {
     let read: serde_json::Value = machine.json(&["config", "show", "-c", &copy]);
     assert_eq!(read["state"], expected, "the output of `config show` must round-trip");
     for (invalid, part) in [
-        ("peers = 4", "give 1, 2 or 3"),
-        ("phi_threshold = 1000", "give 0.1 to 100"),
+        ("peers = 4", "must be 1, 2 or 3"),
+        ("phi_threshold = 1000", "must be between 0.1 and 100"),
         ("round = \"1ms\"", "at least 10 ms"),
         ("detector = \"fi\"", "did you mean `phi`?"),
-        ("schema.load = { type = \"f64\", min = 2, max = 1 }", "the schema of `load`: no value fits it"),
+        ("schema.load = { type = \"f64\", min = 2, max = 1 }", "invalid schema for `load`: no value can satisfy it"),
         ("detectr = \"phi\"", "did you mean `state.detector`?"),
     ] {
         std::fs::write(&file, format!("[state]\n{invalid}\n")).expect("a file");
@@ -144,7 +144,7 @@ fn config_show_prints_settings_of_running_agent() {
 fn config_validate_warns_that_agent_flag_is_ignored() {
     let out = Machine::new().bruit(&["config", "validate", "--agent", "a"]);
     ends(&out, 0);
-    assert!(text(&out.stderr).contains("not those of a"));
+    assert!(text(&out.stderr).contains("not those of agent a"));
 }
 
 #[test]

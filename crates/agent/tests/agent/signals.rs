@@ -20,7 +20,7 @@ fn second_signal_does_not_abort_leave() {
     a.signal("-INT");
     let (status, log) = a.end();
     assert_eq!(status.code(), Some(0), "{log}");
-    assert!(log.contains("leaving already") && log.contains("left"), "{log}");
+    assert!(log.contains("already leaving") && log.contains("left"), "{log}");
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn third_signal_forces_exit() {
     let (status, log) = a.end();
     // The kernel may deliver the last two in either order; both are counted.
     assert_eq!(status.code(), Some(1), "{log}");
-    assert!(log.contains("forced to end") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
+    assert!(log.contains("forcing an immediate exit") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn reachability_lists_unresponsive_members() {
     let out = machine.bruit(&["reachability", "--agent", "a"]);
     ends(&out, 5);
     let stdout = text(&out.stdout);
-    assert!(stdout.starts_with("1 of 2 members answer\n") && stdout.contains("\nsilent: b\n"), "{stdout}");
+    assert!(stdout.starts_with("1 of 2 members responded\n") && stdout.contains("\nno response: b\n"), "{stdout}");
     // `ping` also probes a dead member, whereas `reachability` skips it.
     machine.sees("a", "b", "dead");
     ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);

@@ -41,8 +41,9 @@ fn settings(machine: &Machine) -> insta::Settings {
         (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "[moment]"),
         (r#""id":"[0-9a-f]+\.[0-9a-f]+""#, r#""id":"[id]""#),
         (r"user \d+", "[user]"),
-        (r"at version \d+", "at version [number]"),
+        // This filter must precede the next, which would match the leading digits of a key-value version.
         (r"\b[0-9a-f]{12,16}-[0-9a-f]{10,16}\b", "[version]"),
+        (r"at version \d+", "at version [number]"),
         (r#""(id|sum)":"[0-9a-f]{16}""#, r#""$1":"[hash]""#),
         (r"(?m)^a \d+:\d+$", "a [generation]:[number]"),
         (r"(=\S+):\d+\n", "$1:[number]\n"),

@@ -36,9 +36,9 @@ fn blocked_stderr_drops_log_lines_and_reports_the_gap() {
     let missing = dropped(&machine);
     assert!((1..100).contains(&missing), "{missing}");
     let mut log = BufReader::new(agent.child.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    let read: Vec<String> = log.by_ref().take_while(|line| !line.contains("lines of the log are missing here")).collect();
+    let read: Vec<String> = log.by_ref().take_while(|line| !line.contains("log lines dropped")).collect();
     // The lines from before the gap are intact, and logging resumes after it.
-    assert!(read.iter().any(|line| line.contains("agent runs")) && read.len() + missing as usize > 120, "{}", read.len());
+    assert!(read.iter().any(|line| line.contains("agent started")) && read.len() + missing as usize > 120, "{}", read.len());
     agent.signal("-TERM");
     assert!(log.last().is_some_and(|last| last.ends_with("left")));
     assert_eq!(agent.end().0.code(), Some(0));
@@ -99,7 +99,7 @@ fn hung_agent_is_reported_within_three_seconds() {
         let stderr = text(&out.stderr);
         // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an unknown outcome.
         // For `health` both timeouts are 2.5 s.
-        let expected = if args[0] == "health" { "does not answer" } else { "does not answer; nothing was asked of it" };
+        let expected = if args[0] == "health" { "is not responding" } else { "is not responding; the request was not sent" };
         assert!(stderr.contains(expected), "{args:?}: {stderr}");
     }
     // None of the commands takes effect after the agent resumes.

@@ -54,7 +54,7 @@ fn removed_key_disappears_on_all_agents() {
     // A missing key does not prevent the removal of the other keys.
     ends(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
     machine.until(&["state", "ls", "a", "--agent", "c"], |all| user_values(&all[0]).len() == 1);
-    while lines.next().expect("the watch stays open") != "state a load is removed" {}
+    while lines.next().expect("the watch stays open") != "state a load removed" {}
     watch.kill().expect("the process is killed");
     watch.wait().expect("the process exits");
 }
@@ -142,5 +142,5 @@ fn a_namespace_is_rebuilt_from_peers() {
     assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout), "3\n");
     until_metric(&machine, "bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1");
     let output = text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);
-    assert!(output.starts_with("bucket is back: 2 keys, of 1 writers, in "), "{output}");
+    assert!(output.starts_with("rebuilt bucket: 2 keys from 1 writers in "), "{output}");
 }

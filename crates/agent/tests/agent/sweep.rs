@@ -111,24 +111,24 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     let missing = folder.fails("report 0.csv 1.csv 2.csv 4.csv", 78);
     assert!(missing.contains("9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."), "{missing}");
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
-    assert!(duplicated.contains("9 of 48 runs are there twice: 4, 9,"), "{duplicated}");
+    assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");
     let other = folder.fails("sweep rumor --runs 2 --to whole.csv", 78);
-    assert!(other.contains("whole.csv is of another sweep: it has\n  bruit lab run gossip:k=1 --nodes 100"), "{other}");
+    assert!(other.contains("whole.csv belongs to another sweep: it contains\n  bruit lab run gossip:k=1 --nodes 100"), "{other}");
     let shard = folder.fails(&format!("{SWEEP} --shard 1/5 --to 0.csv"), 78);
-    assert!(shard.contains("0.csv is of another shard: it has run 0 where 1 should be"), "{shard}");
+    assert!(shard.contains("0.csv belongs to another shard: found run 0, expected run 1"), "{shard}");
     folder.succeeds("sweep rumor --runs 2 --to other.csv");
-    assert!(folder.fails("report whole.csv other.csv", 78).contains("rows of two sweeps"));
+    assert!(folder.fails("report whole.csv other.csv", 78).contains("the rows belong to two different sweeps"));
     folder.write("notes.csv", "some notes");
-    assert!(folder.fails(&format!("{SWEEP} --to notes.csv"), 78).contains("notes.csv is no sweep"));
+    assert!(folder.fails(&format!("{SWEEP} --to notes.csv"), 78).contains("notes.csv is not a sweep file"));
     assert_eq!(folder.read("notes.csv"), "some notes");
     folder.write("case.jsonl", "{\"seed\": 1}");
-    assert!(folder.fails(&format!("{SWEEP} --to case.jsonl"), 78).contains("case.jsonl is no sweep"));
+    assert!(folder.fails(&format!("{SWEEP} --to case.jsonl"), 78).contains("case.jsonl is not a sweep file"));
     folder.succeeds("sweep rumor --vary horizon=2,50 --runs 2 --to short.csv");
     let short = folder.succeeds("report short.csv");
-    assert!(short.starts_with("set-up  nodes  loss  horizon  runs") && short.contains("  2        2, 2 not over  "), "{short}");
+    assert!(short.starts_with("set-up  nodes  loss  horizon  runs") && short.contains("  2        2, 2 unfinished  "), "{short}");
     folder.write("notes.jsonl", "{\"run\": 1}\n");
-    assert!(folder.fails("report notes.jsonl", 78).contains("notes.jsonl is no sweep: line 1: missing field"));
-    assert!(folder.fails(&format!("{SWEEP} --to it.txt"), 78).contains("it.txt: give a file .csv or .jsonl"));
+    assert!(folder.fails("report notes.jsonl", 78).contains("notes.jsonl is not a sweep file: line 1: missing field"));
+    assert!(folder.fails(&format!("{SWEEP} --to it.txt"), 78).contains("it.txt: the file name must end in .csv or .jsonl"));
     for invalid in ["sweep", "sweep rumor --vary x=1", "sweep rumor --vary k", "sweep rumor --shard 4/4", "sweep rumor --runs 0"]
     {
         folder.fails(invalid, 2);
@@ -145,7 +145,7 @@ fn sweep_is_plotted() {
     assert!(svg.contains("Over k: residue, traffic, t99") && svg.contains("exchange=pull loss=10"), "{svg}");
     folder.succeeds("report it.csv --x loss --svg it.svg");
     assert!(folder.read("it.svg").contains("Over loss: "));
-    assert!(folder.fails("report it.csv --x nodes --plot", 1).contains("no numbers differ in nodes"));
+    assert!(folder.fails("report it.csv --x nodes --plot", 1).contains("cannot plot over nodes"));
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn a_run_of_a_sweep_is_replayed() {
     let line = rows.lines().nth(30).expect("a row");
     let row: Value = serde_json::from_str(line).expect("JSON");
     let output = folder.succeeds("replay it.csv --run 30");
-    assert!(output.starts_with("cycle   1 ") && output.contains("\nas in the file\n"), "{output}");
+    assert!(output.starts_with("cycle   1 ") && output.contains("\nthe results match the file\n"), "{output}");
     folder.write("one.jsonl", &format!("{line}\n"));
     assert_eq!(folder.succeeds("replay one.jsonl"), output);
     // The row's replay command gives the same results.
@@ -170,6 +170,6 @@ fn a_run_of_a_sweep_is_replayed() {
     let forged = line.replace("\"over\":true", "\"over\":false");
     folder.write("forged.jsonl", &format!("{forged}\n"));
     folder.fails("replay forged.jsonl", 1);
-    assert!(folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: say which by --run"));
+    assert!(folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: choose one with --run"));
     assert!(folder.fails("replay it.csv --run 48", 78).contains("it.csv has no run 48"));
 }

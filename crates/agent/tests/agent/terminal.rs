@@ -26,7 +26,7 @@ fn log_colour_respects_term_and_no_color() {
         let mut child = on_terminal(&machine, "agent --node a --bind 127.0.0.1:0", environment);
         let mut log = BufReader::new(child.stdout.take().expect("piped"));
         let mut output = String::new();
-        while !output.contains("agent runs") {
+        while !output.contains("agent started") {
             assert_ne!(log.read_line(&mut output).expect("UTF-8 text"), 0, "the agent exited: {output}");
         }
         ends(&machine.bruit(&["leave", "--agent", "a"]), 0);
