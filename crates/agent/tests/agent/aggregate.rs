@@ -1,7 +1,7 @@
 //! `bruit agg`: gauges, queries over them, watches and standing queries.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, ends, text, three_with};
+use crate::machine::{Agent, Machine, assert_exit, start_three_with, text};
 use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Lines};
@@ -9,9 +9,9 @@ use std::process::{Child, ChildStdout, Stdio};
 
 /// Starts three agents with the gauge `x` set to 1, 2 and 3, and waits until a query on each of them covers all three.
 fn start_with_gauges(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
-    let agents = three_with(machine, extra_args);
+    let agents = start_three_with(machine, extra_args);
     for (name, value) in [("a", "1"), ("b", "2"), ("c", "3")] {
-        ends(&machine.bruit(&["agg", "set", "x", value, "--agent", name]), 0);
+        assert_exit(&machine.bruit(&["agg", "set", "x", value, "--agent", name]), 0);
     }
     for name in ["a", "b", "c"] {
         until(machine, name, &[], |all| all["answered"] == 3 && all["sum"] == 6.0);
@@ -39,7 +39,7 @@ fn query_aggregates_all_members() {
     let _agents = start_with_gauges(&machine, &[]);
     let run_ok = |args: &[&str]| {
         let out = machine.bruit(&[args, &["--wait", "20s", "--agent", "b"]].concat());
-        ends(&out, 0);
+        assert_exit(&out, 0);
         text(&out.stdout)
     };
     let shown = "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 responded\n";
@@ -77,18 +77,18 @@ fn gauges_are_listed_and_removed() {
     let out = machine.bruit(&["agg", "rm", "x", "--agent", "b"]);
     assert_eq!(text(&out.stdout), "removed x\n");
     assert_eq!(nodes("x"), Some(json!(2)));
-    ends(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
+    assert_exit(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
     assert_eq!(text(&machine.bruit(&["agg", "set", "x", "-5", "--agent", "b"]).stdout), "x=-5\n");
     assert_eq!(machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"], json!({ "value": -5.0, "node": "b" }));
     let unknown = machine.bruit(&["agg", "get", "y", "--wait", "20s", "--agent", "a"]);
-    ends(&unknown, 6);
+    assert_exit(&unknown, 6);
     assert!(
         text(&unknown.stderr).contains("existing gauges: ") && text(&unknown.stderr).contains("x"),
         "{}",
         text(&unknown.stderr)
     );
-    ends(&machine.bruit(&["agg", "watch", "y", "--wait", "20s", "--agent", "a"]), 6);
-    ends(&machine.bruit(&["agg", "get", "x", "--node", "nobody", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["agg", "watch", "y", "--wait", "20s", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["agg", "get", "x", "--node", "nobody", "--agent", "a"]), 6);
 }
 
 #[test]
@@ -97,10 +97,10 @@ fn invalid_gauges_are_rejected() {
     let config = machine.path("bruit.toml");
     let schema = |max: u32| std::fs::write(&config, format!("[aggregate.schema.load]\ntype = \"f64\"\nmin = 0\nmax = {max}\n"));
     schema(100).expect("a file");
-    let (_a, _) = machine.named("a", &["-c", &config]);
+    let (_a, _) = machine.start("a", &["-c", &config]);
     let assert_rejected = |name: &str, value: &str, parts: &[&str]| {
         let out = machine.bruit(&["agg", "set", name, value]);
-        ends(&out, 7);
+        assert_exit(&out, 7);
         let stderr = text(&out.stderr);
         parts.iter().for_each(|part| assert!(stderr.contains(part), "{name} {value}: {stderr}"));
     };
@@ -112,14 +112,14 @@ fn invalid_gauges_are_rejected() {
     assert_rejected("two words", "1", &["64 bytes without spaces"]);
     assert_rejected(&"n".repeat(65), "1", &["64 bytes without spaces"]);
     for value in ["1e2", " 5 ", "0x10", "1_0", "+.5"] {
-        ends(&machine.bruit(&["agg", "set", "load", value]), 0);
+        assert_exit(&machine.bruit(&["agg", "set", "load", value]), 0);
     }
     let existing = machine.json(&["agg", "ls"])["numbers"].as_array().map_or(0, Vec::len);
-    (existing..64).for_each(|i| ends(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
+    (existing..64).for_each(|i| assert_exit(&machine.bruit(&["agg", "set", &format!("n{i}"), "1"]), 0));
     assert_rejected("more", "1", &["64 gauges"]);
     schema(200).expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.schema"]));
-    ends(&machine.bruit(&["agg", "set", "load", "150"]), 0);
+    assert_exit(&machine.bruit(&["agg", "set", "load", "150"]), 0);
     let shown = text(&machine.bruit(&["config", "show", "--agent", "a"]).stdout);
     assert!(shown.contains("[aggregate.schema.\"load\"]\ntype = \"f64\"\n"), "{shown}");
 }
@@ -133,11 +133,11 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     c.signal("-STOP");
     let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "4s", "--agent", "a"]);
     c.signal("-CONT");
-    ends(&out, 5);
+    assert_exit(&out, 5);
     assert_eq!(text(&out.stdout), "3  (2 of 3 responded; missing: c)\n");
     until(&machine, "a", &[], |all| all["answered"] == 3);
     drop(b);
-    machine.sees("a", "b", "dead");
+    machine.wait_for_status("a", "b", "dead");
     let rest = until(&machine, "a", &[], |all| all["of"] == 2);
     assert_eq!((&rest["answered"], &rest["missing"], &rest["sum"]), (&json!(2), &json!([]), &json!(4.0)));
 }
@@ -185,7 +185,7 @@ fn watch_survives_crash_of_querying_agent() {
     let mut tops = Watch::start(&machine, &["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
     watches.iter_mut().for_each(|watch| watch.until(|line| line == "6  (3 of 3 responded)"));
     tops.until(|line| line == "3 c  (3 of 3 responded)");
-    ends(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
     watches.iter_mut().for_each(|watch| watch.until(|line| line == "15  (3 of 3 responded)"));
     // Two of the three agents crash in turn. The querying agent is either one of them or the survivor.
     let [_, watch_b, watch_c] = &mut watches;

@@ -1,7 +1,7 @@
 //! The HTTP API: status codes, problem details, and conformance to the OpenAPI document.
 
 use crate::http::{connect, get, post};
-use crate::machine::{Machine, live};
+use crate::machine::{Machine, count_alive};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 #[test]
 fn routes_return_expected_statuses_and_problems() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &["--tag", "role=web"]);
+    let (_a, _) = machine.start("a", &["--tag", "role=web"]);
     for path in
         ["/v1/info", "/v1/members", "/v1/members?status=alive", "/v1/members/a", "/v1/health", "/livez", "/readyz", "/metrics"]
     {
@@ -93,9 +93,9 @@ fn every_response_matches_openapi() {
     let schemas = machine.path("bruit.toml");
     std::fs::write(&schemas, "[state.schema.load]\ntype = \"f64\"\nmax = 100\n").expect("a file");
     let options = ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
-    let (_a, at) = machine.named("a", &[&options[..], &["--tag", "role=web"]].concat());
-    let (_b, other) = machine.named("b", &[&options[..], &["--join", &at]].concat());
-    machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
+    let (_a, at) = machine.start("a", &[&options[..], &["--tag", "role=web"]].concat());
+    let (_b, other) = machine.start("b", &[&options[..], &["--join", &at]].concat());
+    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
     machine.until(&["state", "ls", "--phi", "--agent", "a"], |all| all["nodes"][0]["phi"].is_number());
     let document = Document::fetch(&machine);
     let mut stream = connect(&machine, "a");

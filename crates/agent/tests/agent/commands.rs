@@ -29,7 +29,7 @@ fn lines(out: &Output) -> Vec<Value> {
 }
 
 #[track_caller]
-fn ends(out: &Output, code: i32) {
+fn assert_exit(out: &Output, code: i32) {
     assert_eq!(out.status.code(), Some(code), "{}{}", text(&out.stdout), text(&out.stderr));
 }
 
@@ -49,7 +49,7 @@ fn demo_script_completes_every_scene_with_partial_membership() {
 fn assert_demo_plays(options: &[&str], scenes: &str) {
     let out = bruit(&[&["demo", "--script", "--nodes", "8", "-o", "json"], options].concat());
     let steps = lines(&out);
-    ends(&out, steps.iter().any(|step| step["ok"] == false).into());
+    assert_exit(&out, steps.iter().any(|step| step["ok"] == false).into());
     let names: Vec<&str> = steps.iter().filter_map(|s| s["step"].as_str()).collect();
     assert_eq!(names.join(" "), scenes);
     for step in &steps {
@@ -64,7 +64,7 @@ fn demo_prints_plain_lines_to_a_pipe() {
     let out = bruit(&["demo", "--nodes", "3"]);
     let printed = text(&out.stdout);
     let verdict = |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();
-    ends(&out, printed.lines().any(|line| verdict(line) == "LATE").into());
+    assert_exit(&out, printed.lines().any(|line| verdict(line) == "LATE").into());
     assert!(printed.lines().any(|line| line.starts_with("heal ")), "{printed}");
     assert!(printed.lines().all(|line| ["ok", "LATE"].contains(&&*verdict(line))), "{printed}");
 }
@@ -74,7 +74,7 @@ fn port_in_use_is_reported_with_remedy() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let port = listener.local_addr().expect("bound").port().to_string();
     let out = bruit(&["demo", "--script", "--port", &port]);
-    ends(&out, 1);
+    assert_exit(&out, 1);
     let error = text(&out.stderr);
     assert!(error.contains(&format!("127.0.0.1:{port} is in use")) && error.contains("bind another port"), "{error}");
 }
@@ -83,7 +83,7 @@ fn port_in_use_is_reported_with_remedy() {
 fn usage_error_exits_2() {
     for invalid in [&["demo", "--nodes", "1"][..], &["bench", "cluster", "--loss", "5"], &["nonsense"], &[]] {
         let out = bruit(invalid);
-        ends(&out, 2);
+        assert_exit(&out, 2);
         assert!(!out.stderr.is_empty(), "{invalid:?}");
     }
 }
@@ -93,15 +93,15 @@ fn replay_of_invalid_case_file_exits_78() {
     let file = scratch().join("no.case");
     std::fs::write(&file, "{}").expect("a file");
     let out = bruit(&["lab", "replay", file.to_str().expect("UTF-8")]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("no.case is not a valid case file"), "{}", text(&out.stderr));
-    ends(&bruit(&["lab", "replay", "there-is-none"]), 78);
+    assert_exit(&bruit(&["lab", "replay", "there-is-none"]), 78);
 }
 
 #[test]
 fn lab_check_passes_a_few_seeds() {
     let out = bruit(&["lab", "check", "--seeds", "3", "--seed", "11", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let report = &lines(&out)[0];
     assert_eq!((&report["cases"], &report["first_seed"]), (&3.into(), &11.into()));
     assert_eq!(report["failures"], Value::Array(Vec::new()));
@@ -110,7 +110,7 @@ fn lab_check_passes_a_few_seeds() {
 #[test]
 fn virtual_cluster_bench_prints_results() {
     let out = bruit(&["bench", "cluster", "--nodes", "8", "--virtual", "--trials", "2", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let figures = &lines(&out)[0];
     assert_eq!((&figures["nodes"], &figures["trials"]), (&8.into(), &2.into()));
     for figure in ["join_all_ms", "idle_bytes_per_node_s", "event_all_ms", "crash_all_ms", "delta_bytes"] {
@@ -123,7 +123,7 @@ fn virtual_cluster_bench_prints_results() {
 fn events_bench_counts_sent_and_delivered_events() {
     let run = ["bench", "events", "--agents", "3", "--rate", "60", "--for", "2s"];
     let out = bruit(&[&run[..], &["-o", "json"]].concat());
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let report = &lines(&out)[0];
     let (sent, each) = (report["sent"].as_u64().expect("a number"), report["each"].as_array().expect("a list"));
     assert!(sent > 0 && report["missed"] == 0 && each.len() == 3, "{report}");
@@ -139,7 +139,7 @@ fn events_bench_counts_sent_and_delivered_events() {
 fn agent_bench_reports_members_and_missed_bounds() {
     let out = bruit(&["bench", "agent", "--members", "20", "--idle", "100ms", "--asked", "100ms"]);
     let output = text(&out.stdout);
-    ends(&out, output.contains("MISSED").into());
+    assert_exit(&out, output.contains("MISSED").into());
     assert!(output.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])), "{output}");
     assert_eq!(output.matches("MiB of an idle agent").count(), 2, "{output}");
 }
@@ -147,7 +147,7 @@ fn agent_bench_reports_members_and_missed_bounds() {
 #[test]
 fn state_bench_prints_results() {
     let out = bruit(&["bench", "state", "--nodes", "12", "--virtual", "--detector", "phi", "--alone", "3", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let settings = lines(&out)[0]["settings"].as_array().expect("a list").clone();
     assert_eq!(settings.len(), 2);
     for setting in &settings {
@@ -157,7 +157,7 @@ fn state_bench_prints_results() {
     }
     assert_eq!(lines(&out)[0]["bounds"][0]["kept"], true);
     let out = bruit(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let settings = &lines(&out)[0]["settings"];
     assert!(settings[0]["idle_added_bytes_per_node_s"]["median"].as_f64().is_some_and(|added| added > 0.0), "{settings}");
 }
@@ -165,14 +165,14 @@ fn state_bench_prints_results() {
 #[test]
 fn soak_counts_false_deaths() {
     let out = bruit(&["bench", "cluster", "--nodes", "8", "--virtual", "--udp-loss", "5", "--soak", "10m", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     assert_eq!(lines(&out)[0]["false_deaths"], 0.0);
 }
 
 #[test]
 fn paper_results_are_compared_with_published_values() {
     let out = bruit(&["lab", "paper", "cassandra-wiki", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let verdicts = lines(&out)[0]["verdicts"].as_array().expect("a list").clone();
     assert_eq!(verdicts.len(), 3);
     for verdict in &verdicts {
@@ -184,7 +184,7 @@ fn paper_results_are_compared_with_published_values() {
         "{output}"
     );
     let out = bruit(&["lab", "paper", "cassandra-round", "--rounds", "20000", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let paper = &lines(&out)[0];
     assert!(paper["ok"] == true && paper["verdicts"][0]["bound"][1].is_f64(), "{paper}");
 }
@@ -194,7 +194,7 @@ fn paper_results_are_compared_with_published_values() {
 fn readme_plot_matches_command_output() {
     const PICTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/lab.svg");
     let file = scratch().join("lab.svg");
-    ends(&bruit(&["lab", "paper", "demers-1", "--quick", "--svg", file.to_str().expect("UTF-8")]), 0);
+    assert_exit(&bruit(&["lab", "paper", "demers-1", "--quick", "--svg", file.to_str().expect("UTF-8")]), 0);
     let drawn = std::fs::read_to_string(&file).expect("a picture");
     if std::env::var_os("UPDATE_PICTURE").is_some() {
         std::fs::write(PICTURE, &drawn).expect("docs/lab.svg");
@@ -209,14 +209,14 @@ fn paper_is_plotted_as_text() {
     assert!(claim.is_some_and(|line| line.contains('●') && line.contains(" to ")), "{output}");
     let unwritable = scratch().join("no-folder/x.svg");
     let out = bruit(&["lab", "paper", "cassandra-wiki", "--svg", unwritable.to_str().expect("UTF-8")]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("cannot write"), "{}", text(&out.stderr));
 }
 
 #[test]
 fn article_claims_are_reported_as_rows() {
     let out = bruit(&["lab", "article", "rumor-ends", "rumor-bounded", "--quick", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let rows = lines(&out);
     let names: Vec<&Value> = rows.iter().map(|row| &row["row"]).collect();
     assert_eq!(names, ["rumor-bounded", "rumor-ends"], "rows follow the order of the article");
@@ -231,7 +231,7 @@ fn article_claims_are_reported_as_rows() {
     }
     let output = text(&bruit(&["lab", "article", "rumor-ends", "--quick"]).stdout);
     assert!(output.starts_with("rumor: a rumor ends") && output.contains("bruit lab article rumor-ends"), "{output}");
-    ends(&bruit(&["lab", "article", "no-such-row"]), 2);
+    assert_exit(&bruit(&["lab", "article", "no-such-row"]), 2);
 }
 
 /// As with `| head -1`, a closed pipe ends the command with exit code 141 and no message.
@@ -248,7 +248,7 @@ fn broken_pipe_exits_silently() {
 #[test]
 fn papers_are_listed() {
     let out = bruit(&["lab", "paper", "--list", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let papers: Vec<Value> = lines(&out).into_iter().map(|line| line["paper"].clone()).collect();
     let state = ["cassandra-wiki", "cassandra-round", "phi", "scuttlebutt"];
     let epidemics = ["demers-1", "demers-2", "demers-3", "demers-antientropy", "reconcile", "rounds", "multicast"];
@@ -258,13 +258,13 @@ fn papers_are_listed() {
     assert_eq!(papers, [&state[..], &epidemics, &overlays, &more, &remaining].concat());
     let output = text(&bruit(&["lab", "paper", "--list"]).stdout);
     assert!(output.contains("scuttlebutt          Scuttlebutt under overload"), "{output}");
-    ends(&bruit(&["lab", "paper"]), 2);
+    assert_exit(&bruit(&["lab", "paper"]), 2);
 }
 
 #[test]
 fn state_run_is_printed_round_by_round() {
     let out = bruit(&["lab", "run", "state", "--peers", "1", "-n", "6", "--seed", "2", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let rounds = lines(&out);
     assert!(rounds.iter().all(|round| round["picks"].as_array().is_some_and(|picks| picks.len() == 6)), "{rounds:?}");
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
@@ -280,7 +280,7 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     let rules = ["lab", "run", "rumor", "--exchange", "push", "--k", "2", "--step"];
     let args = [&rules[..], &faults].concat();
     let out = bruit(&[&args[..], &["-o", "json"]].concat());
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let rows = lines(&out);
     let (last, rounds) = rows.split_last().expect("lines");
     let live = |round: &Value| ["susceptible", "infective", "removed"].iter().filter_map(|of| round[of].as_u64()).sum::<u64>();
@@ -288,7 +288,7 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     assert_eq!(last["cycles"], rounds.len());
     assert_eq!(last["residue"].as_f64(), rounds[rounds.len() - 1]["susceptible"].as_f64().map(|missed| missed / 40.0));
     let out = bruit(&args);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let output = text(&out.stdout);
     let replayed = output.lines().last().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
     assert_eq!(replayed, last["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command"));
@@ -296,16 +296,16 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     assert_eq!(text(&bruit(&replayed).stdout), output);
     assert!(output.starts_with("cycle   1 ") && output.contains(" infective ") && output.contains("residue "), "{output}");
     for invalid in [["--k", "0"], ["--copies", "2"], ["--exchange", "up"], ["--crash", "half"], ["--cut", "8..3"]] {
-        ends(&bruit(&[&["lab", "run", "rumor"][..], &invalid].concat()), 2);
+        assert_exit(&bruit(&[&["lab", "run", "rumor"][..], &invalid].concat()), 2);
     }
-    ends(&bruit(&["lab", "run", "rumor", "--horizon", "2"]), 1);
+    assert_exit(&bruit(&["lab", "run", "rumor", "--horizon", "2"]), 1);
 }
 
 #[test]
 fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
     let json = |args: &[&str]| {
         let out = bruit(&[&["lab", "run"][..], args, &["--nodes", "100", "-o", "json"]].concat());
-        ends(&out, 0);
+        assert_exit(&out, 0);
         let row = lines(&out).remove(0);
         let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
         let replayed = bruit(&[&command.split(' ').collect::<Vec<_>>()[..], &["-o", "json"]].concat());
@@ -335,7 +335,7 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
         (&["rumor", "--churn", "11%"], "expected the percentage of nodes that leave per cycle, between 0 and 10"),
     ] {
         let out = bruit(&[&["lab", "run"][..], invalid].concat());
-        ends(&out, 2);
+        assert_exit(&out, 2);
         assert!(text(&out.stderr).contains(message), "{invalid:?}: {}", text(&out.stderr));
     }
 }
@@ -374,7 +374,7 @@ fn partial_views_survive_mass_failure() {
     }
     let run = ["lab", "run", "hyparview", "--nodes", "200", "--fail", "80", "--cycles", "3", "--items", "20"];
     let out = bruit(&[&run[..], &["-o", "json"]].concat());
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let row = &lines(&out)[0];
     assert!(row["live"] == 40 && row["largest_island"] == 40 && row["last"] == 1.0, "{row}");
     let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
@@ -387,11 +387,11 @@ fn setups_are_run_and_compared_under_the_same_faults() {
     let faults = ["--nodes", "50", "--loss", "10%", "--crash", "20%@2", "--seed", "7"];
     let setups = ["anti-entropy:exchange=pull", "tree:fan-out=4,repair=ack", "direct-mail:known=80%", "gossip:k=2"];
     let compared = bruit(&[&["lab", "compare"][..], &setups, &faults, &["-o", "json"]].concat());
-    ends(&compared, 0);
+    assert_exit(&compared, 0);
     let compared = lines(&compared);
     for (setup, row) in setups.iter().zip(&compared) {
         let single_run = bruit(&[&["lab", "run", setup][..], &faults, &["-o", "json"]].concat());
-        ends(&single_run, 0);
+        assert_exit(&single_run, 0);
         assert_eq!(lines(&single_run), std::slice::from_ref(row));
         let command = row["replay"].as_str().and_then(|line| line.strip_prefix("bruit ")).expect("a command");
         let replayed = bruit(&[&command.split(' ').collect::<Vec<_>>()[..], &["-o", "json"]].concat());
@@ -416,7 +416,7 @@ fn setups_are_run_and_compared_under_the_same_faults() {
         (&["compare", "tree", "--nodes", "1"], "--nodes must be from 2 to 10000000"),
     ] {
         let out = bruit(&[&["lab"][..], invalid].concat());
-        ends(&out, 2);
+        assert_exit(&out, 2);
         assert!(text(&out.stderr).contains(message), "{invalid:?}: {}", text(&out.stderr));
     }
 }
@@ -426,7 +426,7 @@ fn every_setting_changes_the_hash_of_a_run_with_latency() {
     let hash = |more: &[&str]| {
         let args = [&["lab", "run", "rumor", "--nodes", "60", "--latency", "20ms..400ms"], more].concat();
         let out = bruit(&[&args[..], &["-o", "json"]].concat());
-        ends(&out, 0);
+        assert_exit(&out, 0);
         let rows = lines(&out);
         assert_eq!(rows.len(), 1);
         let (hash, replay) = (rows[0]["hash"].as_str().expect("a hash"), rows[0]["replay"].as_str().expect("a command"));
@@ -443,20 +443,20 @@ fn every_setting_changes_the_hash_of_a_run_with_latency() {
     assert!(steps[0].starts_with("cycle   0 ") && steps.iter().all(|step| step.contains(" hash ")), "{output}");
     let last = steps[steps.len() - 1].rsplit(' ').next().expect("a hash");
     assert!(output.contains(&format!("\nhash {last}\n")), "{output}");
-    ends(&bruit(&["lab", "run", "rumor", "--latency", "0ms"]), 2);
+    assert_exit(&bruit(&["lab", "run", "rumor", "--latency", "0ms"]), 2);
 }
 
 #[test]
 fn detectors_are_compared_on_the_same_crash() {
     let out = bruit(&["lab", "compare", "phi", "swim", "--crash", "1", "-n", "8", "--loss", "1", "-o", "json"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let rows = lines(&out);
     assert_eq!((&rows[0]["detector"], &rows[1]["detector"]), (&"phi".into(), &"swim".into()));
     assert!(rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0), "{rows:?}");
     let output = text(&bruit(&["lab", "compare", "swim", "-n", "8"]).stdout);
     assert!(output.contains("8 nodes, 0 % packet loss, 1 crashed") && !output.contains("phi"), "{output}");
-    ends(&bruit(&["lab", "compare", "swim", "--crash", "7", "-n", "8"]), 1);
-    ends(&bruit(&["lab", "compare"]), 2);
+    assert_exit(&bruit(&["lab", "compare", "swim", "--crash", "7", "-n", "8"]), 1);
+    assert_exit(&bruit(&["lab", "compare"]), 2);
 }
 
 #[test]
@@ -466,7 +466,7 @@ fn version_and_completion() {
     assert_eq!(lines(&bruit(&["version", "-o", "json"]))[0]["version"], env!("CARGO_PKG_VERSION"));
     for shell in ["bash", "zsh", "fish"] {
         let out = bruit(&["completion", shell]);
-        ends(&out, 0);
+        assert_exit(&out, 0);
         assert!(text(&out.stdout).contains("bruit"), "{shell}");
     }
 }

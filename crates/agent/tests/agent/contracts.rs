@@ -2,7 +2,7 @@
 //! is covered without further work, unless it needs arguments in [`EXAMPLES`].
 
 use crate::http::post;
-use crate::machine::{Agent, Machine, ends, live, text};
+use crate::machine::{Agent, Machine, assert_exit, count_alive, text};
 use crate::{share, wait};
 use serde_json::Value;
 use std::fs::{self, File};
@@ -122,7 +122,7 @@ impl Fixture {
         fs::write(fixture.machine.path("packets.hex"), packet.unwrap()).unwrap();
         fs::write(fixture.machine.path("export.jsonl"), "{\"key\":\"imported\",\"value\":\"1\"}\n").unwrap();
         fixture.machine.key("cluster.key");
-        ends(&fixture.run("lab sweep push --vary nodes=10,20 --runs 1 --to runs.csv"), 0);
+        assert_exit(&fixture.run("lab sweep push --vary nodes=10,20 --runs 1 --to runs.csv"), 0);
         fixture
     }
 
@@ -156,8 +156,8 @@ impl Fixture {
     fn run_all(mut self, format: &str, stdout: &str, check: impl Fn(&str, Output)) {
         let options =
             ["--membership", "both", "--ring", "ready", "--tag", "role=web", "--state-detector", "both", "--profile", "lan"];
-        let (_a, at) = self.machine.named("a", &options);
-        let (_b, peer) = self.machine.named("b", &[&options[..], &["--join", &at]].concat());
+        let (_a, at) = self.machine.start("a", &options);
+        let (_b, peer) = self.machine.start("b", &[&options[..], &["--join", &at]].concat());
         self.peer = peer;
         for line in ["state set space/key 1", "agg ls", "ring lookup key", "state trace"] {
             wait::until(line, || self.run(line).status.success());
@@ -165,7 +165,7 @@ impl Fixture {
         let stdout = self.machine.0.join(stdout);
         let commands = COMMANDS.iter().filter(|leaf| !NOT_RUN.contains(&leaf.name.as_str()));
         let (last, first): (Vec<_>, Vec<_>) = commands.partition(|leaf| leaf.name == "force-leave");
-        self.machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
+        self.machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
         for leaf in first.into_iter().chain(last).chain(COMMANDS.iter().filter(|leaf| leaf.name == "leave")) {
             self.populate();
             let mut command = self.command(&format!("{} {} -o {format}", leaf.name, leaf.example()));
@@ -206,7 +206,7 @@ fn every_command_reports_a_failed_write_to_standard_output() {
     for line in ["--help", "--version"] {
         check(line, fixture.command(line).stdout(full()).output().unwrap());
     }
-    ends(&fixture.command("keys ls missing").stderr(full()).output().unwrap(), 78);
+    assert_exit(&fixture.command("keys ls missing").stderr(full()).output().unwrap(), 78);
     fixture.run_all("text", "/dev/full", check);
 }
 
@@ -214,7 +214,7 @@ fn every_command_reports_a_failed_write_to_standard_output() {
 fn every_unusable_file_exits_78() {
     // Nothing can be read or created below a regular file.
     let (fixture, path) = (Fixture::new(), "cluster.key/file.csv");
-    let _agent = fixture.machine.named("a", &[]);
+    let _agent = fixture.machine.start("a", &[]);
     let mut lines: Vec<String> = COMMANDS.iter().flat_map(|leaf| leaf.with_path(path)).collect();
     assert!(lines.len() >= 20, "{lines:#?}");
     lines.push(format!("kv put key @{path}"));
@@ -234,7 +234,7 @@ fn a_failed_write_of_a_file_does_not_block_a_retry() {
         // A file size limit fails writes as a full disk does, and needs no privileges.
         let out = fixture.in_shell("trap '' XFSZ; ulimit -f 0;", &line).output().unwrap();
         assert!(out.status.code() == Some(78) && text(&out.stderr).contains("new.csv"), "{line}: {out:?}");
-        ends(&fixture.run(&line), 0);
+        assert_exit(&fixture.run(&line), 0);
         let path = fixture.machine.path("new.csv");
         fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).unwrap();
     }
@@ -247,17 +247,17 @@ fn a_failed_write_of_a_file_does_not_block_a_retry() {
 fn an_agent_is_reached_by_url_or_by_its_longest_name() {
     let (machine, http, name) = (Machine::new(), share::address(), "n".repeat(128));
     let mut command = machine.command(&["agent", "--node", &name, "--bind", "127.0.0.1:0", "--http", &http]);
-    let _agent = Agent::of(command.env("BRUIT_CONFIG", "").env("BRUIT_DATA_DIR", ""));
+    let _agent = Agent::spawn(command.env("BRUIT_CONFIG", "").env("BRUIT_DATA_DIR", ""));
     for agent in [&name, &format!("http://{http}"), &format!("http://{http}/")] {
         assert_eq!(machine.json(&["info", "--agent", agent])["name"], name);
     }
-    ends(&machine.bruit(&["info", "--agent", &format!("https://{http}")]), 2);
+    assert_exit(&machine.bruit(&["info", "--agent", &format!("https://{http}")]), 2);
 }
 
 #[test]
 fn every_route_reads_or_refuses_each_query_parameter() {
     let machine = Machine::new();
-    let _agent = machine.named("a", &["--ring", "ready"]);
+    let _agent = machine.start("a", &["--ring", "ready"]);
     let document: Value = serde_json::from_str(bruit_daemon::OPENAPI).unwrap();
     let paths = document["paths"].as_object().unwrap().iter();
     for (path, item) in paths.filter(|(path, _)| !path.starts_with("/v1/demo/") && *path != "/v1/scenes") {

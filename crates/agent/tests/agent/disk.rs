@@ -2,7 +2,7 @@
 
 use crate::debian::{have, run};
 use crate::http::get;
-use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::wait::{self, Deadline};
 use serde_json::Value;
 use std::fs;
@@ -25,11 +25,11 @@ fn write_failure_and_recovery_are_reported() {
     let mut command = Command::new("sh");
     let script = "trap '' XFSZ; exec \"$0\" agent --node a --bind 127.0.0.1:0 --data-dir \"$1\"";
     command.args(["-c", script, env!("CARGO_BIN_EXE_bruit"), &dir]).env("XDG_RUNTIME_DIR", &machine.0);
-    let agent = Agent::of(&mut command);
-    ends(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
+    let agent = Agent::spawn(&mut command);
+    assert_exit(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
     assert_eq!(machine.until(&["health"], |health| health["ok"] == true)["disk"], Value::Null);
     assert!(set_file_size_limit(&agent, "0"));
-    ends(&machine.bruit(&["state", "set", "shared/other", "1"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "shared/other", "1"]), 0);
     // `bruit health` exits 1 when the agent is unhealthy.
     let deadline = Deadline::new();
     let health = loop {
@@ -51,7 +51,7 @@ fn write_failure_and_recovery_are_reported() {
     wait::until("writes succeed again", || machine.bruit(&["health"]).status.success() && put() == Some(0));
     assert!(get(&machine, "/metrics").1.contains("\nbruit_storage_failing 0\n"));
     agent.signal("-TERM");
-    let log = agent.end().1;
+    let log = agent.wait().1;
     let position = |what: &str| log.find(what).unwrap_or_else(|| panic!("{what}: {log}"));
     assert!(position("the data directory cannot be written") < position("can be written again"), "{log}");
 }
@@ -63,7 +63,7 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
     fs::create_dir(&dir).expect("a directory");
     fs::write(machine.path("data/table"), b"bruit 2\nrows").expect("a file");
     let out = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     let stderr = text(&out.stderr);
     for part in ["later version than this one (0.", "table has format 2", "reads format 1", "another directory"] {
         assert!(stderr.contains(part), "{part}: {stderr}");
@@ -89,7 +89,7 @@ fn first_start_works_without_directory_fsync() {
     run(Command::new("cc").args(["-shared", "-fPIC", "-o", &shim, &source])).expect("the shim compiles");
     let dir = machine.path("above/data");
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &dir]);
-    let agent = Agent::of(command.env("LD_PRELOAD", &shim));
+    let agent = Agent::spawn(command.env("LD_PRELOAD", &shim));
     assert_eq!(machine.health(&[])["disk"], Value::Null);
     drop(agent);
 }

@@ -1,6 +1,6 @@
 //! Encryption: admission by key, diagnostics for mismatches, and key rotation without downtime.
 
-use crate::machine::{Machine, ends, live, text};
+use crate::machine::{Machine, assert_exit, count_alive, text};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
@@ -11,7 +11,7 @@ fn first_key(path: &str) -> String {
 }
 
 fn wait_for_members(machine: &Machine, name: &str, n: usize) {
-    machine.until(&["members", "--agent", name], |all| live(all) == n);
+    machine.until(&["members", "--agent", name], |all| count_alive(all) == n);
 }
 
 #[test]
@@ -20,19 +20,19 @@ fn join_requires_key_and_key_is_never_printed() {
     let (key, other) = (machine.key("cluster.key"), machine.key("other.key"));
     assert_eq!(fs::metadata(&key).expect("a file").permissions().mode() & 0o777, 0o600);
     let overwrite = machine.bruit(&["keys", "generate", "--out", &key]);
-    ends(&overwrite, 1);
+    assert_exit(&overwrite, 1);
     assert!(text(&overwrite.stderr).contains("cluster.key"), "an existing key file must not be overwritten");
 
-    let (a, at) = machine.named("a", &["--key-file", &key, "--log", "trace"]);
-    let (_b, _) = machine.named("b", &["--key-file", &key, "--join", &at]);
+    let (a, at) = machine.start("a", &["--key-file", &key, "--log", "trace"]);
+    let (_b, _) = machine.start("b", &["--key-file", &key, "--join", &at]);
     wait_for_members(&machine, "a", 2);
     wait_for_members(&machine, "b", 2);
-    let (_other_key, _) = machine.named("stranger", &["--key-file", &other]);
-    let (_plaintext, _) = machine.named("open", &[]);
+    let (_other_key, _) = machine.start("stranger", &["--key-file", &other]);
+    let (_plaintext, _) = machine.start("open", &[]);
     for outsider in ["stranger", "open"] {
         let joined = machine.bruit(&["join", &at, "--agent", outsider]);
         assert_ne!(joined.status.code(), Some(0), "{outsider} was able to join");
-        assert_eq!(live(&machine.json(&["members", "--agent", outsider])), 1);
+        assert_eq!(count_alive(&machine.json(&["members", "--agent", outsider])), 1);
     }
     wait_for_members(&machine, "a", 2);
 
@@ -45,24 +45,24 @@ fn join_requires_key_and_key_is_never_printed() {
         assert!(!text(&machine.bruit(args).stdout).contains(&secret), "{args:?}");
     }
     a.signal("-TERM");
-    assert!(!a.end().1.contains(&secret));
+    assert!(!a.wait().1.contains(&secret));
 }
 
 #[test]
 fn key_or_label_mismatch_is_reported_on_both_sides() {
     let machine = Machine::new();
     let (key, other) = (machine.key("cluster.key"), machine.key("other.key"));
-    let (encrypted, at) = machine.named("a", &["--key-file", &key]);
-    let (plaintext, plaintext_at) = machine.named("open", &["--label", "prod"]);
-    let (other_key, _) = machine.named("stranger", &["--key-file", &other]);
-    let (stage, _) = machine.named("stage", &["--label", "stage"]);
+    let (encrypted, at) = machine.start("a", &["--key-file", &key]);
+    let (plaintext, plaintext_at) = machine.start("open", &["--label", "prod"]);
+    let (other_key, _) = machine.start("stranger", &["--key-file", &other]);
+    let (stage, _) = machine.start("stage", &["--label", "stage"]);
     for (outsider, to, cause) in [("stranger", &at, "key"), ("open", &at, "key"), ("stage", &plaintext_at, "label")] {
         let joined = machine.bruit(&["join", to, "--agent", outsider]);
-        ends(&joined, 1);
+        assert_exit(&joined, 1);
         assert!(text(&joined.stderr).contains(cause) && text(&joined.stderr).contains(to.as_str()), "{joined:?}");
     }
     let closed = machine.bruit(&["join", "127.0.0.1:1", "--agent", "stranger"]);
-    ends(&closed, 1);
+    assert_exit(&closed, 1);
     assert!(!["key", "label"].iter().any(|cause| text(&closed.stderr).contains(cause)), "{closed:?}");
     for (agent, causes) in [
         (encrypted, &["a key that this node does not have", "sends plaintext"][..]),
@@ -71,7 +71,7 @@ fn key_or_label_mismatch_is_reported_on_both_sides() {
         (stage, &["cluster label", &plaintext_at]),
     ] {
         agent.signal("-TERM");
-        let log = agent.end().1;
+        let log = agent.wait().1;
         assert!(causes.iter().all(|cause| log.contains(cause)), "{causes:?}: {log}");
     }
 }
@@ -82,8 +82,8 @@ fn rolling_reload_enables_encryption_and_rotates_keys() {
     let (old, new) = (first_key(&machine.key("old.key")), first_key(&machine.key("new.key")));
     let (keys, config) = (machine.path("cluster.key"), machine.path("bruit.toml"));
     fs::write(&config, "label = \"blue\"\n").expect("a file");
-    let (_a, at) = machine.named("a", &["-c", &config]);
-    let (_b, _) = machine.named("b", &["-c", &config, "--join", &at]);
+    let (_a, at) = machine.start("a", &["-c", &config]);
+    let (_b, _) = machine.start("b", &["-c", &config, "--join", &at]);
     wait_for_members(&machine, "a", 2);
     wait_for_members(&machine, "b", 2);
     let steps = [
@@ -109,11 +109,11 @@ fn rolling_reload_enables_encryption_and_rotates_keys() {
     let used = machine.json(&["keys", "ls", "--agent", "a"]);
     assert_eq!(used["keys"], machine.json(&["keys", "ls", &machine.path("new.key")])["keys"]);
     let members = machine.json(&["members", "--agent", "a"]);
-    assert_eq!(live(&members), 2, "both members must stay alive");
+    assert_eq!(count_alive(&members), 2, "both members must stay alive");
 
     fs::write(&keys, "nonsense\n").expect("a file");
     let out = machine.bruit(&["reload", "--agent", "a"]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("line 1") && !text(&out.stderr).contains("nonsense"), "{}", text(&out.stderr));
     assert_eq!(machine.json(&["keys", "ls", "--agent", "a"]), used, "a failed reload must not change the keys");
 }

@@ -1,15 +1,15 @@
 //! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
 use crate::http::get;
-use crate::machine::{Machine, ends, live, text, three, three_with};
+use crate::machine::{Machine, assert_exit, count_alive, start_three, start_three_with, text};
 
 /// `bruit event leader n1 --wait all` returns once every member has received the event.
 #[test]
 fn wait_ends_when_all_members_have_the_event() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--agent", "a"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let line = text(&out.stdout);
     assert!(line.starts_with("3/3 in ") && line.ends_with(" s\n"), "{line}");
     let half = machine.json(&["event", "leader", "n2", "--wait", "50%", "--agent", "b"]);
@@ -19,7 +19,7 @@ fn wait_ends_when_all_members_have_the_event() {
 #[test]
 fn wait_counts_only_addressed_members() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     for group in [["--tag", "role=web"], ["--node", "[b]"], ["--node", "b*"], ["--node", "?"]] {
         let args = ["event", "deploy", "--wait", "all", "--agent", "a", "-o", "json"];
         let out = machine.bruit(&[&args[..], &group].concat());
@@ -30,11 +30,11 @@ fn wait_counts_only_addressed_members() {
             "?" => (0, "\"addressed\":3,\"covered\":3"),
             _ => (0, "\"addressed\":1,\"covered\":1"),
         };
-        ends(&out, code);
+        assert_exit(&out, code);
         assert!(stdout.contains(expected), "{group:?}: {stdout}");
     }
-    ends(&machine.bruit(&["event", "deploy", "--wait", "most", "--agent", "a"]), 2);
-    ends(&machine.bruit(&["event", "deploy", "--timeout", "1s", "--agent", "a"]), 2);
+    assert_exit(&machine.bruit(&["event", "deploy", "--wait", "most", "--agent", "a"]), 2);
+    assert_exit(&machine.bruit(&["event", "deploy", "--timeout", "1s", "--agent", "a"]), 2);
 }
 
 /// Each value of `[events] spread` delivers the event to all members, and `event ls` shows its state.
@@ -42,9 +42,9 @@ fn wait_counts_only_addressed_members() {
 fn event_uses_configured_dissemination_protocol() {
     for protocol in ["rumor", "mail", "tree"] {
         let machine = Machine::new();
-        let _agents = three_with(&machine, &["--events-spread", protocol]);
-        machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
-        ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
+        let _agents = start_three_with(&machine, &["--events-spread", protocol]);
+        machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+        assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
         let events = machine.until(&["event", "ls", "--agent", "c"], |all| all[0]["state"] == "removed");
         assert!(events[0]["name"] == "deploy" && events[0]["sends_left"].is_null(), "{protocol}: {events}");
         let (_, page) = get(&machine, "/metrics");
@@ -63,9 +63,9 @@ fn multicast_sends_an_event_once() {
     let machine = Machine::new();
     let [_, _, a, b] = std::process::id().to_be_bytes();
     let group = format!("239.99.{a}.{b}");
-    let _agents = three_with(&machine, &["--multicast", &group]);
-    machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
-    ends(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
+    let _agents = start_three_with(&machine, &["--multicast", &group]);
+    machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+    assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     for agent in ["b", "c"] {
         let events = machine.until(&["event", "ls", "--agent", agent], |all| all[0]["state"] == "removed");
         assert!(events[0]["via"] == "a" && events[0]["hop"] == 1, "{events}");
@@ -83,7 +83,7 @@ fn multicast_sends_an_event_once() {
 fn invalid_multicast_group_is_rejected() {
     for (group, why) in [("10.0.0.1", "10.0.0.1 is not a multicast address"), ("lan", "`lan` is not an IP address")] {
         let out = Machine::new().bruit(&["config", "validate", "--multicast", group]);
-        ends(&out, 78);
+        assert_exit(&out, 78);
         let stderr = text(&out.stderr);
         assert!([why, "--multicast", "224.0.0.0 to 239.255.255.255"].iter().all(|part| stderr.contains(part)), "{stderr}");
     }
@@ -93,11 +93,11 @@ fn invalid_multicast_group_is_rejected() {
 fn wait_reports_paused_member_as_missing() {
     let machine = Machine::new();
     // In this profile the paused agent stays a member for longer than the command waits.
-    let [_a, _b, c] = three_with(&machine, &["--profile", "wan"]);
+    let [_a, _b, c] = start_three_with(&machine, &["--profile", "wan"]);
     c.signal("-STOP");
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--timeout", "4s", "--agent", "a"]);
     c.signal("-CONT");
-    ends(&out, 5);
+    assert_exit(&out, 5);
     let line = text(&out.stdout);
     assert!(line.starts_with("2/3 in ") && line.contains(" s; missing: c\n"), "{line}");
 }
@@ -105,10 +105,10 @@ fn wait_reports_paused_member_as_missing() {
 #[test]
 fn event_ls_shows_state_and_dissemination_tree() {
     let machine = Machine::new();
-    let _agents = three(&machine);
-    machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
-    ends(&machine.bruit(&["event", "ls", "--tree", "--agent", "a"]), 6);
-    ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
+    let _agents = start_three(&machine);
+    machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+    assert_exit(&machine.bruit(&["event", "ls", "--tree", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a"]), 0);
     let removed = |all: &serde_json::Value| all[0]["state"] == "removed";
     let events = machine.until(&["event", "ls", "--agent", "b"], removed);
     let one = &events[0];
@@ -123,6 +123,6 @@ fn event_ls_shows_state_and_dissemination_tree() {
     assert!(nodes.len() == 3 && nodes[0] == "a" && tree["nodes"][0]["via"].is_null(), "{tree}");
     let drawn = text(&machine.bruit(&["event", "ls", "--tree", "--agent", "b"]).stdout);
     assert!(drawn.starts_with(&format!("deploy {id}\na +0 ms\n")) && drawn.contains("└─ "), "{drawn}");
-    ends(&machine.bruit(&["event", "ls", "--tree", "1.1", "--agent", "a"]), 6);
-    ends(&machine.bruit(&["event", "ls", "--tree", "x", "--agent", "a"]), 2);
+    assert_exit(&machine.bruit(&["event", "ls", "--tree", "1.1", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["event", "ls", "--tree", "x", "--agent", "a"]), 2);
 }

@@ -1,6 +1,6 @@
 //! Forwarding of HTTP requests to the ring owner of their key.
 
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share::address;
 use crate::wait::{self, SetOnDrop, TIMEOUT};
 use serde_json::Value;
@@ -87,7 +87,7 @@ impl Sidecar {
     fn at(machine: &Machine, name: &'static str, join: &[String], forward: String, upstream: String) -> Sidecar {
         let joins = join.iter().flat_map(|at| ["--join", at]);
         let args = ["--ring", "ready", "--forward", &forward, "--upstream", &upstream].into_iter().chain(joins);
-        let (agent, _) = machine.named(name, &args.collect::<Vec<_>>());
+        let (agent, _) = machine.start(name, &args.collect::<Vec<_>>());
         Sidecar { name, agent, forward, upstream }
     }
 
@@ -147,7 +147,7 @@ fn unreachable_upstream_is_reported() {
     let (status, problem) = request(&sidecar.forward, "GET", Some("x"), b"").expect("a response");
     assert!(status == 502 && problem.contains(&format!("a at {}", sidecar.upstream)), "{status} {problem}");
     let out = machine.bruit(&["agent", "--node", "b", "--forward", "127.0.0.1:0"]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("upstream"), "{}", text(&out.stderr));
 }
 
@@ -203,7 +203,7 @@ fn no_request_is_lost_while_agents_are_restarted() {
             let others = [all[(i + 1) % 3].bound(&machine)];
             let Sidecar { name, agent, forward, upstream } = all.remove(i);
             agent.signal("-TERM");
-            assert!(agent.end().0.success());
+            assert!(agent.wait().0.success());
             all.insert(i, Sidecar::at(&machine, name, &others, forward, upstream));
             all_ready(&machine, &["a", "b", "c"]);
         }

@@ -2,7 +2,7 @@
 
 use crate::debian::{have, skipped};
 use crate::forward::all_ready;
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::share::address;
 use crate::wait::{self, TIMEOUT};
 use std::io::{Read, Write};
@@ -46,7 +46,7 @@ fn cluster(machine: &Machine, upstreams: &[&str], extra_args: &[&str]) -> (Vec<A
     let start = |(name, upstream): (&&str, &&str)| {
         let (bind, forward) = if *name == "a" { (seed.clone(), entry.clone()) } else { (address(), address()) };
         let args = ["--ring", "ready", "--join", &seed, "--forward", &forward, "--upstream", upstream];
-        machine.named_at(name, &bind, &[&args, extra_args].concat()).0
+        machine.start_at(name, &bind, &[&args, extra_args].concat()).0
     };
     let agents = names.iter().zip(upstreams).map(start).collect();
     all_ready(machine, names);
@@ -97,7 +97,7 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
 
     let health = text(&machine.bruit(&["health", "--agent", "a", "-o", "json"]).stdout);
     assert!(health.contains(r#""ready":false"#) && health.contains("start it, or correct `upstream`"), "{health}");
-    ends(&machine.bruit(&["agent", "--ring", "ready", "--forward", &at, "--upstream", &at]), 78);
+    assert_exit(&machine.bruit(&["agent", "--ring", "ready", "--forward", &at, "--upstream", &at]), 78);
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn nginx_stores_uploads_that_other_owners_could_not_take() {
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|kind| format!("{kind}_temp_path {root};")).concat();
     let http = format!("access_log off; {temporary} server {{ listen {nginx}; root {root}; dav_methods PUT; }}");
     std::fs::write(&config, format!("daemon off; master_process off; pid {root}/pid; events {{}} http {{ {http} }}")).unwrap();
-    let _nginx = Agent::silent(Command::new("nginx").args(["-e", "stderr", "-c", &config]));
+    let _nginx = Agent::spawn_silent(Command::new("nginx").args(["-e", "stderr", "-c", &config]));
     wait::until("nginx listens", || TcpStream::connect(&nginx).is_ok());
     let (_agents, at) = cluster(&machine, &[&address(), &address(), &nginx], &[]);
     for key in 0..24 {

@@ -2,7 +2,7 @@
 //! that lists a pod only while its readiness probe succeeds.
 #![cfg(target_os = "linux")]
 
-use crate::machine::{Agent, Machine, live, skipped, text};
+use crate::machine::{Agent, Machine, count_alive, skipped, text};
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -70,7 +70,7 @@ impl StatefulSet<'_> {
         let mut command = Command::new("unshare");
         command.args(["-m", "sh", "-c", WITH_PRIVATE_HOSTS, "sh", &self.machine.path("hosts"), &self.machine.path("nsswitch")]);
         command.arg(inner.get_program()).args(inner.get_args()).env("XDG_RUNTIME_DIR", &self.machine.0);
-        self.pods.insert(i, Agent::of(&mut command));
+        self.pods.insert(i, Agent::spawn(&mut command));
     }
 
     /// Runs the manifest's readiness probe against pod `i`.
@@ -113,17 +113,17 @@ fn pods_become_ready_in_turn_and_last_survivor_stays_ready() {
         set.until_ready(i);
     }
     for i in 0..3 {
-        machine.until(&["members", "--agent", &format!("bruit-{i}")], |all| live(all) == 3);
+        machine.until(&["members", "--agent", &format!("bruit-{i}")], |all| count_alive(all) == 3);
     }
     for i in 0..2 {
         set.pods.remove(&i);
     }
-    machine.until(&["members", "--agent", "bruit-2"], |all| live(all) == 1);
+    machine.until(&["members", "--agent", "bruit-2"], |all| count_alive(all) == 1);
     set.until_ready(2);
     // A replacement pod joins the survivor.
     set.start(0);
     set.until_ready(0);
-    machine.until(&["members", "--agent", "bruit-0"], |all| live(all) == 2);
+    machine.until(&["members", "--agent", "bruit-0"], |all| count_alive(all) == 2);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The key-value store: replication, commands and HTTP routes.
 
 use crate::http::http;
-use crate::machine::{Agent, Machine, ends, text, three, three_with};
+use crate::machine::{Agent, Machine, assert_exit, start_three, start_three_with, text};
 use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -57,9 +57,9 @@ fn run_with_input(machine: &Machine, args: &[&str], input: &[u8]) -> Output {
 #[test]
 fn write_is_replicated_and_survives_its_writer() {
     let machine = Machine::new();
-    let [a, b, c] = three(&machine);
+    let [a, b, c] = start_three(&machine);
     let out = machine.bruit(&["kv", "put", "bucket/photos", "n_val=3", "--agent", "a"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     assert_written(&out, "bucket/photos", "in this node's memory");
     for name in ["a", "b", "c"] {
         wait_for_value(&machine, name, "bucket/photos", b"n_val=3");
@@ -72,12 +72,12 @@ fn write_is_replicated_and_survives_its_writer() {
     let output = text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
     assert!(output.starts_with("n_val=3\nwritten    ") && output.contains(" by a\nversion    "), "{output}");
     drop(a);
-    machine.sees("b", "a", "dead");
+    machine.wait_for_status("b", "a", "dead");
     wait_for_value(&machine, "b", "bucket/photos", b"n_val=3");
     assert_eq!(traced("b")["by"], "a");
-    ends(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 0);
     wait_for_absence(&machine, "c", "bucket/photos");
-    ends(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 6);
+    assert_exit(&machine.bruit(&["kv", "del", "bucket/photos", "--agent", "b"]), 6);
     drop((b, c));
 }
 
@@ -86,17 +86,17 @@ fn write_is_replicated_and_survives_its_writer() {
 fn restarted_node_does_not_resurrect_deleted_key() {
     let machine = Machine::new();
     let (one, two) = (machine.path("1"), machine.path("2"));
-    let (_a, at) = machine.named("a", &["--data-dir", &one]);
-    let start_b = |machine: &Machine| machine.named("b", &["--data-dir", &two, "--join", &at]).0;
+    let (_a, at) = machine.start("a", &["--data-dir", &one]);
+    let start_b = |machine: &Machine| machine.start("b", &["--data-dir", &two, "--join", &at]).0;
     let b = start_b(&machine);
-    machine.sees("a", "b", "alive");
+    machine.wait_for_status("a", "b", "alive");
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == json!(["b"]));
     let out = machine.bruit(&["kv", "put", "k", "v", "--ack", "2", "--wait", "20s", "--agent", "a"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     assert_written(&out, "k", "on 2 disks");
     drop(b);
     let out = machine.bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
-    ends(&out, 5);
+    assert_exit(&out, 5);
     assert!(text(&out.stderr).contains("1 of 2 nodes"), "{}", text(&out.stderr));
     assert_eq!(
         text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout),
@@ -111,25 +111,25 @@ fn restarted_node_does_not_resurrect_deleted_key() {
 #[test]
 fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let large: Vec<u8> = (0..1 << 20).map(|i: u32| (i.wrapping_mul(i) >> 7) as u8).collect();
     std::fs::write(machine.path("value"), &large).expect("a file");
-    ends(&machine.bruit(&["kv", "put", "file", &format!("@{}", machine.path("value"))]), 0);
-    ends(&run_with_input(&machine, &["kv", "put", "input", "-"], &large), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "file", &format!("@{}", machine.path("value"))]), 0);
+    assert_exit(&run_with_input(&machine, &["kv", "put", "input", "-"], &large), 0);
     for key in ["file", "input"] {
         assert!(machine.bruit(&["kv", "get", key]).stdout == large, "{key}");
     }
-    ends(&run_with_input(&machine, &["kv", "put", "more", "-"], &[0; (1 << 20) + 1]), 7);
+    assert_exit(&run_with_input(&machine, &["kv", "put", "more", "-"], &[0; (1 << 20) + 1]), 7);
     let missing = machine.bruit(&["kv", "put", "at", "@daily"]);
-    ends(&missing, 78);
+    assert_exit(&missing, 78);
     assert!(text(&missing.stderr).contains("cannot read daily") && text(&missing.stderr).contains("standard input"));
     for (key, value) in [("number", "-5"), ("empty", ""), ("a b/%2F?#é", "x=y z\n")] {
-        ends(&machine.bruit(&["kv", "put", key, value]), 0);
+        assert_exit(&machine.bruit(&["kv", "put", key, value]), 0);
         assert_eq!(text(&machine.bruit(&["kv", "get", key]).stdout), value);
     }
-    ends(&machine.bruit(&["kv", "put", "bad\u{1b}key", "1"]), 7);
-    ends(&machine.bruit(&["kv", "put", &"k".repeat(1025), "1"]), 7);
-    ends(&machine.bruit(&["kv", "put", "escape", "\u{1b}[2J\n1"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "bad\u{1b}key", "1"]), 7);
+    assert_exit(&machine.bruit(&["kv", "put", &"k".repeat(1025), "1"]), 7);
+    assert_exit(&machine.bruit(&["kv", "put", "escape", "\u{1b}[2J\n1"]), 0);
     let listed = text(&machine.bruit(&["kv", "ls"]).stdout);
     assert_eq!(
         listed,
@@ -143,42 +143,42 @@ fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
 #[test]
 fn conditional_write_and_ttl() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let put = |args: &[&str]| machine.bruit(&[&["kv", "put", "k"], args].concat());
-    ends(&put(&["1", "--if", "none"]), 0);
-    ends(&put(&["2", "--if", "none"]), 7);
+    assert_exit(&put(&["1", "--if", "none"]), 0);
+    assert_exit(&put(&["2", "--if", "none"]), 7);
     let version = machine.json(&["kv", "get", "k"])["version"].as_str().expect("a version").to_owned();
-    ends(&put(&["2", "--if", &version]), 0);
+    assert_exit(&put(&["2", "--if", &version]), 0);
     let stale = put(&["3", "--if", &version]);
-    ends(&stale, 7);
+    assert_exit(&stale, 7);
     assert!(text(&stale.stderr).contains("the current version of \"k\" is"), "{}", text(&stale.stderr));
-    ends(&put(&["3", "--if", "yesterday"]), 2);
-    ends(&put(&["3", "--ttl", "30"]), 2);
-    ends(&put(&["3", "--ttl", "300ms"]), 0);
+    assert_exit(&put(&["3", "--if", "yesterday"]), 2);
+    assert_exit(&put(&["3", "--ttl", "30"]), 2);
+    assert_exit(&put(&["3", "--ttl", "300ms"]), 0);
     wait_for_absence(&machine, "a", "k");
 }
 
 #[test]
 fn import_round_trips_and_stops_at_invalid_line() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let lines: String = (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
     let done = run_with_input(&machine, &["kv", "import", "-"], lines.as_bytes());
-    ends(&done, 0);
+    assert_exit(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
     assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
     let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"key\":\"x3\",\"value\":\"\"}\n";
     std::fs::write(machine.path("bad"), bad).expect("a file");
     let out = machine.bruit(&["kv", "import", &machine.path("bad")]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     let output = text(&out.stderr);
     assert!(output.contains("bad, line 4: ") && output.contains("the 2 changes before it are written"), "{output}");
     assert_eq!(text(&machine.bruit(&["kv", "get", "x1"]).stdout), "2");
-    ends(&machine.bruit(&["kv", "get", "x3"]), 6);
+    assert_exit(&machine.bruit(&["kv", "get", "x3"]), 6);
     let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\",\"value\":\"\"}\n";
     let out = run_with_input(&machine, &["kv", "import", "-"], refused.as_bytes());
-    ends(&out, 7);
+    assert_exit(&out, 7);
     assert!(text(&out.stderr).contains("standard input, line 2: "), "{}", text(&out.stderr));
     assert_eq!(machine.json(&["kv", "ls", "y"]).as_array().map(Vec::len), Some(1));
 }
@@ -187,8 +187,8 @@ fn import_round_trips_and_stops_at_invalid_line() {
 #[test]
 fn watch_prints_each_change() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
-    ends(&machine.bruit(&["kv", "put", "app/old", "1"]), 0);
+    let (_a, _) = machine.start("a", &[]);
+    assert_exit(&machine.bruit(&["kv", "put", "app/old", "1"]), 0);
     let watch = |args: &[&str]| {
         let args = [&["kv", "watch", "app/"], args].concat();
         let mut child = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
@@ -199,8 +199,8 @@ fn watch_prints_each_change() {
     assert!(lines.next().is_some_and(|line| line.starts_with("gap")));
     assert_eq!(lines.next().as_deref(), Some("put app/old  1"));
     assert!(lines.next().is_some_and(|line| line.starts_with("caught up")));
-    ends(&machine.bruit(&["kv", "put", "other", "1"]), 0);
-    ends(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "other", "1"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "app/new", "2", "--ttl", "3s"]), 0);
     assert_eq!((lines.next().as_deref(), lines.next().as_deref()), (Some("put app/new  2"), Some("gone app/new")));
     let (mut second, mut json_lines) = watch(&["--from", "0-0", "-o", "jsonl"]);
     let last: Value = json_lines
@@ -208,21 +208,21 @@ fn watch_prints_each_change() {
         .map(|line| serde_json::from_str(&line).expect("JSON"))
         .find(|x: &Value| x["kind"] == "caught")
         .expect("a `caught` line");
-    ends(&machine.bruit(&["kv", "del", "app/old"]), 0);
+    assert_exit(&machine.bruit(&["kv", "del", "app/old"]), 0);
     let (mut third, mut resumed) = watch(&["--from", last["place"].as_str().expect("a cursor")]);
     assert_eq!((lines.next().as_deref(), resumed.next().as_deref()), (Some("gone app/old"), Some("gone app/old")));
     for child in [&mut first, &mut second, &mut third] {
         let _ = child.kill();
         let _ = child.wait();
     }
-    ends(&machine.bruit(&["kv", "watch", "--from", "here"]), 2);
+    assert_exit(&machine.bruit(&["kv", "watch", "--from", "here"]), 2);
 }
 
 /// A command waits for a node that is not synced yet, here until the operator accepts its empty copy.
 #[test]
 fn command_waits_until_node_is_synced() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &["--join", "127.0.0.1:1"]);
+    let (_a, _) = machine.start("a", &["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
     assert!(text(&health.stdout).contains("the key-value store is discovering"), "{}", text(&health.stdout));
@@ -235,20 +235,20 @@ fn command_waits_until_node_is_synced() {
 #[test]
 fn independently_created_databases_are_merged_on_request() {
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
-    let (_b, _) = machine.named("b", &[]);
-    ends(&machine.bruit(&["kv", "merge", "--agent", "a"]), 2);
-    ends(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]), 7);
-    ends(&machine.bruit(&["kv", "put", "of/a", "1", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["kv", "put", "of/b", "1", "--agent", "b"]), 0);
+    let (_a, at) = machine.start("a", &[]);
+    let (_b, _) = machine.start("b", &[]);
+    assert_exit(&machine.bruit(&["kv", "merge", "--agent", "a"]), 2);
+    assert_exit(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]), 7);
+    assert_exit(&machine.bruit(&["kv", "put", "of/a", "1", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "of/b", "1", "--agent", "b"]), 0);
     // Databases younger than a minute are assumed to belong to a cluster that is still forming, and merge automatically.
     assert!(Command::new("sleep").arg("61").status().is_ok_and(|slept| slept.success()));
-    ends(&machine.bruit(&["join", &at, "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["join", &at, "--agent", "b"]), 0);
     machine.until(&["kv", "status", "--agent", "a"], |status| status["apart"] == json!(["b"]));
     let health = machine.bruit(&["health", "--agent", "a"]);
-    ends(&health, 1);
+    assert_exit(&health, 1);
     assert!(text(&health.stdout).contains("b: independently created database"), "{}", text(&health.stdout));
-    ends(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout), "merged with the database of b\n");
     wait_for_value(&machine, "a", "of/b", b"1");
     wait_for_value(&machine, "b", "of/a", b"1");
@@ -263,7 +263,7 @@ pub(crate) fn request(method: &str, path: &str, headers: &str, body: &str) -> St
 #[test]
 fn http_maps_value_to_body_and_version_to_etag() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let ask = |method: &str, path: &str, headers: &str, body: &str| http(&machine, "a", &request(method, path, headers, body));
     let (status, response) = ask("PUT", "/v1/kv/a/b?ttl=1h", "", "one");
     assert_eq!(status, 200, "{response}");
@@ -295,7 +295,7 @@ fn http_maps_value_to_body_and_version_to_etag() {
         let problem: Value = serde_json::from_str(&response).unwrap_or_else(|e| panic!("{e}: {response}"));
         assert_eq!((found, &problem["code"]), (status, &code.into()), "{method} {path} {headers}{response}");
     }
-    ends(&machine.bruit(&["kv", "put", "a/b", "3"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "a/b", "3"]), 0);
     let page = |query: &str| serde_json::from_str::<Value>(&ask("GET", &format!("/v1/kv{query}"), "", "").1).expect("JSON");
     let both = r#"{"changes":[{"key":"a/c","value":"4"},{"key":"a/b","delete":true}]}"#;
     assert_eq!(ask("POST", "/v1/kv", "", both).0, 200);
@@ -306,13 +306,13 @@ fn http_maps_value_to_body_and_version_to_etag() {
 #[test]
 fn full_store_rejects_writes() {
     let machine = Machine::new();
-    let agents: [Agent; 3] = three_with(&machine, &["--kv-max", "1 MiB"]);
+    let agents: [Agent; 3] = start_three_with(&machine, &["--kv-max", "1 MiB"]);
     let value = "x".repeat(100_000);
     let refused = (0..20)
         .map(|i| machine.bruit(&["kv", "put", &format!("k{i}"), &value, "--agent", "a"]))
         .find(|out| !out.status.success());
     let refused = refused.expect("a write is rejected");
-    ends(&refused, 7);
+    assert_exit(&refused, 7);
     assert!(text(&refused.stderr).contains("the key-value store is full"), "{}", text(&refused.stderr));
     assert!(text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB"));
     drop(agents);

@@ -6,7 +6,7 @@
 use crate::debian::{have, run};
 use crate::http::try_http;
 use crate::kv::{request, wait_for_absence, wait_for_value};
-use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::partition::Hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
@@ -49,7 +49,7 @@ impl<'a> Cluster<'a> {
         let others = self.at.iter().enumerate().filter(|(j, at)| *j != i && !at.is_empty());
         args.extend(others.flat_map(|(_, at)| ["--join", at]));
         let bind = &if self.at[i].is_empty() { address() } else { self.at[i].clone() };
-        let (agent, at) = self.machine.named_at(NAMES[i], bind, &args);
+        let (agent, at) = self.machine.start_at(NAMES[i], bind, &args);
         (self.agents[i], self.at[i]) = (Some(agent), at);
     }
 
@@ -180,8 +180,8 @@ fn both_sides_of_a_partition_write_and_delete() {
     let mut written = writes(&machine, &NAMES, 0, 100);
     check(&machine, &written);
     hosts.set_link("down");
-    machine.sees("a", "c", "dead");
-    machine.sees("b", "a", "dead");
+    machine.wait_for_status("a", "c", "dead");
+    machine.wait_for_status("b", "a", "dead");
     written.extend(writes(&machine, &["a"], 1, 100));
     written.extend(writes(&machine, &["b", "c"], 2, 100));
     drop(c);
@@ -206,7 +206,7 @@ fn node_with_wiped_disk_recovers_all_data() {
         written.extend(writes(&machine, &others, i + 1, 60));
         cluster.start(i);
         // The command blocks until the node is synced.
-        ends(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);
+        assert_exit(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);
         written.extend(write(&machine, name, "k0", Some("after it")));
     }
     check(&machine, &written);
@@ -265,12 +265,12 @@ fn clocks_a_year_apart_lose_no_write() {
         Err(why) => return skipped("clocks a year apart", &why),
     };
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
+    let (_a, at) = machine.start("a", &[]);
     let dir = machine.path("data-c");
     let extra_args = ["--join", &at, "--data-dir", &dir];
     let _b = start_with_clock_offset(&machine, "b", "-365d", &library, &extra_args[..2]);
     let c = start_with_clock_offset(&machine, "c", "+365d", &library, &extra_args);
-    let put = |agent: &str, value: &str| ends(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0);
+    let put = |agent: &str, value: &str| assert_exit(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0);
     let all_have = |value: &str| NAMES.iter().for_each(|name| wait_for_value(&machine, name, "k", value.as_bytes()));
     for (agent, value) in [("c", "1"), ("b", "2"), ("a", "3"), ("b", "4"), ("c", "5"), ("a", "6")] {
         put(agent, value);
@@ -278,13 +278,13 @@ fn clocks_a_year_apart_lose_no_write() {
     }
     let output = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
     assert!(output.contains("the clock of c was ") && output.contains("correct the wrong clock"), "{output}");
-    ends(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
     NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "k"));
     // A TTL lasts equally long on every node, including one that restarts with a corrected clock.
-    ends(&machine.bruit(&["kv", "put", "ends", "1", "--ttl", "15s", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "ends", "1", "--ttl", "15s", "--agent", "b"]), 0);
     wait_for_value(&machine, "c", "ends", b"1");
     drop(c);
-    let _c = machine.named("c", &extra_args);
+    let _c = machine.start("c", &extra_args);
     NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "ends"));
     for (agent, value) in [("b", "7"), ("c", "8"), ("a", "9")] {
         put(agent, value);
@@ -317,11 +317,11 @@ fn full_disk_rejects_puts_and_accepts_deletes() {
         Ok(disk) => disk,
         Err(why) => return skipped("a full disk", &why),
     };
-    let (_a, at) = machine.named("a", &["--data-dir", &format!("{}/data", disk.0)]);
-    let (_b, _) = machine.named("b", &["--join", &at]);
+    let (_a, at) = machine.start("a", &["--data-dir", &format!("{}/data", disk.0)]);
+    let (_b, _) = machine.start("b", &["--join", &at]);
     wait_for_replicas(&machine, "b", 1);
     for key in ["old", "older"] {
-        ends(&machine.bruit(&["kv", "put", key, "1", "--agent", "a"]), 0);
+        assert_exit(&machine.bruit(&["kv", "put", key, "1", "--agent", "a"]), 0);
         wait_for_value(&machine, "b", key, b"1");
     }
     let filler = format!("{}/filler", disk.0);
@@ -331,9 +331,9 @@ fn full_disk_rejects_puts_and_accepts_deletes() {
     drop(file);
     // The first write finds the disk full. It is still replicated, and is persisted once there is space.
     let large = "x".repeat(100_000);
-    ends(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
+    assert_exit(&machine.bruit(&["kv", "put", "first", &large, "--agent", "a"]), 5);
     let refused = machine.bruit(&["kv", "put", "second", "1", "--agent", "a"]);
-    ends(&refused, 7);
+    assert_exit(&refused, 7);
     assert!(text(&refused.stderr).contains("writing to disk failed"), "{}", text(&refused.stderr));
     for key in ["old", "first"] {
         let out = machine.bruit(&["kv", "del", key, "--agent", "a"]);

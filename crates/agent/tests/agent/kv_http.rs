@@ -2,13 +2,13 @@
 
 use crate::http::{connect, http};
 use crate::kv::request;
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 
 fn start(machine: &Machine) -> Agent {
-    let (agent, _) = machine.named("a", &[]);
-    ends(&machine.bruit(&["kv", "ls"]), 0);
+    let (agent, _) = machine.start("a", &[]);
+    assert_exit(&machine.bruit(&["kv", "ls"]), 0);
     agent
 }
 
@@ -184,10 +184,10 @@ fn keys_are_deleted_by_prefix_on_the_command_line() {
     fill(&machine, "b/", 1);
     let delete = |args: &[&str]| machine.bruit(&[&["kv", "del"], args].concat());
     for args in [&[][..], &["--prefix", ""], &["--prefix", "a", "b/0000"], &["--prefix", "a", "--if", "none"], &["--all", "x"]] {
-        ends(&delete(args), 2);
+        assert_exit(&delete(args), 2);
     }
     let unconfirmed = delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]);
-    ends(&unconfirmed, 5);
+    assert_exit(&unconfirmed, 5);
     assert!(text(&unconfirmed.stderr).contains("after deleting 1000 keys"), "{}", text(&unconfirmed.stderr));
     assert_eq!(machine.json(&["kv", "del", "--prefix", "a &/"]), json!({ "deleted": 2500 }));
     assert_eq!(text(&delete(&["--prefix", "a &/"]).stdout), "deleted 0 keys\n");
@@ -198,7 +198,7 @@ fn keys_are_deleted_by_prefix_on_the_command_line() {
 fn a_stream_is_refused_until_the_node_is_synced() {
     let machine = Machine::new();
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
-    let _a = machine.named("a", &["--join", &silent.local_addr().expect("bound").to_string()]);
+    let _a = machine.start("a", &["--join", &silent.local_addr().expect("bound").to_string()]);
     let (status, problem) = send(&machine, "GET", "/v1/database/stream?from=0-0", "", "");
     assert_eq!((status, &problem["code"]), (503, &json!("not-whole")));
 }

@@ -1,6 +1,6 @@
 //! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
 
-use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
@@ -9,7 +9,7 @@ const ETCD: &str = include_str!("exports/etcd.json");
 
 fn start() -> (Machine, Agent) {
     let machine = Machine::new();
-    let (agent, _) = machine.named("a", &[]);
+    let (agent, _) = machine.start("a", &[]);
     (machine, agent)
 }
 
@@ -21,7 +21,7 @@ fn import(machine: &Machine, file: impl AsRef<[u8]>, args: &[&str]) -> Output {
 /// Exports all keys, and deletes them.
 fn take_all(machine: &Machine) -> Vec<Value> {
     let lines = text(&machine.bruit(&["kv", "export"]).stdout);
-    ends(&machine.bruit(&["kv", "del", "--all"]), 0);
+    assert_exit(&machine.bruit(&["kv", "del", "--all"]), 0);
     lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
@@ -69,7 +69,7 @@ fn every_format_is_read_in_every_layout_and_encoding() {
     ];
     for layout in layouts {
         for (encoding, file) in encodings(&layout).into_iter().enumerate() {
-            ends(&import(&machine, file, &[]), 0);
+            assert_exit(&import(&machine, file, &[]), 0);
             assert_eq!(take_all(&machine), expected(), "encoding {encoding} of {layout}");
         }
     }
@@ -85,7 +85,7 @@ fn lossy_imports_print_warnings() {
         (include_str!("exports/etcd-limit.json"), "only 2 of 7 keys"),
     ] {
         let out = import(&machine, file, &[]);
-        ends(&out, 0);
+        assert_exit(&out, 0);
         assert!(text(&out.stderr).contains(warning), "{}", text(&out.stderr));
     }
     let out = import(&machine, ETCD, &["--lease-ttl", "1h"]);
@@ -123,22 +123,22 @@ fn invalid_input_is_reported_and_never_imported_as_base64() {
         (huge.as_bytes(), "longer than"),
     ] {
         let out = import(&machine, file, &[]);
-        ends(&out, 78);
+        assert_exit(&out, 78);
         assert!(text(&out.stderr).contains(message), "{message}: {}", text(&out.stderr));
     }
     assert_eq!(take_all(&machine), [Value::Null; 0]);
     for export in [CONSUL, ETCD] {
-        ends(&import(&machine, &export[..export.trim_end().len() - 1], &[]), 78);
+        assert_exit(&import(&machine, &export[..export.trim_end().len() - 1], &[]), 78);
     }
 }
 
 #[test]
 fn an_import_with_deletes_can_be_repeated() {
     let (machine, _a) = start();
-    ends(&machine.bruit(&["kv", "put", "old", "1"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "old", "1"]), 0);
     let (delete, put) = (r#"{"key":"old","delete":true}"#, r#"{"key":"new","value":"1"}"#);
     for file in [format!("{delete}\n{put}\n"), format!("{delete}\n{put}\n"), delete.into()] {
-        ends(&import(&machine, file, &[]), 0);
+        assert_exit(&import(&machine, file, &[]), 0);
     }
     assert_eq!(take_all(&machine), [json!({ "key": "new", "value": "1" })]);
 }
@@ -146,13 +146,13 @@ fn an_import_with_deletes_can_be_repeated() {
 #[test]
 fn an_import_waits_for_acknowledgements() {
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
+    let (_a, at) = machine.start("a", &[]);
     let out = import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]);
-    ends(&out, 5);
+    assert_exit(&out, 5);
     assert!(text(&out.stderr).contains("the next 7 are applied but unconfirmed"), "{}", text(&out.stderr));
-    let _b = machine.named("b", &["--join", &at]);
-    ends(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);
-    ends(&import(&machine, ETCD.replace("ZGIx", "ZGIy"), &["--ack", "2", "--wait", "30s", "--agent", "a"]), 0);
+    let _b = machine.start("b", &["--join", &at]);
+    assert_exit(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);
+    assert_exit(&import(&machine, ETCD.replace("ZGIx", "ZGIy"), &["--ack", "2", "--wait", "30s", "--agent", "a"]), 0);
     assert_eq!(text(&machine.bruit(&["kv", "get", "app/host", "--agent", "b"]).stdout), "db2");
 }
 
@@ -161,7 +161,7 @@ fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
     let (machine, _a) = start();
     let entry = |i| json!({ "key": if i == 1700 { String::new() } else { format!("k{i}") }, "flags": 0, "value": "" });
     let out = import(&machine, (1..=2500).map(entry).collect::<Value>().to_string(), &[]);
-    ends(&out, 7);
+    assert_exit(&out, 7);
     assert!(text(&out.stderr).contains("line 1, entry 1700: "), "{}", text(&out.stderr));
     assert_eq!(machine.json(&["kv", "status"])["keys"], 1699);
 }
@@ -169,7 +169,7 @@ fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
 #[test]
 fn progress_is_shown_on_a_terminal() {
     let (machine, _a) = start();
-    ends(&import(&machine, CONSUL, &[]), 0);
+    assert_exit(&import(&machine, CONSUL, &[]), 0);
     let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
     let mut script = Command::new("script");
     script.args(["-qec", &command, "/dev/null"]).env("XDG_RUNTIME_DIR", &machine.0).env("TERM", "xterm").stdin(Stdio::null());

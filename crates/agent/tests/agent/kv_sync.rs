@@ -2,7 +2,7 @@
 
 use crate::http::http;
 use crate::kv::{request, wait_for_value};
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use serde_json::{Value, json};
 
 fn get(machine: &Machine, agent: &str, path: &str) -> (u16, String) {
@@ -23,52 +23,52 @@ fn import(machine: &Machine, agent: &str, keys: usize, bytes: usize) {
     let lines: Vec<String> =
         (0..keys).map(|i| json!({ "key": format!("k/{i}"), "value": "x".repeat(bytes) }).to_string()).collect();
     std::fs::write(machine.path("import"), lines.join("\n")).expect("a file");
-    ends(&machine.bruit(&["kv", "import", &machine.path("import"), "--agent", agent]), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &machine.path("import"), "--agent", agent]), 0);
 }
 
 #[test]
 fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     let machine = Machine::new();
     let dir = machine.path("a");
-    let (a, at) = machine.named("a", &["--data-dir", &dir]);
-    ends(&machine.bruit(&["kv", "put", "db/host", "production", "--agent", "a"]), 0);
+    let (a, at) = machine.start("a", &["--data-dir", &dir]);
+    assert_exit(&machine.bruit(&["kv", "put", "db/host", "production", "--agent", "a"]), 0);
     drop(a);
-    let (_b, _) = machine.named("b", &["--join", &at]);
+    let (_b, _) = machine.start("b", &["--join", &at]);
     // The command waits ten seconds, five times as long as a node searches before it creates a database.
-    ends(&machine.bruit(&["kv", "put", "db/host", "localhost", "--if", "none", "--agent", "b"]), 8);
+    assert_exit(&machine.bruit(&["kv", "put", "db/host", "localhost", "--if", "none", "--agent", "b"]), 8);
     assert_eq!(["/v1/kv/db/host", "/v1/kv", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 3]);
     let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
     assert!(health.contains("discovering: a seed") && health.contains("bruit kv merge --yes"), "{health}");
     assert!(get(&machine, "b", "/metrics").1.contains("bruit_kv_sync_state{state=\"discovering\"} 1"));
-    let _a = machine.named_at("a", &at, &["--data-dir", &dir]);
+    let _a = machine.start_at("a", &at, &["--data-dir", &dir]);
     wait_for_value(&machine, "b", "db/host", b"production");
 }
 
 #[test]
 fn new_nodes_that_name_each_other_as_seeds_need_no_operator() {
     let machine = Machine::new();
-    let addresses = ["a", "b", "c"].map(|name| machine.named(name, &[]).1);
+    let addresses = ["a", "b", "c"].map(|name| machine.start(name, &[]).1);
     let seeds: Vec<&str> = addresses.iter().flat_map(|at| ["--join", at]).collect();
-    let _agents: Vec<_> = ["a", "b", "c"].iter().zip(&addresses).map(|(name, at)| machine.named_at(name, at, &seeds)).collect();
+    let _agents: Vec<_> = ["a", "b", "c"].iter().zip(&addresses).map(|(name, at)| machine.start_at(name, at, &seeds)).collect();
     for name in ["a", "b", "c"] {
         until_ready(&machine, name);
     }
-    ends(&machine.bruit(&["kv", "put", "k", "v", "--ack", "3", "--wait", "50s", "--agent", "c"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "k", "v", "--ack", "3", "--wait", "50s", "--agent", "c"]), 0);
 }
 
 #[test]
 fn a_rolling_restart_without_disks_keeps_every_key() {
     let machine = Machine::new();
-    let (a, first) = machine.named("a", &[]);
-    let (b, second) = machine.named("b", &["--join", &first]);
-    let (c, third) = machine.named("c", &["--join", &first]);
+    let (a, first) = machine.start("a", &[]);
+    let (b, second) = machine.start("b", &["--join", &first]);
+    let (c, third) = machine.start("c", &["--join", &first]);
     import(&machine, "a", 400, 20_000);
     let seeds = ["--join", &first, "--join", &second, "--join", &third];
     let mut restarted: Vec<Agent> = Vec::new();
     for (name, at, agent) in [("a", &first, a), ("b", &second, b), ("c", &third, c)] {
-        ends(&machine.bruit(&["leave", "--agent", name]), 0);
-        assert!(agent.end().0.success());
-        restarted.push(machine.named_at(name, at, &seeds).0);
+        assert_exit(&machine.bruit(&["leave", "--agent", name]), 0);
+        assert!(agent.wait().0.success());
+        restarted.push(machine.start_at(name, at, &seeds).0);
         until_ready(&machine, name);
         assert_eq!(machine.json(&["kv", "status", "--agent", name])["keys"], 400, "at {name}");
     }
@@ -77,23 +77,23 @@ fn a_rolling_restart_without_disks_keeps_every_key() {
 #[test]
 fn a_node_that_is_too_small_for_the_data_reports_it() {
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
+    let (_a, at) = machine.start("a", &[]);
     import(&machine, "a", 400, 8000);
-    let (_b, _) = machine.named("b", &["--join", &at, "--kv-max", "1MiB"]);
+    let (_b, _) = machine.start("b", &["--join", &at, "--kv-max", "1MiB"]);
     let status = until_status(&machine, "b", |status| status["state"] == "degraded");
     assert!(status["reason"].as_str().is_some_and(|reason| reason.contains("raise kv.max")), "{status}");
     assert_eq!(["/v1/kv", "/readyz"].map(|path| get(&machine, "b", path).0), [503; 2]);
-    ends(&machine.bruit(&["health", "--agent", "b"]), 1);
-    ends(&machine.bruit(&["kv", "merge", "--yes", "--agent", "b"]), 7);
+    assert_exit(&machine.bruit(&["health", "--agent", "b"]), 1);
+    assert_exit(&machine.bruit(&["kv", "merge", "--yes", "--agent", "b"]), 7);
 }
 
 #[test]
 fn a_store_that_is_nearly_full_fails_health_but_stays_ready() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &["--kv-max", "1MiB"]);
+    let (_a, _) = machine.start("a", &["--kv-max", "1MiB"]);
     import(&machine, "a", 120, 8000);
     let health = machine.bruit(&["health"]);
-    ends(&health, 1);
+    assert_exit(&health, 1);
     assert!(text(&health.stdout).contains("uses 93 % of its limit"), "{}", text(&health.stdout));
     assert_eq!(get(&machine, "a", "/readyz").0, 200);
 }
@@ -101,23 +101,23 @@ fn a_store_that_is_nearly_full_fails_health_but_stays_ready() {
 #[test]
 fn a_leave_that_cannot_hand_its_writes_over_fails() {
     let machine = Machine::new();
-    let (a, at) = machine.named("a", &["--leave-within", "1s"]);
-    let (b, _) = machine.named("b", &["--join", &at]);
-    let (c, _) = machine.named("c", &["--join", &at, "--leave-within", "1s"]);
+    let (a, at) = machine.start("a", &["--leave-within", "1s"]);
+    let (b, _) = machine.start("b", &["--join", &at]);
+    let (c, _) = machine.start("c", &["--join", &at, "--leave-within", "1s"]);
     until_status(&machine, "c", |status| status["members"] == json!(["a", "b"]));
     drop(b);
     c.signal("-STOP");
-    ends(&machine.bruit(&["kv", "put", "only/a", "1", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "only/a", "1", "--agent", "a"]), 0);
     let refused = machine.bruit(&["leave", "--agent", "a"]);
-    ends(&refused, 5);
+    assert_exit(&refused, 5);
     assert!(text(&refused.stderr).contains("--force"), "{}", text(&refused.stderr));
-    ends(&machine.bruit(&["kv", "put", "only/a", "2", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "only/a", "2", "--agent", "a"]), 0);
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert!(status.code() == Some(1) && log.contains("writes that only this agent had are lost"), "{status}: {log}");
 
     c.signal("-CONT");
-    ends(&machine.bruit(&["kv", "put", "only/c", "1", "--agent", "c"]), 0);
-    ends(&machine.bruit(&["leave", "--force", "--agent", "c"]), 0);
-    assert!(c.end().0.success());
+    assert_exit(&machine.bruit(&["kv", "put", "only/c", "1", "--agent", "c"]), 0);
+    assert_exit(&machine.bruit(&["leave", "--force", "--agent", "c"]), 0);
+    assert!(c.wait().0.success());
 }

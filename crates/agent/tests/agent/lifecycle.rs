@@ -1,7 +1,7 @@
 //! The lifecycle of an agent: start, join, crash, leave and the control socket.
 
 use crate::http::http;
-use crate::machine::{Machine, ends, live, text, three};
+use crate::machine::{Machine, assert_exit, count_alive, start_three, text};
 use crate::wait;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
@@ -11,7 +11,7 @@ use std::process::Stdio;
 #[test]
 fn agents_join_crash_rejoin_and_leave() {
     let machine = Machine::new();
-    let [_a, b, c] = three(&machine);
+    let [_a, b, c] = start_three(&machine);
     let table = text(&machine.bruit(&["members", "--agent", "a"]).stdout);
     assert!(table.starts_with("NAME") && table.lines().count() == 4, "{table}");
     assert!(table.lines().any(|l| l.starts_with("b ") && l.contains("alive") && l.ends_with("role=web")), "{table}");
@@ -19,54 +19,54 @@ fn agents_join_crash_rejoin_and_leave() {
     assert_eq!(machine.json(&["members", "b", "--agent", "c"])["tags"]["role"], "web");
 
     drop(c);
-    machine.sees("a", "c", "dead");
-    machine.sees("b", "c", "dead");
+    machine.wait_for_status("a", "c", "dead");
+    machine.wait_for_status("b", "c", "dead");
     let at = machine.json(&["info", "--agent", "a"])["bound"].as_str().expect("an address").to_owned();
-    let (c, _) = machine.named("c", &["--join", &at]);
-    machine.sees("a", "c", "alive");
-    machine.sees("b", "c", "alive");
+    let (c, _) = machine.start("c", &["--join", &at]);
+    machine.wait_for_status("a", "c", "alive");
+    machine.wait_for_status("b", "c", "alive");
 
-    ends(&machine.bruit(&["leave", "--agent", "b"]), 0);
-    let (status, log) = b.end();
+    assert_exit(&machine.bruit(&["leave", "--agent", "b"]), 0);
+    let (status, log) = b.wait();
     assert_eq!(status.code(), Some(0), "{log}");
-    machine.sees("a", "b", "left");
+    machine.wait_for_status("a", "b", "left");
 
     c.signal("-TERM");
-    let (status, log) = c.end();
+    let (status, log) = c.wait();
     assert_eq!(status.code(), Some(0), "{log}");
-    machine.sees("a", "c", "left");
-    ends(&machine.bruit(&["force-leave", "c", "--prune", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["members", "c", "--agent", "a"]), 6);
-    ends(&machine.bruit(&["force-leave", "nobody", "--agent", "a"]), 6);
+    machine.wait_for_status("a", "c", "left");
+    assert_exit(&machine.bruit(&["force-leave", "c", "--prune", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["members", "c", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["force-leave", "nobody", "--agent", "a"]), 6);
 }
 
 /// A typo such as web-1 for web-11 must not remove a live member. A member that has just been killed is removed immediately.
 #[test]
 fn force_leave_rejects_responsive_member() {
     let machine = Machine::new();
-    let [_a, b, _c] = three(&machine);
+    let [_a, b, _c] = start_three(&machine);
     for args in [&["force-leave", "b", "--agent", "a"][..], &["force-leave", "b", "--prune", "--agent", "a"]] {
         let refused = machine.bruit(args);
-        ends(&refused, 7);
+        assert_exit(&refused, 7);
         assert!(
             text(&refused.stderr).contains("b is alive") && text(&refused.stderr).contains("--force"),
             "{}",
             text(&refused.stderr)
         );
     }
-    machine.sees("a", "b", "alive");
-    ends(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
-    machine.sees("a", "b", "alive");
+    machine.wait_for_status("a", "b", "alive");
+    assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
+    machine.wait_for_status("a", "b", "alive");
     b.signal("-KILL");
-    let _ = b.end();
-    ends(&machine.bruit(&["force-leave", "b", "--agent", "a"]), 0);
-    machine.sees("c", "b", "left");
+    let _ = b.wait();
+    assert_exit(&machine.bruit(&["force-leave", "b", "--agent", "a"]), 0);
+    machine.wait_for_status("c", "b", "left");
 }
 
 #[test]
 fn an_event_and_tags_reach_a_monitor() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let args = ["monitor", "-o", "jsonl", "--agent", "c"];
     let mut monitor = machine.command(&args).stdout(Stdio::piped()).spawn().expect("the command runs");
     let mut lines = BufReader::new(monitor.stdout.take().expect("piped")).lines();
@@ -82,10 +82,10 @@ fn an_event_and_tags_reach_a_monitor() {
         }
     };
 
-    ends(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["event", "deploy", "v2", "--agent", "a"]), 0);
     let event = next("event");
     assert_eq!((&event["name"], &event["payload"], &event["from"]), (&"deploy".into(), &"v2".into(), &"a".into()));
-    ends(&machine.bruit(&["event", "none", "--tag", "role=db", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["event", "none", "--tag", "role=db", "--agent", "a"]), 0);
     let tags = machine.json(&["tags", "--set", "zone=eu", "--delete", "role", "--agent", "b"]);
     assert_eq!(tags, serde_json::json!({ "zone": "eu" }));
     assert_eq!(next("changed")["member"]["tags"]["zone"], "eu");
@@ -98,19 +98,19 @@ fn two_agents_need_no_configuration() {
     let machine = Machine::new();
     let (one, two) = (machine.agent(&[]), machine.agent(&[]));
     let out = machine.bruit(&["info"]);
-    ends(&out, 2);
+    assert_exit(&out, 2);
     let stderr = text(&out.stderr);
     let names: Vec<&str> = stderr.rsplit("running agents: ").next().expect("names").trim().split(", ").collect();
     assert_eq!(names.len(), 2, "{stderr}");
     let bound: Vec<Value> = names.iter().map(|name| machine.json(&["info", "--agent", name])["bound"].clone()).collect();
     assert_ne!(bound[0], bound[1]);
-    ends(&machine.bruit(&["join", bound[1].as_str().expect("an address"), "--agent", names[0]]), 0);
-    machine.until(&["members", "--agent", names[1]], |all| live(all) == 2);
+    assert_exit(&machine.bruit(&["join", bound[1].as_str().expect("an address"), "--agent", names[0]]), 0);
+    machine.until(&["members", "--agent", names[1]], |all| count_alive(all) == 2);
     drop(two);
     // The killed agent's socket file remains, but is ignored.
-    ends(&machine.bruit(&["info"]), 0);
+    assert_exit(&machine.bruit(&["info"]), 0);
     drop(one);
-    ends(&machine.bruit(&["info"]), 3);
+    assert_exit(&machine.bruit(&["info"]), 3);
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn missing_agent_exits_3() {
     let machine = Machine::new();
     for args in [&["members"][..], &["info", "--agent", "x"], &["event", "x", "--agent", "/nowhere/x.sock"], &["monitor"]] {
         let out = machine.bruit(args);
-        ends(&out, 3);
+        assert_exit(&out, 3);
         assert!(text(&out.stderr).contains("agent"), "{}", text(&out.stderr));
     }
 }
@@ -126,27 +126,27 @@ fn missing_agent_exits_3() {
 #[test]
 fn control_socket_is_restricted_exclusive_and_removed_on_exit() {
     let machine = Machine::new();
-    let (a, _) = machine.named("a", &[]);
+    let (a, _) = machine.start("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
     let mode = std::fs::metadata(&socket).expect("the path exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o660);
     let second = machine.bruit(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    ends(&second, 1);
+    assert_exit(&second, 1);
     assert!(text(&second.stderr).contains("is already running"), "{}", text(&second.stderr));
     drop(a);
     assert!(socket.exists(), "kill -9 leaves it behind");
-    let (a, _) = machine.named("a", &[]);
+    let (a, _) = machine.start("a", &[]);
     a.signal("-INT");
-    assert_eq!(a.end().0.code(), Some(0));
+    assert_eq!(a.wait().0.code(), Some(0));
     assert!(!socket.exists());
 }
 
 #[test]
 fn log_format_json() {
     let machine = Machine::new();
-    let (a, _) = machine.named("a", &["--log-format", "json"]);
+    let (a, _) = machine.start("a", &["--log-format", "json"]);
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0));
     for line in log.lines() {
         let line: Value = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
@@ -158,22 +158,22 @@ fn log_format_json() {
 fn manual_pages_name_the_commands() {
     let machine = Machine::new();
     let page = machine.bruit(&["man"]);
-    ends(&page, 0);
+    assert_exit(&page, 0);
     assert!(text(&page.stdout).contains("force\\-leave"), "{}", text(&page.stdout));
     let folder = machine.0.join("man");
-    ends(&machine.bruit(&["man", "--dir", folder.to_str().expect("UTF-8")]), 0);
+    assert_exit(&machine.bruit(&["man", "--dir", folder.to_str().expect("UTF-8")]), 0);
     assert!(folder.join("bruit-agent.1").exists());
 }
 
 #[test]
 fn agents_work_with_ipv6_only() {
     let machine = Machine::new();
-    let (_a, at) = machine.named_at("a", "[::1]:0", &[]);
+    let (_a, at) = machine.start_at("a", "[::1]:0", &[]);
     assert!(at.starts_with("[::1]:"), "{at}");
-    let (_b, _) = machine.named_at("b", "[::1]:0", &["--join", &at]);
-    let all = machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
+    let (_b, _) = machine.start_at("b", "[::1]:0", &["--join", &at]);
+    let all = machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
     let addresses = all.as_array().expect("members").iter().flat_map(|m| m["addresses"].as_array().expect("addresses"));
     assert!(addresses.clone().count() >= 2 && addresses.clone().all(|at| at.as_str().is_some_and(|at| at.starts_with("[::1]:"))));
-    ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["event", "e", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["event", "e", "--agent", "b"]), 0);
 }

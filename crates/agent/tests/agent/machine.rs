@@ -44,14 +44,14 @@ impl Machine {
     #[track_caller]
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let out = self.bruit(&[args, &["-o", "json"]].concat());
-        ends(&out, 0);
+        assert_exit(&out, 0);
         serde_json::from_slice(&out.stdout).unwrap_or_else(|e| panic!("{e}: {}", text(&out.stdout)))
     }
 
     /// Generates a key file with this name and returns its path.
     pub(crate) fn key(&self, name: &str) -> String {
         let path = self.path(name);
-        ends(&self.bruit(&["keys", "generate", "--out", &path]), 0);
+        assert_exit(&self.bruit(&["keys", "generate", "--out", &path]), 0);
         path
     }
 
@@ -67,15 +67,15 @@ impl Machine {
 
     /// Starts an agent and waits until it is running.
     pub(crate) fn agent(&self, args: &[&str]) -> Agent {
-        Agent::of(&mut self.command(&[&["agent"], args].concat()))
+        Agent::spawn(&mut self.command(&[&["agent"], args].concat()))
     }
 
     /// Starts an agent on a free port and returns it with its address. The profile is `local` unless `extra_args` sets one.
-    pub(crate) fn named(&self, name: &str, extra_args: &[&str]) -> (Agent, String) {
-        self.named_at(name, &share::address(), extra_args)
+    pub(crate) fn start(&self, name: &str, extra_args: &[&str]) -> (Agent, String) {
+        self.start_at(name, &share::address(), extra_args)
     }
 
-    pub(crate) fn named_at(&self, name: &str, bind: &str, extra_args: &[&str]) -> (Agent, String) {
+    pub(crate) fn start_at(&self, name: &str, bind: &str, extra_args: &[&str]) -> (Agent, String) {
         let profile: &[&str] = if extra_args.contains(&"--profile") { &[] } else { &["--profile", "local"] };
         let agent = self.agent(&[&["--node", name, "--bind", bind], profile, extra_args].concat());
         let at = self.json(&["info", "--agent", name])["bound"].as_str().expect("an address").to_owned();
@@ -97,7 +97,7 @@ impl Machine {
 
     /// Waits until the agent `name` reports `status` for the member `other`.
     #[track_caller]
-    pub(crate) fn sees(&self, name: &str, other: &str, status: &str) {
+    pub(crate) fn wait_for_status(&self, name: &str, other: &str, status: &str) {
         let matches = |m: &Value| m["name"] == other && m["status"] == status;
         self.until(&["members", "--agent", name], |all| all.as_array().is_some_and(|all| all.iter().any(matches)));
     }
@@ -111,7 +111,7 @@ impl Drop for Machine {
 
 impl Agent {
     /// Spawns the command and waits for the log line that the agent is running.
-    pub(crate) fn of(command: &mut Command) -> Agent {
+    pub(crate) fn spawn(command: &mut Command) -> Agent {
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the process starts");
         let mut log = BufReader::new(child.stderr.take().expect("piped"));
         let mut logged = String::new();
@@ -126,7 +126,7 @@ impl Agent {
     }
 
     /// Spawns the command without waiting for a log line or reading standard error.
-    pub(crate) fn silent(command: &mut Command) -> Agent {
+    pub(crate) fn spawn_silent(command: &mut Command) -> Agent {
         Agent { child: command.stderr(Stdio::piped()).spawn().expect("the process starts"), log: None }
     }
 
@@ -136,7 +136,7 @@ impl Agent {
     }
 
     /// Waits for the process to exit and returns its status and its log.
-    pub(crate) fn end(mut self) -> (ExitStatus, String) {
+    pub(crate) fn wait(mut self) -> (ExitStatus, String) {
         let status = self.child.wait().expect("the process exits");
         let log = self.log.take().map(|log| log.join().expect("no panic")).unwrap_or_default();
         (status, log)
@@ -155,7 +155,7 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 }
 
 #[track_caller]
-pub(crate) fn ends(out: &Output, code: i32) {
+pub(crate) fn assert_exit(out: &Output, code: i32) {
     assert_eq!(out.status.code(), Some(code), "{}{}", text(&out.stdout), text(&out.stderr));
 }
 
@@ -166,22 +166,22 @@ pub(crate) fn user_values(node: &Value) -> Vec<&Value> {
 }
 
 /// Returns the number of alive members in the output of `bruit members`.
-pub(crate) fn live(all: &Value) -> usize {
+pub(crate) fn count_alive(all: &Value) -> usize {
     all.as_array().map_or(0, |all| all.iter().filter(|m| m["status"] == "alive").count())
 }
 
 /// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag `role=web`.
-pub(crate) fn three(machine: &Machine) -> [Agent; 3] {
-    three_with(machine, &[])
+pub(crate) fn start_three(machine: &Machine) -> [Agent; 3] {
+    start_three_with(machine, &[])
 }
 
-/// Like [`three`], with additional arguments for each agent.
-pub(crate) fn three_with(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
-    let (a, at) = machine.named("a", extra_args);
-    let (b, _) = machine.named("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());
-    let (c, _) = machine.named("c", &[&["--join", &at], extra_args].concat());
+/// Like [`start_three`], with additional arguments for each agent.
+pub(crate) fn start_three_with(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
+    let (a, at) = machine.start("a", extra_args);
+    let (b, _) = machine.start("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());
+    let (c, _) = machine.start("c", &[&["--join", &at], extra_args].concat());
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 3);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
     }
     [a, b, c]
 }

@@ -2,14 +2,14 @@
 
 use crate::debian::have;
 use crate::http::get;
-use crate::machine::{Machine, skipped, three};
+use crate::machine::{Machine, skipped, start_three};
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 #[test]
 fn metrics_are_prometheus_text() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let (_, page) = get(&machine, "/metrics");
     for line in ["bruit_members{state=\"alive\"} 3", "bruit_state_nodes{state=\"alive\"} 3", "bruit_state_rebuilding 0"] {
         assert!(page.contains(&format!("\n{line}\n")), "{line}: {page}");
@@ -33,7 +33,7 @@ fn promtool_reports_no_problems() {
         return skipped("promtool", &why);
     }
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let (_, page) = get(&machine, "/metrics");
     let mut check = Command::new("promtool");
     let mut check = check

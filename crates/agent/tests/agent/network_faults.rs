@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::have;
-use crate::machine::{Agent, Machine, ends, live, skipped, text, three};
+use crate::machine::{Agent, Machine, assert_exit, count_alive, skipped, start_three, text};
 use crate::partition::Hosts;
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ fn fails_with(health: &Value, check: &str, word: &str) -> bool {
 
 fn log_of(agent: Agent) -> String {
     agent.signal("-KILL");
-    agent.end().1
+    agent.wait().1
 }
 
 fn hosts(id: u32) -> Option<Hosts> {
@@ -42,7 +42,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
     let b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
-    machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
+    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
     until_health(&machine, "b", |health| health["ready"] == true);
 
     hosts.exec(1, "iptables -A INPUT -p udp -j DROP");
@@ -85,7 +85,7 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
     let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
     let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
-    machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
+    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
     until_health(&machine, "b", |health| health["ready"] == true);
     hosts.set_link("down");
     until_health(&machine, "b", |health| fails_with(health, "connected", "no other member") && health["ready"] == false);
@@ -94,10 +94,10 @@ fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
 #[test]
 fn a_survivor_stays_ready_when_its_peers_crash() {
     let machine = Machine::new();
-    let [a, b, _c] = three(&machine);
+    let [a, b, _c] = start_three(&machine);
     until_health(&machine, "c", |health| health["ready"] == true);
     drop((a, b));
-    ["a", "b"].iter().for_each(|peer| machine.sees("c", peer, "dead"));
+    ["a", "b"].iter().for_each(|peer| machine.wait_for_status("c", peer, "dead"));
     let health = health(&machine, "c");
     assert!(health["ready"] == true && fails_with(&health, "connected", "force-leave"), "{health}");
 }
@@ -105,22 +105,22 @@ fn a_survivor_stays_ready_when_its_peers_crash() {
 #[test]
 fn a_survivor_stays_healthy_when_its_seed_leaves() {
     let machine = Machine::new();
-    let (_a, seed) = machine.named("a", &[]);
-    let (_b, _) = machine.named("b", &["--join", &seed]);
+    let (_a, seed) = machine.start("a", &[]);
+    let (_b, _) = machine.start("b", &["--join", &seed]);
     until_health(&machine, "b", |health| health["ready"] == true);
-    ends(&machine.bruit(&["leave", "--agent", "a"]), 0);
-    machine.sees("b", "a", "left");
+    assert_exit(&machine.bruit(&["leave", "--agent", "a"]), 0);
+    machine.wait_for_status("b", "a", "left");
     until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
 }
 
 #[test]
 fn a_duplicate_name_is_reported_under_partial_membership() {
     let (machine, other) = (Machine::new(), Machine::new());
-    let (_a, seed) = machine.named("a", &["--membership", "partial"]);
+    let (_a, seed) = machine.start("a", &["--membership", "partial"]);
     let flags = ["--membership", "partial", "--join", &seed];
-    let (_b, _) = machine.named("b", &flags);
-    machine.sees("a", "b", "alive");
-    let (_twin, _) = other.named("b", &flags);
+    let (_b, _) = machine.start("b", &flags);
+    machine.wait_for_status("a", "b", "alive");
+    let (_twin, _) = other.start("b", &flags);
     let is_reported = |machine| fails_with(&health(machine, "b"), "reachable", "same name");
     crate::wait::until("one of the two reports the conflict", || is_reported(&machine) || is_reported(&other));
 }
@@ -128,15 +128,15 @@ fn a_duplicate_name_is_reported_under_partial_membership() {
 #[test]
 fn seed_with_same_name_is_reported_as_cause() {
     let (machine, other) = (Machine::new(), Machine::new());
-    let (_a, seed) = machine.named("a", &[]);
-    let (_twin, _) = other.named("a", &["--join", &seed]);
+    let (_a, seed) = machine.start("a", &[]);
+    let (_twin, _) = other.start("a", &["--join", &seed]);
     until_health(&other, "a", |health| fails_with(health, "joined", "name"));
 }
 
 #[test]
 fn rejected_packets_are_logged_once_with_their_sender() {
     let machine = Machine::new();
-    let (a, address) = machine.named("a", &[]);
+    let (a, address) = machine.start("a", &[]);
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
     (0..50).for_each(|_| _ = socket.send_to(&[0xFF; 40], &address).expect("the packet is sent"));
     // Every call passes through the node's task, which reads its sources in turn.

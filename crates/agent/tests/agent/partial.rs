@@ -1,14 +1,14 @@
 //! Agents with partial membership.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 
 /// Starts eight agents. The last uses the membership mode `last`, and the others use `partial`.
 fn start_eight(machine: &Machine, last: &str) -> Vec<Agent> {
-    let (first, at) = machine.named("a0", &["--membership", "partial"]);
+    let (first, at) = machine.start("a0", &["--membership", "partial"]);
     let others = (1..8).map(|i| {
         let membership = if i == 7 { last } else { "partial" };
-        machine.named(&format!("a{i}"), &["--membership", membership, "--join", &at]).0
+        machine.start(&format!("a{i}"), &["--membership", membership, "--join", &at]).0
     });
     [first].into_iter().chain(others).collect()
 }
@@ -24,9 +24,9 @@ fn active_views_are_bounded_and_event_reaches_all() {
     assert!(peers["neighbours"].as_array().is_some_and(|all| (2..=5).contains(&all.len())), "{peers}");
     let members = text(&machine.bruit(&["members", "--agent", "a3"]).stdout);
     assert!(members.contains("Only neighbours are listed"), "{members}");
-    ends(&machine.bruit(&["event", "deploy", "v2", "--wait", "8", "--agent", "a5"]), 0);
+    assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "8", "--agent", "a5"]), 0);
     for i in 0..8 {
-        ends(&machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]), 0);
+        assert_exit(&machine.bruit(&["agg", "set", "queue", &i.to_string(), "--agent", &format!("a{i}")]), 0);
     }
     let queue = machine.json(&["agg", "get", "queue", "--agent", "a2"]);
     assert_eq!(
@@ -34,19 +34,19 @@ fn active_views_are_bounded_and_event_reaches_all() {
         (&28.0.into(), &8.into(), &8.into(), &"a7".into())
     );
     let all = machine.bruit(&["event", "deploy", "v2", "--wait", "all", "--agent", "a5"]);
-    ends(&all, 7);
+    assert_exit(&all, 7);
     assert!(text(&all.stderr).contains("this node uses partial membership"), "{all:?}");
 }
 
 #[test]
 fn only_commands_that_need_full_membership_are_rejected() {
     let machine = Machine::new();
-    let (_agent, _) = machine.named("a", &["--membership", "partial"]);
+    let (_agent, _) = machine.start("a", &["--membership", "partial"]);
     let refused =
         ["state ls", "state set a b", "kv ls", "kv put a b", "history", "force-leave b", "event ls --tree", "kv status"];
     for command in refused {
         let out = machine.bruit(&command.split(' ').collect::<Vec<_>>());
-        ends(&out, 7);
+        assert_exit(&out, 7);
         assert!(text(&out.stderr).contains("this node uses partial membership"), "{command}: {}", text(&out.stderr));
     }
     for path in ["/v1/info", "/v1/members", "/v1/peers", "/v1/health", "/v1/events", "/readyz", "/v1/picture"] {
@@ -59,13 +59,13 @@ fn only_commands_that_need_full_membership_are_rejected() {
 #[test]
 fn full_membership_agent_has_no_neighbours_and_is_reported_by_partial_peer() {
     let machine = Machine::new();
-    let (_full, at) = machine.named("full", &[]);
+    let (_full, at) = machine.start("full", &[]);
     let none = machine.bruit(&["peers", "--agent", "full"]);
-    ends(&none, 7);
-    let (_lost, _) = machine.named("lost", &["--membership", "partial", "--join", &at]);
+    assert_exit(&none, 7);
+    let (_lost, _) = machine.start("lost", &["--membership", "partial", "--join", &at]);
     machine.until(&["peers", "--agent", "lost"], |peers| peers["full"] == "full");
     let stdout = text(&machine.bruit(&["peers", "--agent", "lost"]).stdout);
     assert!(stdout.contains("full uses full membership"), "{stdout}");
-    let (_both, _) = machine.named("both", &["--membership", "both", "--join", &at]);
-    machine.sees("both", "full", "alive");
+    let (_both, _) = machine.start("both", &["--membership", "both", "--join", &at]);
+    machine.wait_for_status("both", "full", "alive");
 }

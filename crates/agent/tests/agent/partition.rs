@@ -2,7 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::debian::{have, run};
-use crate::machine::{Agent, Machine, live, skipped, user_values};
+use crate::machine::{Agent, Machine, count_alive, skipped, user_values};
 use std::process::Command;
 
 fn ip(line: &str) -> Result<(), String> {
@@ -53,7 +53,7 @@ impl Hosts {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name(i)]).arg(inner.get_program()).args(inner.get_args());
         command.env("XDG_RUNTIME_DIR", &machine.0);
-        Agent::of(&mut command)
+        Agent::spawn(&mut command)
     }
 }
 
@@ -77,17 +77,17 @@ fn sigterm_during_partition_exits_successfully_in_time() {
     let _c = hosts.agent(&machine, 2, "c", 7947);
     let a = hosts.agent(&machine, 1, "a", 7946);
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 3);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
     }
     hosts.set_link("down");
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     // The protocol stopped waiting for acknowledgements before the agent's leave timeout of ten seconds.
     assert!(log.contains("left") && !log.contains("not acknowledged in time"), "{log}");
     // The leave reached no peer, so their failure detectors declare the agent dead.
     for name in ["b", "c"] {
-        machine.sees(name, "a", "dead");
+        machine.wait_for_status(name, "a", "dead");
     }
 }
 
@@ -106,7 +106,7 @@ fn heartbeats_are_relayed_around_a_cut_link() {
     let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.3:7946", &both);
     let _a = hosts.agent_at(&machine, 1, "a", "10.79.0.1:7946", &both);
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 3);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
     }
     ip(&format!("-n {} route add blackhole 10.79.0.3/32", hosts.name(1))).expect("a sends nothing to c");
     ip(&format!("-n {} rule add from 10.79.0.3 to 10.79.0.1 blackhole", hosts.name(2))).expect("c sends nothing to a");
@@ -118,7 +118,7 @@ fn heartbeats_are_relayed_around_a_cut_link() {
     machine.until(&of_c, |all| version(all) >= cut_at + 4);
     machine.bruit(&["state", "set", "load", "0.7", "--agent", "c"]);
     machine.until(&of_c, |all| user_values(&all[0]).iter().any(|entry| entry["value"] == "0.7"));
-    let alive = |all: &serde_json::Value| live(all) == 3;
+    let alive = |all: &serde_json::Value| count_alive(all) == 3;
     assert!(alive(&machine.json(&["members", "--agent", "a"])), "b reaches both");
 }
 
@@ -134,7 +134,7 @@ fn node_bound_to_all_interfaces_follows_address_change() {
     let _b = hosts.agent(&machine, 2, "b", 7946);
     let _a = hosts.agent_at(&machine, 1, "a", "0.0.0.0:7946", &[]);
     let _advertising = hosts.agent_at(&machine, 1, "fixed", "0.0.0.0:7947", &["--advertise", "10.79.0.1:7947"]);
-    machine.until(&["members", "--agent", "b"], |all| live(all) == 3);
+    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 3);
     let host = hosts.name(1);
     ip(&format!("-n {host} addr add 10.79.0.7/32 dev eth0")).expect("a second address is added");
     ip(&format!("-n {host} addr del 10.79.0.1/24 dev eth0")).expect("the old address is removed");
@@ -163,8 +163,8 @@ fn a_key_that_is_deleted_during_a_partition_stays_deleted() {
     kv(&["put", "old", "1", "--agent", "a"]);
     keys("b", &["old"]);
     hosts.set_link("down");
-    machine.sees("a", "b", "dead");
-    machine.sees("b", "a", "dead");
+    machine.wait_for_status("a", "b", "dead");
+    machine.wait_for_status("b", "a", "dead");
     kv(&["del", "old", "--agent", "b"]);
     kv(&["put", "of-b", "1", "--agent", "b"]);
     kv(&["put", "of-a", "1", "--agent", "a"]);

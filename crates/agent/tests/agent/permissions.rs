@@ -1,7 +1,7 @@
 //! Access control: by peer credentials on the control socket, and by bind address over TCP.
 
 use crate::debian::run;
-use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
     if !Command::new(setpriv[0]).args(&setpriv[1..]).arg("true").status().is_ok_and(|s| s.success()) {
         return skipped("another user", "this needs root and setpriv");
     }
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
     for (path, mode) in [(machine.0.clone(), 0o755), (machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the mode is changed");
@@ -36,10 +36,10 @@ fn other_user_is_denied_even_if_socket_is_world_writable() {
         command.arg(&socket).output().expect("the command runs")
     };
     let out = run_as(&["--clear-groups"]);
-    ends(&out, 4);
+    assert_exit(&out, 4);
     assert!(text(&out.stderr).contains("user 65534 is not allowed"), "{}", text(&out.stderr));
     // Membership of the socket's group is enough, even as the last of several supplementary groups.
-    ends(&run_as(&["--groups", "7,0"]), 0);
+    assert_exit(&run_as(&["--groups", "7,0"]), 0);
 }
 
 /// With `hidepid=2`, as set by systemd's `ProtectProc=invisible`, the agent cannot look up the groups of another user's process.
@@ -58,25 +58,25 @@ fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
     let (bruit, socket) = (copy_binary(&machine), machine.0.join("bruit/a.sock"));
     std::os::unix::fs::chown(&machine.0, Some(1001), Some(2000)).expect("the test runs as root");
     let words = [bruit.to_str().expect("UTF-8"), "agent", "--node", "a", "--bind", "127.0.0.1:0"];
-    let _a = Agent::of(hidden(&words).env("XDG_RUNTIME_DIR", &machine.0));
+    let _a = Agent::spawn(hidden(&words).env("XDG_RUNTIME_DIR", &machine.0));
     let run_as = |groups: &[&str]| {
         let mut command = Command::new("setpriv");
         command.args(["--reuid", "1002", "--regid", "1002"]).args(groups).arg(&bruit).args(["members", "--agent"]);
         command.arg(&socket).output().expect("the command runs")
     };
-    ends(&run_as(&["--groups", "7,2000"]), 0);
+    assert_exit(&run_as(&["--groups", "7,2000"]), 0);
     // If the socket is world-writable, being able to connect does not prove group membership.
     for (path, mode) in [(machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the test runs as root");
     }
-    ends(&run_as(&["--clear-groups"]), 4);
+    assert_exit(&run_as(&["--clear-groups"]), 4);
 }
 
 /// A user who cannot list the sockets or connect to one gets a permission error, not a report that no agent is running.
 #[test]
 fn permission_error_is_not_reported_as_missing_agent() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let (bruit, folder) = (copy_binary(&machine), machine.0.join("bruit"));
     let mode = |path: &PathBuf, mode| {
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("the mode is changed")
@@ -94,7 +94,7 @@ fn permission_error_is_not_reported_as_missing_agent() {
         mode(&folder, folder_mode);
         for args in [&["health"][..], &["health", "--agent", "a"]] {
             let out = run_as(args).expect("the command runs");
-            ends(&out, 4);
+            assert_exit(&out, 4);
             let stderr = text(&out.stderr);
             assert!(stderr.contains(action) && stderr.contains("ermission denied") && stderr.contains("sudo"), "{stderr}");
         }
@@ -106,17 +106,17 @@ fn tcp_is_read_only_unless_bound_to_loopback() {
     let machine = Machine::new();
     let agent = machine.agent(&["--node", "a", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
     let at = machine.json(&["info"])["http"].as_str().expect("an address").to_owned();
-    ends(&machine.bruit(&["members", "--agent", &at]), 0);
-    ends(&machine.bruit(&["tags", "--set", "k=v", "--agent", &at]), 0);
+    assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
+    assert_exit(&machine.bruit(&["tags", "--set", "k=v", "--agent", &at]), 0);
     agent.signal("-TERM");
-    assert_eq!(agent.end().0.code(), Some(0));
+    assert_eq!(agent.wait().0.code(), Some(0));
 
-    let (_b, _) = machine.named("b", &["--http", "0.0.0.0:0"]);
+    let (_b, _) = machine.start("b", &["--http", "0.0.0.0:0"]);
     let at = machine.json(&["info"])["http"].as_str().expect("an address").replace("0.0.0.0", "127.0.0.1");
-    ends(&machine.bruit(&["members", "--agent", &at]), 0);
+    assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
     for change in [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]] {
         let out = machine.bruit(&[change, &["--agent", &at]].concat());
-        ends(&out, 4);
+        assert_exit(&out, 4);
         assert!(text(&out.stderr).contains("the API is read-only"), "{}", text(&out.stderr));
     }
 }

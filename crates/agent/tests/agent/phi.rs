@@ -1,6 +1,6 @@
 //! The phi accrual failure detector, alone and together with SWIM.
 
-use crate::machine::{Agent, Machine, ends, live, text, user_values};
+use crate::machine::{Agent, Machine, assert_exit, count_alive, text, user_values};
 use serde_json::Value;
 
 /// Settings with rounds of 50 ms, so that eighteen rounds take about a second.
@@ -11,11 +11,11 @@ fn start_with_detector(machine: &Machine, detector: &str) -> [Agent; 3] {
     let config = machine.path("bruit.toml");
     std::fs::write(&config, FAST_ROUNDS).expect("a file");
     let flags = ["-c", &config, "--state-detector", detector];
-    let (a, at) = machine.named("a", &flags);
-    let (b, _) = machine.named("b", &[&flags[..], &["--join", &at]].concat());
-    let (c, _) = machine.named("c", &[&flags[..], &["--join", &at]].concat());
+    let (a, at) = machine.start("a", &flags);
+    let (b, _) = machine.start("b", &[&flags[..], &["--join", &at]].concat());
+    let (c, _) = machine.start("c", &[&flags[..], &["--join", &at]].concat());
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 3);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
     }
     [a, b, c]
 }
@@ -48,7 +48,7 @@ fn both_detectors_run_and_disagreements_are_recorded() {
     );
     let output = text(&machine.bruit(&LS).stdout);
     assert!(output.contains("detector both: swim decides") && output.contains("detectors disagreed on c: swim"), "{output}");
-    ends(&machine.bruit(&["state", "ls", "nobody", "--phi", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["state", "ls", "nobody", "--phi", "--agent", "a"]), 6);
 }
 
 /// With the detector `phi`, phi decides which nodes the endpoint state lists as unreachable. Membership still supplies addresses.
@@ -58,7 +58,7 @@ fn phi_alone_marks_node_unreachable() {
     let [_a, _b, mut c] = start_with_detector(&machine, "phi");
     let alive = |is: bool| move |all: &Value| all.as_array().is_some_and(|all| all.len() == 3 && all[2]["alive"] == is);
     machine.until(&["state", "ls", "--agent", "a"], alive(true));
-    ends(&machine.bruit(&["state", "set", "load", "1", "--agent", "c"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "1", "--agent", "c"]), 0);
     machine.until(&["state", "ls", "c", "--agent", "a"], |all| user_values(&all[0]).iter().any(|entry| entry["value"] == "1"));
     c.child.kill().expect("the process is killed");
     machine.until(&["state", "ls", "--agent", "a"], alive(false));
@@ -78,7 +78,7 @@ fn why_explains_a_dead_node() {
     assert!(before_crash["case"].is_null() && before_crash["status"] == "alive", "{before_crash}");
     c.child.kill().expect("the process is killed");
     for name in ["a", "b"] {
-        machine.sees(name, "c", "dead");
+        machine.wait_for_status(name, "c", "dead");
     }
     let cases = ["a", "b"].map(|name| machine.json(&["why", "c", "--agent", name]));
     for (name, why) in ["a", "b"].iter().zip(&cases) {
@@ -96,14 +96,14 @@ fn why_explains_a_dead_node() {
     let output = text(&machine.bruit(&["why", "c", "--agent", "a"]).stdout);
     assert!(output.starts_with("c is dead (for ") && output.contains("\n  +0 ms ") && output.contains("\nended +"), "{output}");
     assert!(output.contains("local health score at the time: ") && output.contains("; phi then "), "{output}");
-    ends(&machine.bruit(&["why", "nobody", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["why", "nobody", "--agent", "a"]), 6);
 }
 
 #[test]
 fn phi_is_unavailable_without_heartbeats() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let out = machine.bruit(&LS);
-    ends(&out, 7);
+    assert_exit(&out, 7);
     assert!(text(&out.stderr).contains("--state-detector both"), "{}", text(&out.stderr));
 }

@@ -1,6 +1,6 @@
 //! `bruit reload` and SIGHUP, which apply new settings atomically.
 
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::wait;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
@@ -14,8 +14,8 @@ fn reload_applies_dynamic_settings_and_lists_those_needing_restart() {
     let file = machine.0.join("bruit.toml");
     let config = file.to_str().expect("UTF-8");
     std::fs::write(&file, VALID_SETTINGS).expect("a file");
-    let (a, _) = machine.named("a", &["-c", config, "--tag", "flag=stays"]);
-    ends(&machine.bruit(&["tags", "--set", "manual=stays"]), 0);
+    let (a, _) = machine.start("a", &["-c", config, "--tag", "flag=stays"]);
+    assert_exit(&machine.bruit(&["tags", "--set", "manual=stays"]), 0);
     assert_eq!(machine.json(&["reload"]), json!({ "changed": [], "restart": [] }));
 
     std::fs::write(&file, "label = \"green\"\nlog = \"debug\"\nleave_within = \"1s\"\n[tags]\nrole = \"db\"\n").expect("a file");
@@ -32,7 +32,7 @@ fn reload_applies_dynamic_settings_and_lists_those_needing_restart() {
     machine.until(&["tags"], |tags| tags["role"] == "web" && tags["zone"] == "a");
     assert_eq!(machine.json(&["log"]), json!({ "filter": "info" }));
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("SIGHUP") && log.contains("changed=\"log, leave_within, tags\""), "{log}");
 }
@@ -43,19 +43,19 @@ fn invalid_setting_aborts_the_whole_reload() {
     let file = machine.0.join("bruit.toml");
     let config = file.to_str().expect("UTF-8");
     std::fs::write(&file, VALID_SETTINGS).expect("a file");
-    let (a, _) = machine.named("a", &["-c", config]);
+    let (a, _) = machine.start("a", &["-c", config]);
     std::fs::write(&file, "log = \"debug\"\nprofile = \"lann\"\n[tags]\nrole = \"db\"\n").expect("a file");
     let out = machine.bruit(&["reload"]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     let stderr = text(&out.stderr);
     assert!(stderr.contains("bruit.toml:2:11") && stderr.contains("did you mean `lan`?"), "{stderr}");
     a.signal("-HUP");
     std::fs::remove_file(&file).expect("the path exists");
-    ends(&machine.bruit(&["reload"]), 78);
+    assert_exit(&machine.bruit(&["reload"]), 78);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
     assert_eq!(machine.json(&["log"]), json!({ "filter": "info" }));
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("settings are unchanged") && log.contains("did you mean `lan`?"), "{log}");
 }
@@ -64,11 +64,11 @@ fn invalid_setting_aborts_the_whole_reload() {
 fn log_filter_changes_at_run_time() {
     let machine = Machine::new();
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0", "--log", "off"]);
-    let mut agent = Agent::silent(&mut command);
+    let mut agent = Agent::spawn_silent(&mut command);
     wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
     assert_eq!(machine.json(&["log", "info"]), json!({ "filter": "info" }));
-    ends(&machine.bruit(&["log", "loud"]), 2);
-    ends(&machine.bruit(&["tags", "--set", "k=v"]), 0);
+    assert_exit(&machine.bruit(&["log", "loud"]), 2);
+    assert_exit(&machine.bruit(&["tags", "--set", "k=v"]), 0);
     let first = BufReader::new(agent.child.stderr.take().expect("piped")).lines().next().expect("a line").expect("UTF-8 text");
     assert!(first.contains("log filter changed") && first.contains("filter=\"info\""), "{first}");
 }
@@ -80,13 +80,13 @@ fn reload_disables_encryption_only_explicitly() {
     let file = machine.path("bruit.toml");
     let encrypted = format!("key_file = \"{}\"\n[tags]\nrole = \"db\"\n", machine.key("key"));
     std::fs::write(&file, &encrypted).expect("a file");
-    let (_a, _) = machine.named_at("a", "0.0.0.0:0", &["-c", &file, "--advertise", "127.0.0.1:0"]);
+    let (_a, _) = machine.start_at("a", "0.0.0.0:0", &["-c", &file, "--advertise", "127.0.0.1:0"]);
     for (contents, message) in
         [("", "the file is empty"), ("\0\0", "the file is empty"), ("[tags]\nrole = \"db\"\n", "set key_file again")]
     {
         std::fs::write(&file, contents).expect("a file");
         let out = machine.bruit(&["reload"]);
-        ends(&out, 78);
+        assert_exit(&out, 78);
         assert!(text(&out.stderr).contains(message), "{contents:?}: {}", text(&out.stderr));
         assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require", "{contents:?}");
         assert_eq!(machine.json(&["tags"]), json!({ "role": "db" }), "{contents:?}");
@@ -96,7 +96,7 @@ fn reload_disables_encryption_only_explicitly() {
     // The agent is still bound beyond loopback, whatever the file sets, so plaintext still requires `encrypt = "off"`.
     std::fs::write(&file, "# encrypt = \"off\"\n").expect("a file");
     let out = machine.bruit(&["reload"]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("is not a loopback address"), "{}", text(&out.stderr));
 }
 
@@ -106,14 +106,14 @@ fn blocked_reload_does_not_block_the_agent() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
     std::fs::write(&file, VALID_SETTINGS).expect("a file");
-    let (a, _) = machine.named("a", &["-c", &file]);
+    let (a, _) = machine.start("a", &["-c", &file]);
     std::fs::remove_file(&file).expect("the path exists");
     assert!(Command::new("mkfifo").arg(&file).status().expect("mkfifo(1)").success());
     let mut reload = machine.command(&["reload"]).stderr(Stdio::piped()).spawn().expect("the process starts");
     assert_eq!(machine.json(&["info"])["label"], "blue");
     assert!(reload.try_wait().expect("a child").is_none(), "the agent answers while it waits for the file");
     let out = reload.wait_with_output().expect("the process exits");
-    ends(&out, 78);
+    assert_exit(&out, 78);
     let stderr = text(&out.stderr);
     assert!(
         stderr.contains("reading the settings timed out") && stderr.contains(&file) && stderr.contains("is hanging"),
@@ -121,7 +121,7 @@ fn blocked_reload_does_not_block_the_agent() {
     );
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("reading the settings timed out") && log.contains("settings are unchanged"), "{log}");
 }

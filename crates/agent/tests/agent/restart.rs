@@ -1,6 +1,6 @@
 //! Restarts with a data directory: persisted peers and history, locking, copies and corruption.
 
-use crate::machine::{Agent, Machine, ends, live};
+use crate::machine::{Agent, Machine, assert_exit, count_alive};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -26,12 +26,12 @@ fn run_to_failure(mut command: Command) -> (Option<i32>, String) {
 fn agent_rejoins_without_seeds_and_keeps_history() {
     let machine = Machine::new();
     let dirs = ["a", "b", "c"].map(|name| machine.path(&format!("{name}.data")));
-    let (_a, at) = machine.named("a", &["--data-dir", &dirs[0]]);
-    let (_b, _) = machine.named("b", &["--data-dir", &dirs[1], "--join", &at]);
-    let (c, address_of_c) = machine.named("c", &["--data-dir", &dirs[2]]);
+    let (_a, at) = machine.start("a", &["--data-dir", &dirs[0]]);
+    let (_b, _) = machine.start("b", &["--data-dir", &dirs[1], "--join", &at]);
+    let (c, address_of_c) = machine.start("c", &["--data-dir", &dirs[2]]);
     machine.json(&["join", &at, "--agent", "c"]);
     for name in ["a", "b", "c"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 3);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 3);
         let joins = machine.until(&["history", "--agent", name], |all| all.as_array().is_some_and(|all| all.len() == 2));
         let mut joins: Vec<_> = joins.as_array().expect("a list").iter().map(|e| [&e["what"], &e["node"], &e["by"]]).collect();
         joins.sort_by_key(|e| e[1].to_string());
@@ -44,16 +44,16 @@ fn agent_rejoins_without_seeds_and_keeps_history() {
     let mut running = c;
     for restarts in 1..=3 {
         kill(running);
-        running = machine.named_at("c", &address_of_c, &["--data-dir", &dirs[2]]).0;
-        machine.until(&["members", "--agent", "c"], |all| live(all) == 3);
-        machine.sees("a", "c", "alive");
+        running = machine.start_at("c", &address_of_c, &["--data-dir", &dirs[2]]).0;
+        machine.until(&["members", "--agent", "c"], |all| count_alive(all) == 3);
+        machine.wait_for_status("a", "c", "alive");
         let now = machine.json(&["members", "c", "--agent", "c"])["incarnation"].as_u64().expect("a number");
         assert!(now >= before + restarts, "restart {restarts}: {now} after {before}");
     }
     assert_eq!(history(&machine, "c"), history(&machine, "a"));
 
-    ends(&machine.bruit(&["leave", "--agent", "c"]), 0);
-    machine.sees("a", "c", "left");
+    assert_exit(&machine.bruit(&["leave", "--agent", "c"]), 0);
+    machine.wait_for_status("a", "c", "left");
     let left = |all: &Value| all.as_array().is_some_and(|all| all.len() == 3 && all[2]["what"] == "leave");
     assert_eq!(machine.until(&["history", "--agent", "a"], left), machine.until(&["history", "--agent", "b"], left));
 }
@@ -62,7 +62,7 @@ fn agent_rejoins_without_seeds_and_keeps_history() {
 fn data_directory_is_exclusive_to_one_agent() {
     let machine = Machine::new();
     let dir = machine.path("data");
-    let (_a, _) = machine.named("a", &["--data-dir", &dir]);
+    let (_a, _) = machine.start("a", &["--data-dir", &dir]);
     let (code, stderr) = run_to_failure(machine.command(&["agent", "--node", "b", "--bind", "127.0.0.1:0", "--data-dir", &dir]));
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("data") && stderr.contains("in use") && stderr.contains("another"), "{stderr}");
@@ -73,10 +73,10 @@ fn data_directory_is_exclusive_to_one_agent() {
 fn agent_with_copied_data_directory_exits() {
     let machine = Machine::new();
     let (dir, copy) = (machine.path("data"), machine.path("copy"));
-    let (_a, _) = machine.named("a", &["--data-dir", &dir]);
-    let (_b, at) = machine.named("b", &[]);
+    let (_a, _) = machine.start("a", &["--data-dir", &dir]);
+    let (_b, at) = machine.start("b", &[]);
     machine.json(&["join", &at, "--agent", "a"]);
-    machine.sees("b", "a", "alive");
+    machine.wait_for_status("b", "a", "alive");
     fs::create_dir(&copy).expect("a directory");
     for entry in fs::read_dir(&dir).expect("a directory") {
         let entry = entry.expect("an entry");
@@ -88,17 +88,17 @@ fn agent_with_copied_data_directory_exits() {
     let (code, stderr) = run_to_failure(elsewhere.command(&args));
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("the name \"a\" is in use by another running node"), "{stderr}");
-    machine.sees("b", "a", "alive");
-    ends(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);
+    machine.wait_for_status("b", "a", "alive");
+    assert_exit(&machine.bruit(&["ping", "a", "--agent", "b"]), 0);
 }
 
 #[test]
 fn corrupt_files_are_moved_aside_and_reported() {
     let machine = Machine::new();
     let dir = machine.path("data");
-    let (a, at) = machine.named("a", &["--data-dir", &dir]);
-    let (_b, _) = machine.named("b", &["--join", &at]);
-    machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
+    let (a, at) = machine.start("a", &["--data-dir", &dir]);
+    let (_b, _) = machine.start("b", &["--join", &at]);
+    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
     machine.until(&["history", "--agent", "a"], |all| all != &Value::Array(vec![]));
     kill(a);
     for entry in fs::read_dir(&dir).expect("a directory") {
@@ -106,11 +106,11 @@ fn corrupt_files_are_moved_aside_and_reported() {
         let bytes = fs::read(&path).expect("a file");
         fs::write(&path, [&bytes[..bytes.len() / 2], b"damage"].concat()).expect("the file is overwritten");
     }
-    let (a, _) = machine.named_at("a", &at, &["--data-dir", &dir]);
-    machine.sees("b", "a", "alive");
+    let (a, _) = machine.start_at("a", &at, &["--data-dir", &dir]);
+    machine.wait_for_status("b", "a", "alive");
     machine.until(&["history", "--agent", "a"], |all| all == &history(&machine, "b"));
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("damaged") && log.contains("aside") || log.contains("bytes are lost"), "{log}");
 }

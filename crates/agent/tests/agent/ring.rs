@@ -1,6 +1,6 @@
 //! `bruit ring`: ownership, draining, held slots and mismatched settings.
 
-use crate::machine::{Machine, ends, text, three_with};
+use crate::machine::{Machine, assert_exit, start_three_with, text};
 use serde_json::{Value, json};
 
 fn statuses(ring: &Value) -> Vec<&str> {
@@ -10,7 +10,7 @@ fn statuses(ring: &Value) -> Vec<&str> {
 #[test]
 fn agents_agree_on_owners_and_one_drains() {
     let machine = Machine::new();
-    let _agents = three_with(&machine, &["--ring", "ready"]);
+    let _agents = start_three_with(&machine, &["--ring", "ready"]);
     let ready = |ring: &Value| statuses(ring) == ["ready"; 3];
     ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], ready)));
     let rings = ["a", "b", "c"].map(|agent| machine.until(&["ring", "ls", "--agent", agent], ready));
@@ -19,7 +19,7 @@ fn agents_agree_on_owners_and_one_drains() {
     assert_eq!(rings[0]["slots"], slots);
     let owner = |key: &str, agent: &str| {
         let out = machine.bruit(&["ring", "lookup", key, "--agent", agent]);
-        ends(&out, 0);
+        assert_exit(&out, 0);
         text(&out.stdout)
     };
     for key in ["user-17", "a/b c", "ключ", "%2F", "?n=2"] {
@@ -36,28 +36,28 @@ fn agents_agree_on_owners_and_one_drains() {
     assert_eq!(text(&machine.bruit(&["ring", "drain", "--agent", "b"]).stdout), "b has left\n");
     let gone = |ring: &Value| ring["members"][1]["standing"] == "left" && ring["members"][1]["slots"] == 0;
     ["a", "b", "c"].iter().for_each(|agent| drop(machine.until(&["ring", "ls", "--agent", agent], gone)));
-    ends(&machine.bruit(&["ring", "ready", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["ring", "ready", "--agent", "b"]), 0);
     machine.until(&["ring", "ls", "--agent", "a"], ready);
 }
 
 #[test]
 fn ring_errors_name_cause_and_remedy() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
-    let (_b, _) = machine.named("b", &["--ring", "joining"]);
+    let (_a, _) = machine.start("a", &[]);
+    let (_b, _) = machine.start("b", &["--ring", "joining"]);
     let out = machine.bruit(&["ring", "lookup", "x", "--agent", "a"]);
-    ends(&out, 7);
+    assert_exit(&out, 7);
     assert!(text(&out.stderr).contains("--ring ready"), "{}", text(&out.stderr));
     let joins = |ring: &Value| statuses(ring) == ["joining"];
     machine.until(&["ring", "ls", "--agent", "b"], joins);
     let out = machine.bruit(&["ring", "lookup", "x", "--agent", "b"]);
-    ends(&out, 6);
+    assert_exit(&out, 6);
     assert!(text(&out.stderr).contains("1 joining"), "{}", text(&out.stderr));
-    ends(&machine.bruit(&["ring", "drain", "nobody", "--agent", "b"]), 6);
+    assert_exit(&machine.bruit(&["ring", "drain", "nobody", "--agent", "b"]), 6);
     let out = machine.bruit(&["agent", "--ring", "ready", "--tag", &format!("zone={}", "z".repeat(129))]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     assert!(text(&out.stderr).contains("at most 128"), "{}", text(&out.stderr));
-    ends(&machine.bruit(&["ring", "owners", "x", "-n", "0", "--agent", "b"]), 2);
+    assert_exit(&machine.bruit(&["ring", "owners", "x", "-n", "0", "--agent", "b"]), 2);
     assert_eq!(
         machine.json(&["ring", "plan", "--agent", "b"]),
         json!({ "moves": [{ "from": null, "to": "b", "slots": 16384 }], "moved": [] })
@@ -69,7 +69,7 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     let machine = Machine::new();
     let start = |name: &str, extra_args: &[&str]| {
         let (dir, zone) = (machine.path(name), format!("zone={name}"));
-        machine.named(name, &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], extra_args].concat())
+        machine.start(name, &[&["--ring-crash", "hold", "--data-dir", &dir, "--tag", &zone], extra_args].concat())
     };
     let sees = |agent: &str, predicate: &dyn Fn(&Value) -> bool| machine.until(&["ring", "ls", "--agent", agent], predicate);
     let (a, at) = start("a", &["--ring", "ready"]);
@@ -80,25 +80,25 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     let held = |ring: &Value| ring["version"] == version && (1..3).all(|i| ring["members"][i]["held"] == true);
     sees("a", &held);
     a.signal("-TERM");
-    a.end();
+    a.wait();
     let (_a, at) = start("a", &["--ring", "ready"]);
     let _new = start("d", &["--ring", "joining", "--join", &at]);
     sees("d", &held);
     assert_eq!(text(&machine.bruit(&["ring", "drain", "b", "--agent", "d"]).stdout), "b has left\n");
-    ends(&machine.bruit(&["force-leave", "c", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["force-leave", "c", "--agent", "a"]), 0);
     ["a", "d"].iter().for_each(|agent| drop(sees(agent, &|ring| ring["members"][0]["slots"] == 16384)));
 }
 
 #[test]
 fn member_with_different_ring_settings_is_reported() {
     let machine = Machine::new();
-    let (a, at) = machine.named("a", &["--ring", "ready"]);
-    let _b = machine.named("b", &["--ring", "ready", "--ring-crash", "hold", "--join", &at]);
+    let (a, at) = machine.start("a", &["--ring", "ready"]);
+    let _b = machine.start("b", &["--ring", "ready", "--ring-crash", "hold", "--join", &at]);
     let ls = ["ring", "ls", "--agent", "a"];
     machine.until(&ls, |ring| ring["members"][1]["differs"]["since_ms"].as_u64() > Some(8_000));
     let listed = text(&machine.bruit(&ls).stdout);
     assert!(listed.contains("b has had a different ring for") && listed.contains("use the same setting on both"), "{listed}");
     a.signal("-TERM");
-    let (_, log) = a.end();
+    let (_, log) = a.wait();
     assert_eq!(log.matches("a member's ring differs from the local ring").count(), 1, "{log}");
 }

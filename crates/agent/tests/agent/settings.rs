@@ -1,6 +1,6 @@
 //! Sources and precedence of settings, and errors for invalid ones.
 
-use crate::machine::{Machine, ends, text};
+use crate::machine::{Machine, assert_exit, text};
 
 #[test]
 fn all_invalid_settings_are_reported_at_once() {
@@ -10,7 +10,7 @@ fn all_invalid_settings_are_reported_at_once() {
     let config = file.to_str().expect("UTF-8");
     for command in [&["agent", "-c", config][..], &["config", "validate", "-c", config], &["config", "show", "-c", config]] {
         let out = machine.command(command).env("BRUIT_LEAVE_WITHIN", "soon").output().expect("the command runs");
-        ends(&out, 78);
+        assert_exit(&out, 78);
         let output = text(&out.stderr);
         for part in [
             "bruit.toml:1:1",
@@ -32,18 +32,18 @@ fn all_invalid_settings_are_reported_at_once() {
 fn non_loopback_bind_requires_key_or_encrypt_off() {
     let machine = Machine::new();
     let out = machine.bruit(&["agent", "--bind", "0.0.0.0:0"]);
-    ends(&out, 78);
+    assert_exit(&out, 78);
     let output = text(&out.stderr);
     assert!(
         output.contains("bruit keys generate") && output.contains("--key-file") && output.contains("--encrypt off"),
         "{output}"
     );
-    ends(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]), 0);
-    ends(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
+    assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]), 0);
+    assert_exit(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
     let key = machine.key("cluster.key");
-    ends(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]), 0);
+    assert_exit(&machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]), 0);
     let missing = machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", "/no/such/file"]);
-    ends(&missing, 78);
+    assert_exit(&missing, 78);
     assert!(text(&missing.stderr).contains("/no/such/file") && text(&missing.stderr).contains("1 error"));
 }
 
@@ -56,7 +56,7 @@ fn flags_override_environment_which_overrides_file() {
     let config = file.to_str().expect("UTF-8");
     let args = ["config", "show", "--origin", "-c", config, "--node", "flag", "--tag", "zone=b"];
     let out = machine.command(&args).env("BRUIT_NODE", "env").env("BRUIT_PROFILE", "local").output().expect("the command runs");
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let output = text(&out.stdout);
     let line =
         |start: &str| output.lines().find(|l| l.starts_with(start)).unwrap_or_else(|| panic!("{start}: {output}")).to_owned();
@@ -68,7 +68,7 @@ fn flags_override_environment_which_overrides_file() {
     assert!(line("\"zone\" = \"b\"").ends_with("# --tag"));
     let shown = machine.0.join("shown.toml");
     std::fs::write(&shown, &output).expect("a file");
-    ends(&machine.bruit(&["config", "validate", "-c", shown.to_str().expect("UTF-8")]), 0);
+    assert_exit(&machine.bruit(&["config", "validate", "-c", shown.to_str().expect("UTF-8")]), 0);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn state_table_and_schemas_are_parsed_and_validated() {
     let show = |format: &str| {
         let mut command = machine.command(&["config", "show", "-c", &file, "--state-detector", "phi", "-o", format]);
         let out = command.env("BRUIT_STATE_ROUND", "200ms").output().expect("the command runs");
-        ends(&out, 0);
+        assert_exit(&out, 0);
         text(&out.stdout)
     };
     let output: serde_json::Value = serde_json::from_str(&show("json")).expect("JSON");
@@ -109,7 +109,7 @@ fn state_table_and_schemas_are_parsed_and_validated() {
     ] {
         std::fs::write(&file, format!("[state]\n{invalid}\n")).expect("a file");
         let out = machine.bruit(&["config", "validate", "-c", &file]);
-        ends(&out, 78);
+        assert_exit(&out, 78);
         let output = text(&out.stderr);
         assert!(output.contains(part) && output.contains("bruit.toml:2:"), "{invalid}: {output}");
     }
@@ -120,9 +120,9 @@ fn config_show_prints_settings_of_running_agent() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
     std::fs::write(&file, "label = \"blue\"\n[tags]\nvalue = \"1\"\norigin = \"x\"\n").expect("a file");
-    let (_a, _) = machine.named("a", &["-c", &file, "--join", "127.0.0.1"]);
+    let (_a, _) = machine.start("a", &["-c", &file, "--join", "127.0.0.1"]);
     let out = machine.bruit(&["config", "show", "--agent", "a", "--origin"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     let output = text(&out.stdout);
     for part in
         ["node = \"a\" ", "# --node", "label = \"blue\"", "bruit.toml:1", "join = [\"127.0.0.1:7946\"]", "\"value\" = \"1\""]
@@ -131,7 +131,7 @@ fn config_show_prints_settings_of_running_agent() {
     }
     let shown = machine.json(&["config", "show", "--agent", "a"]);
     assert_eq!((&shown["label"], &shown["tags"]["origin"], &shown["state"]["peers"]), (&"blue".into(), &"x".into(), &1.into()));
-    ends(&machine.bruit(&["config", "show", "--agent", "none"]), 3);
+    assert_exit(&machine.bruit(&["config", "show", "--agent", "none"]), 3);
     let with_flags = machine.json(&["config", "show", "--agent", "a", "--label", "green"]);
     assert_eq!(
         (&with_flags["label"], &with_flags["node"]),
@@ -143,7 +143,7 @@ fn config_show_prints_settings_of_running_agent() {
 #[test]
 fn config_validate_warns_that_agent_flag_is_ignored() {
     let out = Machine::new().bruit(&["config", "validate", "--agent", "a"]);
-    ends(&out, 0);
+    assert_exit(&out, 0);
     assert!(text(&out.stderr).contains("not those of agent a"));
 }
 
@@ -152,7 +152,7 @@ fn the_remedy_for_a_key_file_fits_the_cause() {
     let machine = Machine::new();
     let output = |path: &str| {
         let out = machine.bruit(&["config", "validate", "--key-file", path]);
-        ends(&out, 78);
+        assert_exit(&out, 78);
         text(&out.stderr)
     };
     assert!(output(&machine.path("none")).contains("bruit keys generate"));
@@ -167,6 +167,6 @@ fn only_the_effective_key_file_is_read() {
     let machine = Machine::new();
     let file = machine.path("bruit.toml");
     std::fs::write(&file, "key_file = \"/no/such/file\"\n").expect("a file");
-    ends(&machine.bruit(&["config", "validate", "-c", &file]), 78);
-    ends(&machine.bruit(&["config", "validate", "-c", &file, "--key-file", &machine.key("key")]), 0);
+    assert_exit(&machine.bruit(&["config", "validate", "-c", &file]), 78);
+    assert_exit(&machine.bruit(&["config", "validate", "-c", &file, "--key-file", &machine.key("key")]), 0);
 }

@@ -1,6 +1,6 @@
 //! Signals during a graceful leave, the leave timeout, and reporting of unresponsive members.
 
-use crate::machine::{Machine, ends, text, three, three_with};
+use crate::machine::{Machine, assert_exit, start_three, start_three_with, text};
 use crate::wait;
 
 /// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more signals.
@@ -9,7 +9,7 @@ const SLOW_LEAVE: [&str; 2] = ["--profile", "wan"];
 #[test]
 fn second_signal_does_not_abort_leave() {
     let machine = Machine::new();
-    let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
+    let [a, b, c] = start_three_with(&machine, &SLOW_LEAVE);
     // Pause the peers, so that the leave is not acknowledged and takes long.
     b.signal("-STOP");
     c.signal("-STOP");
@@ -18,7 +18,7 @@ fn second_signal_does_not_abort_leave() {
     let set_tag = || machine.bruit(&["tags", "--set", "late=yes", "--agent", "a"]).status.code();
     wait::until("a leaving agent refuses changes", || set_tag() == Some(7));
     a.signal("-INT");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.contains("already leaving") && log.contains("left"), "{log}");
 }
@@ -26,7 +26,7 @@ fn second_signal_does_not_abort_leave() {
 #[test]
 fn third_signal_forces_exit() {
     let machine = Machine::new();
-    let [a, b, c] = three_with(&machine, &SLOW_LEAVE);
+    let [a, b, c] = start_three_with(&machine, &SLOW_LEAVE);
     b.signal("-STOP");
     c.signal("-STOP");
     // Wait after the first signal, because pending signals of the same kind are merged into one.
@@ -34,7 +34,7 @@ fn third_signal_forces_exit() {
     machine.until(&["info", "--agent", "a"], |info| info["phase"] == "leaving");
     a.signal("-INT");
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     // The kernel may deliver the last two in either order; both are counted.
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("forcing an immediate exit") && !log.lines().any(|line| line.ends_with(" left")), "{log}");
@@ -43,12 +43,12 @@ fn third_signal_forces_exit() {
 #[test]
 fn unacknowledged_leave_times_out() {
     let machine = Machine::new();
-    let (a, at) = machine.named("a", &["--leave-within", "300ms", "--profile", "wan"]);
-    let (b, _) = machine.named("b", &["--join", &at]);
-    machine.until(&["members", "--agent", "a"], |all| crate::machine::live(all) == 2);
+    let (a, at) = machine.start("a", &["--leave-within", "300ms", "--profile", "wan"]);
+    let (b, _) = machine.start("b", &["--join", &at]);
+    machine.until(&["members", "--agent", "a"], |all| crate::machine::count_alive(all) == 2);
     b.signal("-STOP");
     a.signal("-TERM");
-    let (status, log) = a.end();
+    let (status, log) = a.wait();
     assert_eq!(status.code(), Some(0), "{log}");
     assert!(log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")), "{log}");
 }
@@ -56,17 +56,17 @@ fn unacknowledged_leave_times_out() {
 #[test]
 fn reachability_lists_unresponsive_members() {
     let machine = Machine::new();
-    let [_a, b, _c] = three(&machine);
-    ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["reachability", "--agent", "a"]), 0);
+    let [_a, b, _c] = start_three(&machine);
+    assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["reachability", "--agent", "a"]), 0);
     b.signal("-STOP");
     let out = machine.bruit(&["reachability", "--agent", "a"]);
-    ends(&out, 5);
+    assert_exit(&out, 5);
     let stdout = text(&out.stdout);
     assert!(stdout.starts_with("1 of 2 members responded\n") && stdout.contains("\nno response: b\n"), "{stdout}");
     // `ping` also probes a dead member, whereas `reachability` skips it.
-    machine.sees("a", "b", "dead");
-    ends(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);
-    ends(&machine.bruit(&["reachability", "--agent", "a"]), 0);
+    machine.wait_for_status("a", "b", "dead");
+    assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);
+    assert_exit(&machine.bruit(&["reachability", "--agent", "a"]), 0);
     b.signal("-CONT");
 }

@@ -1,6 +1,6 @@
 //! Snapshots of the output and exit code of each command, as text and as JSON.
 
-use crate::machine::{Machine, live, text};
+use crate::machine::{Machine, count_alive, text};
 use crate::wait;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -77,10 +77,10 @@ fn every_command_in_every_format() {
     let file = machine.0.join("bruit.toml");
     let config = file.to_str().expect("UTF-8").to_owned();
     std::fs::write(&file, "log = \"info\"\n[tags]\nrole = \"db\"\n").expect("a file");
-    let (_a, at) = machine.named("a", &["-c", &config]);
-    let (_b, other) = machine.named("b", &["--join", &at, "--tag", "role=web"]);
-    machine.until(&["members", "--agent", "a"], |all| live(all) == 2);
-    machine.until(&["members", "--agent", "b"], |all| live(all) == 2);
+    let (_a, at) = machine.start("a", &["-c", &config]);
+    let (_b, other) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
+    machine.until(&["members", "--agent", "a"], |all| count_alive(all) == 2);
+    machine.until(&["members", "--agent", "b"], |all| count_alive(all) == 2);
     machine.until(&["history", "--agent", "a"], |all| all.as_array().is_some_and(|all| all.len() == 1));
     wait::until("all members answer", || machine.bruit(&["agg", "ls", "--agent", "a"]).status.success());
     machine.until(&["kv", "status", "--agent", "a"], |status| status["members"] == serde_json::json!(["b"]));
@@ -163,7 +163,7 @@ fn every_command_in_every_format() {
 #[test]
 fn monitor_output() {
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
+    let (_a, at) = machine.start("a", &[]);
     let open = |format| {
         let mut monitor =
             machine.command(&["monitor", "--agent", "a", "-o", format]).stdout(Stdio::piped()).spawn().expect("the command runs");
@@ -172,12 +172,12 @@ fn monitor_output() {
     };
     let monitors = ["text", "json", "jsonl"].map(open);
     wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 3\n"));
-    let (b, _) = machine.named("b", &["--join", &at, "--tag", "role=web"]);
-    machine.sees("a", "b", "alive");
+    let (b, _) = machine.start("b", &["--join", &at, "--tag", "role=web"]);
+    machine.wait_for_status("a", "b", "alive");
     let sent = machine.bruit(&["event", "deploy", "v2\u{1b}[2J", "--agent", "a"]);
-    crate::machine::ends(&sent, 0);
+    crate::machine::assert_exit(&sent, 0);
     drop(b);
-    machine.sees("a", "b", "dead");
+    machine.wait_for_status("a", "b", "dead");
     let mut transcript = String::new();
     for (mut monitor, lines) in monitors {
         for line in lines {

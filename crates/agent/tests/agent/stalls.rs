@@ -1,7 +1,7 @@
 //! Stalled counterparts must not block the agent or a command: a log reader, the service manager, or a hung agent.
 
 use crate::http::{get, post};
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::wait::{self, Deadline};
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
@@ -9,7 +9,7 @@ use std::process::Output;
 
 /// Starts an agent whose standard error is a pipe that is not read.
 fn start_with_blocked_stderr(machine: &Machine) -> Agent {
-    let agent = Agent::silent(&mut machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]));
+    let agent = Agent::spawn_silent(&mut machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]));
     wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
     agent
 }
@@ -41,7 +41,7 @@ fn blocked_stderr_drops_log_lines_and_reports_the_gap() {
     assert!(read.iter().any(|line| line.contains("agent started")) && read.len() + missing as usize > 120, "{}", read.len());
     agent.signal("-TERM");
     assert!(log.last().is_some_and(|last| last.ends_with("left")));
-    assert_eq!(agent.end().0.code(), Some(0));
+    assert_eq!(agent.wait().0.code(), Some(0));
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn stalled_service_manager_does_not_block_agent() {
     let _manager = UnixDatagram::bind(&socket).expect("a socket");
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
     // The agent notifies the watchdog a thousand times a second, and the kernel queues at most a few hundred datagrams.
-    let _agent = Agent::of(command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "3000"));
+    let _agent = Agent::spawn(command.env("NOTIFY_SOCKET", &socket).env("WATCHDOG_USEC", "3000"));
     let alive = |info: &serde_json::Value| info["uptime_ms"].as_u64().is_some_and(|ms| ms > 2_500);
     machine.until(&["info"], alive);
 }
@@ -75,7 +75,7 @@ fn stalled_service_manager_does_not_block_agent() {
 #[test]
 fn hung_agent_is_reported_within_three_seconds() {
     let machine = Machine::new();
-    let (agent, at) = machine.named("a", &["--http", "127.0.0.1:0"]);
+    let (agent, at) = machine.start("a", &["--http", "127.0.0.1:0"]);
     let http = machine.json(&["info"])["http"].as_str().expect("an address").to_owned();
     agent.signal("-STOP");
     let commands: [&[&str]; 8] = [
@@ -95,7 +95,7 @@ fn hung_agent_is_reported_within_three_seconds() {
     });
     agent.signal("-CONT");
     for (args, out) in results {
-        ends(&out, 8);
+        assert_exit(&out, 8);
         let stderr = text(&out.stderr);
         // Only the liveness check of 2.5 s reports this. The 65 s timeout of a request reports an unknown outcome.
         // For `health` both timeouts are 2.5 s.

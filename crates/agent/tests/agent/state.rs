@@ -1,7 +1,7 @@
 //! Endpoint state: replication, removal, schemas and namespace resets.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, ends, live, text, three, user_values};
+use crate::machine::{Agent, Machine, assert_exit, count_alive, start_three, text, user_values};
 use crate::wait;
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
@@ -10,14 +10,14 @@ use std::process::{Output, Stdio};
 #[test]
 fn value_set_on_one_agent_is_visible_on_all() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let mut watch =
         machine.command(&["state", "watch", "--agent", "a"]).stdout(Stdio::piped()).spawn().expect("the command runs");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
     wait::until("the streams are open", || crate::http::get(&machine, "/metrics").1.contains("bruit_control_streams 1\n"));
-    ends(&machine.bruit(&["state", "set", "load", "0.7", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "0.7", "--agent", "a"]), 0);
     while lines.next().expect("the watch stays open") != "state a load=0.7" {}
-    ends(&machine.bruit(&["state", "set", "bucket/n_val", "3", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "bucket/n_val", "3", "--agent", "b"]), 0);
     while lines.next().expect("the watch stays open") != "state bucket/n_val=3 by b" {}
     for name in ["a", "b", "c"] {
         let of_a = |all: &Value| has_only_value(all, "0.7");
@@ -28,7 +28,7 @@ fn value_set_on_one_agent_is_visible_on_all() {
         assert_eq!(text(&machine.bruit(&["state", "get", "load", "--node", "a", "--agent", name]).stdout), "0.7\n");
         assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", name]).stdout), "3\n");
     }
-    ends(&machine.bruit(&["state", "get", "load", "--agent", "b"]), 6);
+    assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "b"]), 6);
     watch.kill().expect("the process is killed");
     watch.wait().expect("the process exits");
 }
@@ -37,22 +37,22 @@ fn value_set_on_one_agent_is_visible_on_all() {
 #[test]
 fn removed_key_disappears_on_all_agents() {
     let machine = Machine::new();
-    let _agents = three(&machine);
+    let _agents = start_three(&machine);
     let mut watch =
         machine.command(&["state", "watch", "--agent", "c"]).stdout(Stdio::piped()).spawn().expect("the command runs");
     let mut lines = BufReader::new(watch.stdout.take().expect("piped")).lines().map(|line| line.expect("UTF-8 text"));
-    ends(&machine.bruit(&["state", "set", "load", "-5", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["state", "set", "zone", "x", "--agent", "a"]), 0);
-    ends(&machine.bruit(&["state", "set", "bucket/w", "1", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "-5", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "zone", "x", "--agent", "a"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "bucket/w", "1", "--agent", "a"]), 0);
     machine.until(&["state", "ls", "a", "--agent", "b"], |all| user_values(&all[0]).len() == 3);
-    ends(&machine.bruit(&["state", "set", "bucket/w", "2", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "bucket/w", "2", "--agent", "b"]), 0);
     machine.until(&["state", "get", "bucket/w", "--agent", "a"], |entry| entry["value"] == "2");
     machine.until(&["state", "get", "bucket/w", "--agent", "c"], |entry| entry["value"] == "2");
-    ends(&machine.bruit(&["state", "rm", "bucket/w", "--agent", "c"]), 0);
+    assert_exit(&machine.bruit(&["state", "rm", "bucket/w", "--agent", "c"]), 0);
     wait::until("the key is removed", || machine.bruit(&["state", "get", "bucket/w", "--agent", "a"]).status.code() == Some(6));
-    ends(&machine.bruit(&["kv", "get", "state/bucket/w", "--agent", "c"]), 6);
+    assert_exit(&machine.bruit(&["kv", "get", "state/bucket/w", "--agent", "c"]), 6);
     // A missing key does not prevent the removal of the other keys.
-    ends(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["state", "rm", "nothing", "load", "--agent", "a"]), 6);
     machine.until(&["state", "ls", "a", "--agent", "c"], |all| user_values(&all[0]).len() == 1);
     while lines.next().expect("the watch stays open") != "state a load removed" {}
     watch.kill().expect("the process is killed");
@@ -63,12 +63,12 @@ fn removed_key_disappears_on_all_agents() {
 #[test]
 fn late_joiner_catches_up_through_exchange() {
     let machine = Machine::new();
-    let (_a, at) = machine.named("a", &[]);
+    let (_a, at) = machine.start("a", &[]);
     let value = "x".repeat(400);
     let key = |i: u32| format!("key-{i:02}");
     // More state than can be piggybacked on the packets of a join.
-    (0..40).for_each(|i| ends(&machine.bruit(&["state", "set", &key(i), &value]), 0));
-    let (_b, _) = machine.named("b", &["--join", &at]);
+    (0..40).for_each(|i| assert_exit(&machine.bruit(&["state", "set", &key(i), &value]), 0));
+    let (_b, _) = machine.start("b", &["--join", &at]);
     let of_a = |all: &Value| all[0]["node"] == "a" && user_values(&all[0]).len() == 40;
     machine.until(&["state", "ls", "--agent", "b"], of_a);
     let traces: Vec<Output> = ["a", "b"].map(|name| machine.bruit(&["state", "trace", "--agent", name])).into();
@@ -83,10 +83,10 @@ const MODE: &str = "[state.schema.\"bucket/mode\"]\ntype = \"enum\"\nvalues = [\
 fn start_with_schemas(machine: &Machine, schemas: &str) -> (Agent, Agent) {
     let config = machine.path("bruit.toml");
     std::fs::write(&config, schemas).expect("a file");
-    let (a, at) = machine.named("a", &["-c", &config]);
-    let (b, _) = machine.named("b", &["--join", &at]);
+    let (a, at) = machine.start("a", &["-c", &config]);
+    let (b, _) = machine.start("b", &["--join", &at]);
     for name in ["a", "b"] {
-        machine.until(&["members", "--agent", name], |all| live(all) == 2);
+        machine.until(&["members", "--agent", name], |all| count_alive(all) == 2);
     }
     (a, b)
 }
@@ -107,18 +107,18 @@ fn invalid_value_is_rejected_locally_and_dropped_on_receipt() {
     let machine = Machine::new();
     let _agents = start_with_schemas(&machine, LOAD);
     let out = machine.bruit(&["state", "set", "load", "9e99", "--agent", "a"]);
-    ends(&out, 7);
+    assert_exit(&out, 7);
     let output = text(&out.stderr);
     assert!(["load", "9e99", "0 to 100"].iter().all(|part| output.contains(part)), "{output}");
-    ends(&machine.bruit(&["state", "get", "load", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "a"]), 6);
     // A node without the schema accepts the value, but a node with the schema drops it.
-    ends(&machine.bruit(&["state", "set", "load", "50", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "50", "--agent", "b"]), 0);
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| has_only_value(all, "50"));
-    ends(&machine.bruit(&["state", "set", "load", "9e99", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "9e99", "--agent", "b"]), 0);
     until_metric(&machine, "bruit_state_refused_total{node=\"b\",key=\"load\"} 1");
     let held = machine.json(&["state", "ls", "b", "--agent", "a"]);
     assert!(has_only_value(&held, "50"), "{held}");
-    ends(&machine.bruit(&["state", "set", "load", "60", "--agent", "b"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "load", "60", "--agent", "b"]), 0);
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| has_only_value(all, "60"));
 }
 
@@ -127,10 +127,10 @@ fn invalid_value_is_rejected_locally_and_dropped_on_receipt() {
 fn a_namespace_is_rebuilt_from_peers() {
     let machine = Machine::new();
     let _agents = start_with_schemas(&machine, "");
-    ends(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]), 6);
-    ends(&machine.bruit(&["state", "reset", "bucket", "--agent", "a"]), 2);
+    assert_exit(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["state", "reset", "bucket", "--agent", "a"]), 2);
     for (key, value) in [("bucket/mode", "poison"), ("bucket/n_val", "3"), ("bucket/w", "2")] {
-        ends(&machine.bruit(&["state", "set", key, value, "--agent", "b"]), 0);
+        assert_exit(&machine.bruit(&["state", "set", key, value, "--agent", "b"]), 0);
     }
     machine.until(&["state", "ls", "b", "--agent", "a"], |all| user_values(&all[0]).len() == 3);
     std::fs::write(machine.path("bruit.toml"), MODE).expect("a file");
@@ -138,7 +138,7 @@ fn a_namespace_is_rebuilt_from_peers() {
     assert_eq!(reloaded["changed"][0], "state.schema", "{reloaded}");
     let done = machine.json(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]);
     assert_eq!((&done["writers"], &done["keys_before"], &done["keys"]), (&1.into(), &3.into(), &2.into()), "{done}");
-    ends(&machine.bruit(&["state", "get", "bucket/mode", "--agent", "a"]), 6);
+    assert_exit(&machine.bruit(&["state", "get", "bucket/mode", "--agent", "a"]), 6);
     assert_eq!(text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout), "3\n");
     until_metric(&machine, "bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1");
     let output = text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);

@@ -5,7 +5,7 @@
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
-use crate::machine::{Agent, Machine, ends, skipped, text};
+use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
@@ -33,7 +33,7 @@ fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
         Err(why) => return skipped("a full disk", &why),
     };
     let args = ["--data-dir", &format!("{}/data", disk.0)];
-    let (agent, _) = machine.named("a", &args);
+    let (agent, _) = machine.start("a", &args);
     let value = "x".repeat(100_000);
     let put = |key: &str| machine.bruit(&["kv", "put", key, &value]).status.success();
     let keys = (0..).take_while(|i| put(&format!("k{i}"))).count();
@@ -49,7 +49,7 @@ fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
         until("writes work again", || put(&format!("new{i}")));
     }
     drop(agent);
-    let _agent = machine.named("a", &args);
+    let _agent = machine.start("a", &args);
     wait_for_absence(&machine, "a", "k0");
     ["k1", "k20", "new2"].iter().for_each(|key| wait_for_value(&machine, "a", key, value.as_bytes()));
 }
@@ -58,14 +58,14 @@ fn deleting_some_keys_frees_a_disk_without_one_free_byte() {
 fn a_restart_needs_no_more_memory_than_the_running_agent() {
     let machine = Machine::new();
     let args = ["--data-dir", &machine.path("data")];
-    let (agent, _) = machine.named("a", &args);
+    let (agent, _) = machine.start("a", &args);
     let rows = rows(&machine, 3_000, 20_000);
-    ends(&machine.bruit(&["kv", "import", &rows]), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
     let running = memory(&agent, "VmRSS:");
     // Obsolete records must not cost memory either.
-    ends(&machine.bruit(&["kv", "import", &rows]), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
     drop(agent);
-    let (agent, _) = machine.named("a", &args);
+    let (agent, _) = machine.start("a", &args);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 3_000);
     let peak = memory(&agent, "VmHWM:");
     assert!(peak < 1.15 * running, "{peak} KiB at the start, {running} KiB while running");
@@ -79,17 +79,17 @@ fn probes_are_answered_while_the_log_loads() {
     let log = machine.path("data/kv");
     assert!(Command::new("mkfifo").arg(&log).status().unwrap().success());
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--data-dir", &machine.path("data")];
-    let agent = Agent::silent(&mut machine.command(&args));
+    let agent = Agent::spawn_silent(&mut machine.command(&args));
     until("the agent listens", || std::os::unix::net::UnixStream::connect(machine.path("bruit/a.sock")).is_ok());
     assert_eq!(get(&machine, "/livez"), (200, "ok\n".into()));
     let (status, problem) = get(&machine, "/readyz");
     assert!(status == 503 && problem.contains("has not loaded its data directory"), "{status} {problem}");
     let health = machine.bruit(&["health"]);
-    ends(&health, 1);
+    assert_exit(&health, 1);
     assert!(text(&health.stderr).contains("the agent is starting"), "{}", text(&health.stderr));
     // A pipe cannot be read as a log, so the start fails.
     drop(File::options().write(true).open(&log).unwrap());
-    assert_eq!(agent.end().0.code(), Some(1));
+    assert_eq!(agent.wait().0.code(), Some(1));
     assert!(!fs::exists(machine.path("bruit/a.sock")).unwrap());
 }
 
@@ -97,10 +97,10 @@ fn probes_are_answered_while_the_log_loads() {
 fn a_limit_that_no_machine_can_hold_is_reported() {
     let machine = Machine::new();
     let validated = machine.bruit(&["config", "validate", "--kv-max", "1000 TiB"]);
-    ends(&validated, 0);
-    let (agent, _) = machine.named("a", &["--kv-max", "1000 TiB"]);
+    assert_exit(&validated, 0);
+    let (agent, _) = machine.start("a", &["--kv-max", "1000 TiB"]);
     agent.signal("-TERM");
-    for warning in [text(&validated.stderr), agent.end().1] {
+    for warning in [text(&validated.stderr), agent.wait().1] {
         assert!(warning.contains("kv.max is 1000 TiB, but the") && warning.contains("give the agent"), "{warning}");
     }
 }
@@ -120,11 +120,11 @@ fn writes_are_refused_before_memory_runs_out() {
     if !confined(&["true"]).output().is_ok_and(|out| out.status.success()) {
         return skipped("a memory limit", "this needs a mount namespace");
     }
-    let _agent = Agent::of(&mut confined(&[env!("CARGO_BIN_EXE_bruit"), "agent", "--node", "a", "--bind", "127.0.0.1:0"]));
-    ends(&machine.bruit(&["kv", "import", &rows(&machine, 1_500, 20_000)]), 7);
+    let _agent = Agent::spawn(&mut confined(&[env!("CARGO_BIN_EXE_bruit"), "agent", "--node", "a", "--bind", "127.0.0.1:0"]));
+    assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 1_500, 20_000)]), 7);
     let bytes = machine.json(&["kv", "status"])["bytes"].as_u64().unwrap();
     assert!((16 << 20..=18 << 20).contains(&bytes), "{bytes} bytes");
-    ends(&machine.bruit(&["kv", "del", "k/0000000"]), 0);
+    assert_exit(&machine.bruit(&["kv", "del", "k/0000000"]), 0);
 }
 
 fn flip(path: &str, at: u64) {
@@ -143,19 +143,19 @@ fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
     for damage in damages {
         let machine = Machine::new();
         let (dir_a, dir_b) = (machine.path("a"), machine.path("b"));
-        let (a, at) = machine.named("a", &["--data-dir", &dir_a]);
-        let (b, at_b) = machine.named("b", &["--data-dir", &dir_b, "--join", &at]);
+        let (a, at) = machine.start("a", &["--data-dir", &dir_a]);
+        let (b, at_b) = machine.start("b", &["--data-dir", &dir_b, "--join", &at]);
         machine.until(&["kv", "status", "--agent", "b"], |status| status["stage"] == "whole");
         let keys = ["k1", "k2", "k3", "k4", "k5"];
-        keys.iter().for_each(|key| ends(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--agent", "a"]), 0));
+        keys.iter().for_each(|key| assert_exit(&machine.bruit(&["kv", "put", key, "1", "--ack", "2", "--agent", "a"]), 0));
         drop((a, b));
         damage(&machine.path("a/kv"));
-        let restart = || machine.named_at("a", &at, &["--data-dir", &dir_a]).0;
+        let restart = || machine.start_at("a", &at, &["--data-dir", &dir_a]).0;
         for _ in 0..2 {
             let _a = restart();
             assert_eq!(get(&machine, "/v1/kv/k1").0, 503);
         }
-        let (_a, _b) = (restart(), machine.named_at("b", &at_b, &["--data-dir", &dir_b]));
+        let (_a, _b) = (restart(), machine.start_at("b", &at_b, &["--data-dir", &dir_b]));
         until("the log is repaired", || get(&machine, "/v1/kv/k1").0 == 200);
         keys.iter().for_each(|key| wait_for_value(&machine, "a", key, b"1"));
     }
@@ -165,11 +165,11 @@ fn a_corrupt_or_missing_log_is_not_served_until_a_peer_has_repaired_it() {
 fn single_agent_recovers_from_torn_write() {
     let machine = Machine::new();
     let args = ["--data-dir", &machine.path("data")];
-    let (agent, _) = machine.named("a", &args);
-    ends(&machine.bruit(&["kv", "put", "k", "1"]), 0);
+    let (agent, _) = machine.start("a", &args);
+    assert_exit(&machine.bruit(&["kv", "put", "k", "1"]), 0);
     drop(agent);
     File::options().append(true).open(machine.path("data/kv")).unwrap().write_all(&[0; 4096]).unwrap();
-    let _agent = machine.named("a", &args);
+    let _agent = machine.start("a", &args);
     wait_for_value(&machine, "a", "k", b"1");
 }
 
@@ -177,21 +177,21 @@ fn single_agent_recovers_from_torn_write() {
 fn records_that_compaction_finds_damaged_are_written_again_from_memory() {
     let machine = Machine::new();
     let (args, log) = (["--data-dir", &machine.path("data")], machine.path("data/kv"));
-    let (agent, _) = machine.named("a", &args);
-    ends(&machine.bruit(&["kv", "put", "revoked", "yes"]), 0);
-    ends(&machine.bruit(&["kv", "put", "limit", "old"]), 0);
+    let (agent, _) = machine.start("a", &args);
+    assert_exit(&machine.bruit(&["kv", "put", "revoked", "yes"]), 0);
+    assert_exit(&machine.bruit(&["kv", "put", "limit", "old"]), 0);
     for change in [&["kv", "del", "revoked"][..], &["kv", "put", "limit", "new"]] {
         let before = fs::metadata(&log).unwrap().len();
-        ends(&machine.bruit(change), 0);
+        assert_exit(&machine.bruit(change), 0);
         flip(&log, (before + fs::metadata(&log).unwrap().len()) / 2);
     }
-    ends(&machine.bruit(&["kv", "import", &rows(&machine, 3, 100_000)]), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &rows(&machine, 3, 100_000)]), 0);
     let has_marker_deletion = || fs::read(&log).unwrap().windows(4).any(|change| change == [2, 8, b'd', 0]);
     until("the marker is deleted", || fs::exists(machine.path("data/kv.damaged")).unwrap() && has_marker_deletion());
     agent.signal("-TERM");
-    let logged = agent.end().1;
+    let logged = agent.wait().1;
     assert!(logged.contains("compaction found damaged records"), "{logged}");
-    let _agent = machine.named("a", &args);
+    let _agent = machine.start("a", &args);
     wait_for_value(&machine, "a", "limit", b"new");
     wait_for_absence(&machine, "a", "revoked");
 }

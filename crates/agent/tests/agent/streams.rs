@@ -1,7 +1,7 @@
 //! `/v1/stream`, and slow or idle clients.
 
 use crate::http::connect;
-use crate::machine::{Machine, ends};
+use crate::machine::{Machine, assert_exit};
 use crate::wait;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::{BufRead, BufReader, Lines, Write};
@@ -34,10 +34,10 @@ fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStream>> {
 #[test]
 fn stream_resumes_after_last_event_id_and_reports_gaps() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let mut first = open(&machine, "");
     for i in 0..3 {
-        ends(&machine.bruit(&["event", &format!("e{i}")]), 0);
+        assert_exit(&machine.bruit(&["event", &format!("e{i}")]), 0);
     }
     let seen: Vec<Vec<String>> = (0..3).map(|_| event(&mut first, "event")).collect();
     assert!(seen[2][2].contains("\"e2\""), "{seen:?}");
@@ -52,11 +52,11 @@ fn stream_resumes_after_last_event_id_and_reports_gaps() {
 #[test]
 fn a_stream_begins_with_an_id() {
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let first_block = block(&mut open(&machine, ""));
     let id = first_block[0].strip_prefix("id:").map(str::trim).expect("an id");
     assert_eq!(first_block.len(), 1, "nothing is dispatched: {first_block:?}");
-    ends(&machine.bruit(&["event", "missed"]), 0);
+    assert_exit(&machine.bruit(&["event", "missed"]), 0);
     let mut resumed = open(&machine, &format!("Last-Event-ID: {id}\r\n"));
     assert!(event(&mut resumed, "").join("\n").contains("\"missed\""));
     // An id from an earlier run of the agent causes one `lagged` event, which has an id to resume from.
@@ -91,7 +91,7 @@ fn stalled_subscribers_do_not_block_others() {
     const EVENTS: usize = 300;
     raise_descriptors();
     let machine = Machine::new();
-    let (a, _) = machine.named("a", &[]);
+    let (a, _) = machine.start("a", &[]);
     let stalled: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
@@ -129,7 +129,7 @@ fn stalled_subscribers_do_not_block_others() {
 fn idle_connections_do_not_lock_out_clients() {
     raise_descriptors();
     let machine = Machine::new();
-    let (_a, _) = machine.named("a", &[]);
+    let (_a, _) = machine.start("a", &[]);
     let mut stream = BufReader::new(subscribe(&machine)).lines();
     let mut idle = Vec::new();
     for i in 0..4000 {
@@ -146,10 +146,10 @@ Content-Length: 60000
         // A command times out after 2.5 s, long before idle connections are closed after ten seconds. Running it often ensures
         // that it never queues behind more connections than a slow machine accepts in that time.
         if i % 100 == 0 {
-            ends(&machine.bruit(&["info"]), 0);
+            assert_exit(&machine.bruit(&["info"]), 0);
         }
     }
-    ends(&machine.bruit(&["event", "e"]), 0);
+    assert_exit(&machine.bruit(&["event", "e"]), 0);
     assert!(stream.any(|line| line.expect("the stream is not closed as idle").contains("\"e\"")));
 }
 

@@ -33,7 +33,7 @@ fn service_manager_is_notified() {
     let machine = Machine::new();
     let manager = Manager::listen(&machine);
     let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
-    let agent = Agent::of(command.env("NOTIFY_SOCKET", machine.0.join("notify")).env("WATCHDOG_USEC", "300000"));
+    let agent = Agent::spawn(command.env("NOTIFY_SOCKET", machine.0.join("notify")).env("WATCHDOG_USEC", "300000"));
     manager.wait_for("READY=1");
     manager.wait_for("STATUS=1 alive");
     manager.wait_for("WATCHDOG=1");
@@ -43,7 +43,7 @@ fn service_manager_is_notified() {
     manager.wait_for("READY=1");
     agent.signal("-TERM");
     manager.wait_for("STOPPING=1");
-    assert_eq!(agent.end().0.code(), Some(0));
+    assert_eq!(agent.wait().0.code(), Some(0));
 }
 
 #[test]
@@ -55,8 +55,9 @@ fn the_notification_socket_may_be_abstract() {
     let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("an address");
     let manager = Manager(UnixDatagram::bind_addr(&address).expect("a socket"));
     manager.0.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-    let _agent =
-        Agent::of(machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]).env("NOTIFY_SOCKET", format!("@{name}")));
+    let _agent = Agent::spawn(
+        machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]).env("NOTIFY_SOCKET", format!("@{name}")),
+    );
     manager.wait_for("READY=1");
 }
 

@@ -1,6 +1,6 @@
 //! Tags changed by commands: how they survive restarts and reloads, and when the settings take precedence.
 
-use crate::machine::{Agent, Machine, ends, text};
+use crate::machine::{Agent, Machine, assert_exit, text};
 use serde_json::json;
 use std::fs;
 
@@ -10,7 +10,7 @@ fn configure(machine: &Machine, tags: &str) {
 
 fn start(machine: &Machine, tags: &str) -> Agent {
     configure(machine, tags);
-    machine.named("a", &["-c", &machine.path("bruit.toml"), "--data-dir", &machine.path("data")]).0
+    machine.start("a", &["-c", &machine.path("bruit.toml"), "--data-dir", &machine.path("data")]).0
 }
 
 #[test]
@@ -44,14 +44,14 @@ fn saved_tags_that_are_too_long_or_damaged_are_reported() {
     machine.json(&["tags", "--set", &format!("note={long}")]);
     drop(agent);
     let refused = machine.bruit(&["agent", "--tag", &format!("role={long}"), "--data-dir", &machine.path("data")]);
-    ends(&refused, 78);
+    assert_exit(&refused, 78);
     assert!(text(&refused.stderr).contains("tags.json"), "{}", text(&refused.stderr));
 
     fs::write(machine.path("data/tags.json"), "{").expect("a file");
     let agent = start(&machine, r#"role = "web""#);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web" }));
     agent.signal("-TERM");
-    assert!(agent.end().1.contains("cannot read the tags"));
+    assert!(agent.wait().1.contains("cannot read the tags"));
 }
 
 #[test]
@@ -63,9 +63,9 @@ fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_err
     fs::remove_dir_all(machine.path("old")).expect("the directory is removed");
     assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());
     let unsaved = machine.bruit(&["tags", "--set", "role=drained"]);
-    ends(&unsaved, 1);
+    assert_exit(&unsaved, 1);
     assert!(text(&unsaved.stderr).contains("restart"), "{}", text(&unsaved.stderr));
     assert_eq!(machine.json(&["tags"]), json!({ "role": "drained" }));
     agent.signal("-TERM");
-    assert!(agent.end().1.contains("a disk operation failed"));
+    assert!(agent.wait().1.contains("a disk operation failed"));
 }

@@ -1,7 +1,7 @@
 //! Use of colour and drawing on terminals.
 
 use crate::debian::have;
-use crate::machine::{Machine, ends, skipped, text};
+use crate::machine::{Machine, assert_exit, skipped, text};
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 
@@ -29,7 +29,7 @@ fn log_colour_respects_term_and_no_color() {
         while !output.contains("agent started") {
             assert_ne!(log.read_line(&mut output).expect("UTF-8 text"), 0, "the agent exited: {output}");
         }
-        ends(&machine.bruit(&["leave", "--agent", "a"]), 0);
+        assert_exit(&machine.bruit(&["leave", "--agent", "a"]), 0);
         log.read_to_string(&mut output).expect("UTF-8 text");
         assert_eq!(output.contains(ESCAPE), coloured, "{environment:?}: {output}");
         assert!(child.wait().expect("the process exits").success());

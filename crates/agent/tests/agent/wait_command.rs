@@ -1,7 +1,7 @@
 //! `bruit wait`: its conditions, its timeout, and which errors end it.
 
 use crate::debian::have;
-use crate::machine::{Machine, ends, skipped, text};
+use crate::machine::{Machine, assert_exit, skipped, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -28,7 +28,7 @@ fn start(machine: &Machine, conditions: &str) -> Child {
 #[track_caller]
 fn finish(child: Child, code: i32) -> String {
     let out = child.wait_with_output().unwrap();
-    ends(&out, code);
+    assert_exit(&out, code);
     text(&out.stdout) + &text(&out.stderr)
 }
 
@@ -44,7 +44,7 @@ fn times_out(machine: &Machine, conditions: &str, expected: &str) {
     let deadline = wait::Deadline::new();
     loop {
         let out = run(machine, &format!("wait {conditions} --timeout 300ms"));
-        ends(&out, 8);
+        assert_exit(&out, 8);
         assert!(out.stdout.is_empty());
         if text(&out.stderr).contains(expected) {
             return;
@@ -79,19 +79,19 @@ fn waits_across_the_start_and_a_restart_of_the_agent() {
     let machine = Machine::new();
     times_out(&machine, "", "waiting for the agent to be ready (last observed: no agent named \"a\" is running");
     let (ready, key) = (start(&machine, ""), start(&machine, "--key k"));
-    let (first, _) = machine.named("a", &[]);
+    let (first, _) = machine.start("a", &[]);
     assert_eq!(finish(ready, 0), "the agent is ready\n");
     drop(first);
-    let _second = machine.named("a", &[]);
+    let _second = machine.start("a", &[]);
     assert_eq!(succeeds(&machine, "--ready --healthy"), "the agent is ready\nthe agent is healthy\n");
-    ends(&run(&machine, "kv put k v"), 0);
+    assert_exit(&run(&machine, "kv put k v"), 0);
     assert_eq!(finish(key, 0), "key \"k\" exists\n");
 }
 
 #[test]
 fn an_agent_that_cannot_reach_its_seed_is_not_ready() {
     let machine = Machine::new();
-    let _agent = machine.named("a", &["--join", &share::address()]);
+    let _agent = machine.start("a", &["--join", &share::address()]);
     times_out(&machine, "", "(last observed: the agent is not ready; ");
     times_out(&machine, "--healthy", "(last observed: the agent is not healthy; ");
     // The store has no data yet, so it cannot confirm that a key is absent.
@@ -103,7 +103,7 @@ fn an_agent_that_cannot_reach_its_seed_is_not_ready() {
 #[test]
 fn waits_for_members_replicas_and_the_ring() {
     let machine = Machine::new();
-    let (_a, seed) = machine.named("a", &["--ring", "ready"]);
+    let (_a, seed) = machine.start("a", &["--ring", "ready"]);
     times_out(
         &machine,
         "--members 2",
@@ -113,7 +113,7 @@ fn waits_for_members_replicas_and_the_ring() {
     times_out(&machine, "--replicas 2", "at least 2 replicas (last observed: 1 replica)");
     times_out(&machine, "--ring-members 2", "at least 2 ready ring members (last observed: 1 ready ring member)");
     let all = start(&machine, "--members 2 --member b --replicas 2 --ring-members 2");
-    let (b, _) = machine.named("b", &["--join", &seed, "--ring", "ready"]);
+    let (b, _) = machine.start("b", &["--join", &seed, "--ring", "ready"]);
     assert_eq!(finish(all, 0), "2 alive members\nmember \"b\" has status alive\n2 replicas\n2 ready ring members\n");
     drop(b);
     succeeds(&machine, "--member b --status dead");
@@ -128,17 +128,17 @@ fn waits_for_members_replicas_and_the_ring() {
 #[test]
 fn waits_for_keys_and_their_values() {
     let machine = Machine::new();
-    let _agent = machine.named("a", &[]);
+    let _agent = machine.start("a", &[]);
     for (flag, command, key) in [("--key", "kv", "dir/k?"), ("--state", "state", "load"), ("--state", "state", "space/k")] {
         let condition = format!("{flag} {key}");
         succeeds(&machine, &format!("{condition} --absent"));
         times_out(&machine, &condition, &format!("key {key:?} does not exist)"));
         let updated = start(&machine, &format!("{condition} --value -1"));
-        ends(&run(&machine, &format!("{command} set {key} -10")), 0);
+        assert_exit(&run(&machine, &format!("{command} set {key} -10")), 0);
         succeeds(&machine, &condition);
         times_out(&machine, &format!("{condition} --value -1"), "has the value \"-10\")");
         times_out(&machine, &format!("{condition} --absent"), &format!("key {key:?} exists)"));
-        ends(&run(&machine, &format!("{command} set {key} -1")), 0);
+        assert_exit(&run(&machine, &format!("{command} set {key} -1")), 0);
         finish(updated, 0);
     }
     succeeds(&machine, "--state load --node a");
@@ -148,13 +148,13 @@ fn waits_for_keys_and_their_values() {
 #[test]
 fn json_reports_each_condition_on_success_and_on_timeout() {
     let machine = Machine::new();
-    let _agent = machine.named("a", &[]);
+    let _agent = machine.start("a", &[]);
     let report: Value = serde_json::from_str(&succeeds(&machine, "--members 1 -o json")).unwrap();
     let members = json!({ "kind": "members", "expected": "at least 1 alive member", "met": true, "observed": "1 alive member" });
     assert!(report["met"] == true && report["waited_ms"].is_u64() && report["conditions"] == json!([members]), "{report}");
     wait::until("a report with one of two conditions met", || {
         let out = run(&machine, "wait --members 1 --key k --timeout 300ms -o json");
-        ends(&out, 8);
+        assert_exit(&out, 8);
         let report: Value = serde_json::from_slice(&out.stdout).unwrap();
         assert!(report["met"] == false && report["conditions"][1]["met"] == false, "{report}");
         report["conditions"][0] == members
@@ -180,7 +180,7 @@ fn temporary_errors_are_retried() {
 #[test]
 fn a_hung_agent_does_not_extend_the_timeout() {
     let machine = Machine::new();
-    let (agent, _) = machine.named("a", &[]);
+    let (agent, _) = machine.start("a", &[]);
     agent.signal("-STOP");
     // The client's own timeouts have a different message, so this one shows that the wait ended before any of them.
     times_out(&machine, "", "(last observed: no response from the agent)");
@@ -197,16 +197,16 @@ fn permanent_errors_fail_with_their_usual_exit_code() {
     {
         finish(start(&machine, arguments), 2);
     }
-    ends(&run(&machine, "wait --timeout 0s"), 2);
+    assert_exit(&run(&machine, "wait --timeout 0s"), 2);
     finish(start(&machine, &format!("--key {}", "k".repeat(1025))), 2);
     finish(start(&machine, "--agent https://127.0.0.1:1"), 2);
     let denying = mock(vec![(403, json!({ "code": "forbidden", "detail": "denied" }))]);
     finish(start(&machine, &format!("--agent {denying}")), 4);
     // With partial membership there is no key-value store. An earlier unmet condition does not delay the error.
-    let _agent = machine.named("a", &["--membership", "partial"]);
+    let _agent = machine.start("a", &["--membership", "partial"]);
     for (conditions, equivalent) in [("--key k", "kv get k"), ("--replicas 1", "kv status"), ("--ring-members 1", "ring ls")] {
         let usual = run(&machine, equivalent);
-        ends(&usual, 7);
+        assert_exit(&usual, 7);
         assert_eq!(finish(start(&machine, &format!("--members 9 {conditions}")), 7), text(&usual.stderr));
     }
     assert_eq!(succeeds(&machine, "--members 1"), "about 1 node in the cluster\n");
@@ -226,7 +226,7 @@ fn progress_is_shown_on_a_terminal() {
     while !text(&screen).contains("waiting for the agent to be ready (last observed: no agent named") {
         assert_ne!(Read::by_ref(&mut terminal).take(16).read_to_end(&mut screen).unwrap(), 0, "{}", text(&screen));
     }
-    let _agent = machine.named("a", &[]);
+    let _agent = machine.start("a", &[]);
     terminal.read_to_end(&mut screen).unwrap();
     assert!(child.wait().unwrap().success() && text(&screen).trim_end().ends_with("the agent is ready"), "{}", text(&screen));
 }

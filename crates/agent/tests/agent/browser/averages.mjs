@@ -63,7 +63,9 @@ function interceptKept() {
   const Real = window.EventSource;
   window.EventSource = class extends Real {
     addEventListener(kind, listener) {
-      if (kind === "kept") window.inject = (kept) => listener({ data: JSON.stringify({ at_ms: Date.now(), kept }), lastEventId: "" });
+      if (kind === "kept")
+        window.inject = (kept) =>
+          listener({ data: JSON.stringify({ at_ms: Date.now(), kept }), lastEventId: "" });
       else super.addEventListener(kind, listener);
     }
   };

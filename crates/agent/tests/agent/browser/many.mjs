@@ -44,14 +44,15 @@ function stub(count) {
     constructor() {
       super();
       setTimeout(() => this.dispatchEvent(new Event("open")));
+      const kinds = ["swim.ping", "state.syn", "event"];
       let entry = 0;
-      const emit = (kind, item) => {
+      const send = (kind, item) => {
         const data = JSON.stringify({ kind, at_ms: Date.now(), ...item });
         this.dispatchEvent(new MessageEvent(kind, { data, lastEventId: `1.${++entry}` }));
       };
       setInterval(() => {
         for (let i = 0; i < 10; i++)
-          emit("packet", { at: any(), from: any(), to: any(), bytes: 90, messages: [["swim.ping", "state.syn", "event"][i % 3]] });
+          send("packet", { at: any(), from: any(), to: any(), bytes: 90, messages: [kinds[i % 3]] });
       }, 20);
       let round = 0;
       setInterval(() => {
@@ -59,7 +60,7 @@ function stub(count) {
         names.forEach((name, i) =>
           setTimeout(
             () =>
-              emit("event", {
+              send("event", {
                 at: name,
                 id,
                 name: "deploy",
@@ -72,9 +73,12 @@ function stub(count) {
           ),
         );
         names.forEach((name, i) =>
-          setTimeout(() => emit("dead", { at: name, member: { name: victim, addresses: [], tags: {}, incarnation: 1 } }), 500 + i),
+          setTimeout(
+            () => send("dead", { at: name, member: { name: victim, addresses: [], tags: {}, incarnation: 1 } }),
+            500 + i,
+          ),
         );
-        emit("traffic", { packets: 5_000, bytes: 500_000, sampled: 500 });
+        send("traffic", { packets: 5_000, bytes: 500_000, sampled: 500 });
       }, 1_000);
     }
   };
