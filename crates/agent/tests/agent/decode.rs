@@ -3,7 +3,7 @@
 use bruit::proto::{PeerId, Record, Tags, Wire};
 use bruit::stacks::Message;
 use bruit::stacks::swim::{self, Update};
-use bruit_wire::{Envelope, KeyRing, Mode, Packer, Seal};
+use bruit_wire::{EncryptionConfig, Envelope, KeyRing, Mode, Packer};
 use serde_json::Value;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -123,8 +123,8 @@ fn packer(envelope: &Envelope) -> Packer {
 
 #[test]
 fn messages_are_printed_with_names_learned_from_the_capture() {
-    let envelope = Envelope::clear("test", PeerId::named("n1"));
-    let packet = packer(&envelope).seal(&envelope, PeerId::named("n2"));
+    let envelope = Envelope::plaintext("test", PeerId::named("n1"));
+    let packet = packer(&envelope).finish_plaintext(&envelope, PeerId::named("n2"));
     let input = format!("# captured on loopback\n{}\n", hex(&packet));
     let out = decode(&["--node", "n7", "--node", "n1", "--node", "n2", "--label", "test"], input.as_bytes());
     assert_eq!(out.status.code(), Some(0), "{}", text(&out.stderr));
@@ -135,17 +135,17 @@ fn messages_are_printed_with_names_learned_from_the_capture() {
 fn receiver_session_is_inferred_from_the_capture() {
     let keys = || KeyRing::parse(KEY).expect("a key");
     let endpoint = |name: &str, session: u64| {
-        let seal = Seal { mode: Mode::Require, keys: keys(), session, fresh: Arc::new(|| 99) };
-        Envelope::sealed("", PeerId::named(name), seal)
+        let config = EncryptionConfig { mode: Mode::Require, keys: keys(), session, fresh: Arc::new(|| 99) };
+        Envelope::encrypted("", PeerId::named(name), config)
     };
     let (mut alice, mut bob) = (endpoint("n1", 5), endpoint("n2", 6));
     let at = "127.0.0.1:7946".parse().expect("an address");
     let now = bruit::proto::Time(1);
     let mut packets = Vec::new();
     for (from, to, session) in [(&mut alice, "n2", 6), (&mut bob, "n1", 5)] {
-        from.know(PeerId::named(to), Some(session), Some(at));
+        from.set_peer_session(PeerId::named(to), Some(session), Some(at));
         let draft = packer(from).into_draft();
-        packets.extend(from.close(now, PeerId::named(to), at, draft).into_iter().flatten());
+        packets.extend(from.finish(now, PeerId::named(to), at, draft).into_iter().flatten());
     }
     let input = packets.iter().map(|packet| hex(packet)).collect::<Vec<_>>().join("\n");
     let out = decode(&["--key-file", &key_file("capture.key"), "--node", "n7", "-o", "json"], input.as_bytes());
@@ -161,10 +161,10 @@ fn receiver_session_is_inferred_from_the_capture() {
 #[test]
 fn invalid_lines_are_reported_and_the_rest_is_printed() {
     let ping = {
-        let envelope = Envelope::clear("", PeerId::named("n1"));
+        let envelope = Envelope::plaintext("", PeerId::named("n1"));
         let mut packer = Packer::new(&envelope, 1_200);
         assert!(packer.push(&messages()[0]) && messages()[0].size() > 0);
-        hex(&packer.seal(&envelope, PeerId::NONE))
+        hex(&packer.finish_plaintext(&envelope, PeerId::NONE))
     };
     let out = decode(&[], format!("{ping}\n10zz\n\n{ping}\nff00\n").as_bytes());
     assert_eq!(out.status.code(), Some(78));

@@ -10,7 +10,7 @@ use crate::machine::{Agent, Machine, assert_exit, skipped, text};
 use crate::partition::Hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
-use bruit::kv::Stamp;
+use bruit::kv::Version;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -68,7 +68,7 @@ impl<'a> Cluster<'a> {
 struct Written {
     key: String,
     value: Option<String>,
-    version: Option<Stamp>,
+    version: Option<Version>,
 }
 
 /// Writes to an agent that may crash during the request. Returns `None` if the agent was not running or rejected the write.
@@ -112,7 +112,7 @@ fn check(machine: &Machine, written: &[Written]) {
         let Value::Array(all) = machine.json(&["kv", "ls", "--agent", name]) else { panic!("a list") };
         let text = |x: &Value| x.as_str().expect("UTF-8 text").to_owned();
         let entry = |x: &Value| (text(&x["key"]), (text(&x["version"]).parse().expect("a version"), text(&x["value"])));
-        all.iter().map(entry).collect::<BTreeMap<String, (Stamp, String)>>()
+        all.iter().map(entry).collect::<BTreeMap<String, (Version, String)>>()
     });
     assert!(all[0] == all[1] && all[1] == all[2], "equal checksums but different contents: {all:#?}");
     let mut latest = BTreeMap::new();
@@ -255,7 +255,7 @@ fn start_with_clock_offset(machine: &Machine, name: &str, offset: &str, library:
     let bind = address();
     let args = [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
     let mut command = machine.command(&args);
-    Agent::status_of(command.env("LD_PRELOAD", library).env("FAKETIME", offset).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
+    Agent::spawn(command.env("LD_PRELOAD", library).env("FAKETIME", offset).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
 }
 
 #[test]
