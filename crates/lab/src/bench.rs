@@ -1,4 +1,4 @@
-//! What a cluster costs and how fast it is, on the lab's links: `bruit bench cluster --virtual`.
+//! Measures the traffic and latency of a simulated cluster: `bruit bench cluster --virtual`.
 
 pub mod aggregate;
 pub mod beside;
@@ -19,26 +19,26 @@ use std::sync::Arc;
 pub use figures::{Figures, Spread, Trial};
 pub use soak::{Soak, soak};
 
-/// What to measure.
+/// The parameters of the cluster benchmark.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Nodes in the cluster, at least 2.
+    /// The number of nodes, at least 2.
     pub nodes: u32,
-    /// How often to measure; each trial has dice of its own.
+    /// The number of trials. Each uses a different seed.
     pub trials: u32,
-    /// The first trial's seed.
+    /// The seed of the first trial.
     pub seed: u64,
-    /// Packets lost, in parts per million: datagrams are gone, streams wait.
+    /// The packet loss, in parts per million. Loss drops datagrams and delays streams.
     pub loss_ppm: u32,
-    /// Datagrams lost besides, in parts per million.
+    /// Additional loss that affects only datagrams, in parts per million.
     pub udp_loss_ppm: u32,
-    /// Whether all is sealed.
+    /// Whether traffic is encrypted.
     pub sealed: bool,
-    /// Trials to run side by side.
+    /// The number of trials to run in parallel.
     pub threads: usize,
-    /// What each node is made with.
+    /// The configuration of every node.
     pub config: CoreConfig,
-    /// Endpoint state beside it; in the open alone.
+    /// The settings of endpoint state, if it is enabled. With endpoint state, `sealed` is ignored and traffic is plaintext.
     pub state: Option<Arc<bruit_state::Config>>,
 }
 
@@ -60,7 +60,7 @@ impl Options {
     }
 }
 
-/// Measures a cluster; `progress` hears of each trial as it ends.
+/// Runs the benchmark. Calls `progress` after each trial.
 pub fn measure(options: &Options, mut progress: impl FnMut(&Trial)) -> Figures {
     let seeds = options.seed..options.seed + u64::from(options.trials);
     let run = |seed| trial::run(options, seed);

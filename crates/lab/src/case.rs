@@ -1,92 +1,93 @@
-//! A case: everything that decides one run, in a file. The seed draws it; the file is what is replayed and shrunk.
+//! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and can be saved as JSON,
+//! replayed and shrunk.
 
 use bruit_sim::{Bandwidth, Delay, Links};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// M8: datagrams and bytes of one node in a second, over ten of them, with 41 nodes under every fault at once.
+/// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes and all faults active.
 pub(crate) const PACKETS_PER_S: u64 = 200;
-/// A processor that takes no longer than this for an event keeps pace with the most that M8 lets a node send: its queue is
-/// short, and a false death has no excuse. A slower one may be behind by its whole socket buffer when it is probed or
-/// accused, and be declared dead before it has heard of it.
+/// The longest processing time per event, in microseconds, at which a host keeps up with [`PACKETS_PER_S`]. Its queue then stays
+/// short, so declaring it dead is a violation. A slower host may be a full socket buffer behind when it is probed or suspected,
+/// and may be declared dead before it has read the suspicion.
 pub(crate) const KEEPS_PACE_US: u64 = 1_000_000 / PACKETS_PER_S;
 
-/// Parameters, a script, a seed.
+/// A simulation scenario: cluster parameters, a script of timed actions and a seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[doc(alias = "scenario")]
 pub struct Case {
-    /// Seed of all dice of the run.
+    /// The seed of all random number generators in the run.
     pub seed: u64,
-    /// Hosts. Those in `seeds` are whom everybody joins through.
+    /// The number of hosts.
     pub nodes: u32,
-    /// Hosts that everybody joins through.
+    /// The hosts that nodes contact to join the cluster.
     pub seeds: Vec<u32>,
-    /// What links do from the start.
+    /// The initial network conditions.
     pub links: Links,
-    /// How long the dead are remembered, in seconds, if not as long as by default.
+    /// How long dead members are retained, in seconds; 0 selects the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub tombstone_s: u64,
-    /// Whether all is sealed.
+    /// Whether traffic is encrypted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sealed: bool,
-    /// How events travel.
+    /// The dissemination protocol for events.
     #[serde(default, skip_serializing_if = "is_default")]
     pub carry: Carry,
-    /// How many links with IP multicast there are; none: events are never said to a group. Host `i` is on number `i` modulo this.
+    /// The number of network segments with IP multicast; 0 disables multicast. Host `i` is on segment `i % segments`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub segments: u32,
-    /// Whether nodes know their neighbours alone.
+    /// Whether nodes use partial membership, in which each tracks only its neighbours.
     #[serde(default, skip_serializing_if = "is_default")]
     pub partial: bool,
-    /// Whether each process has a copy of the database.
+    /// Whether each node runs a replica of the key-value store.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kv: bool,
-    /// Whether nodes share the ring, and what a crash does to slots then.
+    /// The crash policy of the hash ring, or `None` if the nodes run no ring.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ring: Option<Slots>,
-    /// When the faults end, in milliseconds: cuts heal, links are good, pauses are over, processors are fast. Then begins the calm.
+    /// The start of the fault-free phase, in milliseconds. Partitions heal, links become reliable, and paused processes resume.
     pub calm_ms: u64,
-    /// When the run ends, in milliseconds.
+    /// The end of the run, in milliseconds.
     pub end_ms: u64,
-    /// The planted fault that the run is to show, or none.
+    /// The name of the mutant (injected bug) to enable, or empty for none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub mutant: String,
-    /// What happens, by time.
+    /// The actions, in order of time.
     pub script: Vec<Entry>,
 }
 
-/// What a crash does to the slots of the ring.
+/// What happens to the ring slots of a node that crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Slots {
-    /// They go to others.
+    /// The slots are reassigned to other nodes.
     Move,
-    /// They are held.
+    /// The slots stay assigned to the crashed node.
     Hold,
 }
 
-/// How the events of a case travel.
+/// The dissemination protocol for the events of a case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Carry {
-    /// By their own backlog.
+    /// The built-in retransmit queue of the event protocol.
     #[default]
     Backlog,
-    /// As rumors.
+    /// Rumor mongering.
     Rumor,
-    /// By direct mail.
+    /// Direct mail.
     Mail,
-    /// Along trees.
+    /// Tree multicast.
     Tree,
-    /// By each of these at a quarter of the hosts, as while an operator changes the setting.
+    /// Each of the four protocols on a quarter of the hosts, as during a rolling configuration change.
     Mixed,
 }
 
 impl Carry {
-    /// At this host.
+    /// Returns the protocol that `host` uses.
     pub(crate) fn at(self, host: u32) -> Spread {
-        // The timing of a LAN.
+        // An interval suited to a LAN.
         let every = Duration::from_millis(100);
         match (self, host % 4) {
             (Carry::Backlog, _) | (Carry::Mixed, 0) => Spread::Backlog,
@@ -97,197 +98,196 @@ impl Carry {
     }
 }
 
-/// A line of the script.
+/// A timed action in a script.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When, in milliseconds.
+    /// The time of the action, in milliseconds.
     pub at_ms: u64,
-    /// What.
+    /// The action.
     #[serde(flatten)]
     pub act: Act,
 }
 
-/// Something that happens to the world. What makes no sense at its moment does nothing, so any part of a script is one.
+/// A fault or a user operation. An action that does not apply at its time is ignored, so any subset of a script is valid.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Act {
-    /// The process of a host starts and joins through the seeds. With `wipe` its disk is empty, with `moved` it listens
-    /// on another port than before.
+    /// Starts the process of a host and joins the cluster through the seeds.
     Start {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// Whether its disk is emptied first.
+        /// Whether the disk is erased first.
         #[serde(default, skip_serializing_if = "is_default")]
         wipe: bool,
-        /// Whether it has another address than before.
+        /// Whether the process listens on a different port than its predecessor.
         #[serde(default, skip_serializing_if = "is_default")]
         moved: bool,
     },
-    /// The process ends without a word; with `unplug` its host goes with it.
+    /// Kills the process of a host, without a graceful leave.
     Kill {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// Whether the host goes too.
+        /// Whether the host loses power too.
         #[serde(default, skip_serializing_if = "is_default")]
         unplug: bool,
     },
-    /// The node says goodbye; its process ends when that is done.
+    /// Starts a graceful leave. The process exits when the leave completes.
     Leave {
-        /// Which.
+        /// The host.
         node: u32,
     },
-    /// The process stands still.
+    /// Pauses the process of a host.
     Pause {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// For how long, in milliseconds.
+        /// The length of the pause, in milliseconds.
         ms: u64,
     },
-    /// The processor of a host is slow: each datagram or segment that its process is told, and each waking for its timers,
-    /// takes so long, and what comes meanwhile waits or finds the socket buffer full.
+    /// Slows the CPU of a host. Each received datagram or stream segment, and each timer wake-up, takes a fixed time. Input that
+    /// arrives meanwhile is queued, or dropped if the socket buffer is full.
     Slow {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// What each takes, in microseconds.
+        /// The processing time per event, in microseconds.
         service_us: u64,
-        /// Datagrams that wait, at most.
+        /// The capacity of the socket buffer, in datagrams.
         queue: u32,
-        /// For how long it is slow, in milliseconds.
+        /// The length of the slowdown, in milliseconds.
         ms: u64,
     },
-    /// What is sent to a host waits, then all of it arrives at once.
+    /// Holds back all traffic to a host, then delivers it at once.
     Clog {
-        /// To which host.
+        /// The receiving host.
         node: u32,
-        /// For how long, in milliseconds.
+        /// How long traffic is held back, in milliseconds.
         ms: u64,
     },
-    /// All traffic goes through one link from now on, or no longer.
+    /// Routes all traffic through one shared link, or removes that link.
     Bottleneck {
-        /// Its rate and queue; absent to remove it.
+        /// The rate and queue size of the link, or `None` to remove it.
         #[serde(default, skip_serializing_if = "is_default")]
         link: Option<Bandwidth>,
     },
-    /// These are cut off from all others, both ways.
+    /// Partitions a set of hosts from all others, in both directions.
     Cut {
-        /// Which hosts.
+        /// The hosts on one side of the partition.
         side: Vec<u32>,
     },
-    /// Nothing gets from these to those.
+    /// Blocks traffic in one direction.
     OneWay {
-        /// From which hosts.
+        /// The sending hosts.
         from: Vec<u32>,
-        /// To which hosts.
+        /// The receiving hosts.
         to: Vec<u32>,
     },
-    /// All cuts end.
+    /// Ends all partitions, including one-way ones.
     Heal,
-    /// Links are like this from now on.
+    /// Changes the network conditions.
     Links {
-        /// All that they do.
+        /// The new conditions.
         links: Links,
     },
-    /// A host's clocks: a rate, and a jump of the wall clock.
+    /// Sets the clock drift of a host and steps its wall clock.
     Clock {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// Microseconds gained in a second.
+        /// The drift, in microseconds gained per second.
         #[serde(default, skip_serializing_if = "is_default")]
         ppm: i32,
-        /// Milliseconds that the wall clock jumps.
+        /// The step of the wall clock, in milliseconds.
         #[serde(default, skip_serializing_if = "is_default")]
         jump_ms: i64,
     },
-    /// The node says an event of so many bytes.
+    /// Broadcasts one event.
     Event {
-        /// Which.
+        /// The sending host.
         node: u32,
-        /// Bytes of payload.
+        /// The payload size, in bytes.
         bytes: u32,
     },
-    /// The node says an event so often, for so long.
+    /// Broadcasts events at a fixed interval.
     Stream {
-        /// Which.
+        /// The sending host.
         node: u32,
-        /// Bytes of payload of each.
+        /// The payload size of each event, in bytes.
         bytes: u32,
-        /// Milliseconds from one to the next, at least 1.
+        /// The interval between events, in milliseconds; at least 1.
         every_ms: u64,
-        /// For how long, in milliseconds.
+        /// How long the host keeps sending, in milliseconds.
         ms: u64,
     },
-    /// An operator asks the node for something that goes into the history.
+    /// Appends an operator command to the cluster history.
     Ask {
-        /// Which.
+        /// The host that receives the command.
         node: u32,
     },
-    /// The node asks what all numbers add up to.
+    /// Queries the cluster-wide sum of a gauge.
     Sum {
-        /// Which.
+        /// The querying host.
         node: u32,
-        /// Whether it wants to know each second from now on.
+        /// Whether to register a standing query, which is evaluated every second.
         #[serde(default, skip_serializing_if = "is_default")]
         keep: bool,
     },
-    /// The node sets its tags to one of this value.
+    /// Replaces the tags of a node with a single tag named `value`.
     Tag {
-        /// Which.
+        /// The host.
         node: u32,
-        /// The value.
+        /// The value of the tag.
         value: u32,
     },
-    /// The node takes its next step in the ring: from joining to ready, to leaving, to left, and to joining again.
+    /// Advances the ring status of a node in the cycle joining, ready, leaving, left.
     Step {
-        /// Which.
+        /// The host.
         node: u32,
     },
-    /// A client asks the node for a key of the ring.
+    /// Sends a client request that the ring must route to the owner of a key.
     Request {
-        /// Which.
+        /// The host that receives the request.
         node: u32,
         /// The key.
         key: u32,
     },
-    /// A user of the database writes some keys at once at this node.
+    /// Writes or deletes a batch of keys in the key-value store.
     Write {
-        /// Which.
+        /// The host that receives the write.
         node: u32,
         /// The number of the first key.
         key: u32,
-        /// How many keys, from that one on.
+        /// The number of consecutive keys.
         keys: u32,
-        /// Bytes of each value; nothing: the keys are deleted.
+        /// The size of each value in bytes, or `None` to delete the keys.
         #[serde(default, skip_serializing_if = "is_default")]
         bytes: Option<u32>,
-        /// After how many milliseconds the values are gone by themselves; 0: never.
+        /// The TTL of the values, in milliseconds; 0 for no expiry.
         #[serde(default, skip_serializing_if = "is_default")]
         ttl_ms: u64,
-        /// Only if the node has the last version of each that anybody wrote.
+        /// Whether the write is conditional on the node having the latest version of each key that any node has written.
         #[serde(default, skip_serializing_if = "is_default")]
         if_last: bool,
-        /// Of how many nodes the user waits for the disks, if of more than this one.
+        /// The number of nodes that must persist the write before it is acknowledged. 0 and 1 mean only the local node.
         #[serde(default, skip_serializing_if = "is_default")]
         disks: u32,
     },
-    /// The disk of a host takes nothing from now on, or takes it again.
+    /// Makes the disk of a host reject writes, or accept them again.
     Disk {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// Whether it is full.
+        /// Whether the disk is full.
         full: bool,
     },
-    /// A bit flips on the disk of a host.
+    /// Flips a bit on the disk of a host.
     Flip {
-        /// Which host.
+        /// The host.
         node: u32,
-        /// Which bit, modulo those that there are.
+        /// The index of the bit, modulo the number of stored bits.
         bit: u32,
     },
-    /// The host's next process goes by the name of another host's node: a mistake of whoever set it up.
+    /// Starts a process under the node name of another host, which simulates a configuration mistake.
     Claim {
-        /// Which host; it must not run yet.
+        /// The host to start on. It must not be running.
         node: u32,
-        /// Whose name.
+        /// The host whose name is duplicated.
         of: u32,
     },
 }
@@ -297,15 +297,15 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Case {
-    /// The file.
+    /// Returns the case as JSON, the format of case files.
     pub fn text(&self) -> String {
-        serde_json::to_string_pretty(self).expect("a case is plain data") + "\n"
+        serde_json::to_string_pretty(self).expect("a case serializes to JSON") + "\n"
     }
 
-    /// The case in a file.
+    /// Parses a case from JSON.
     ///
     /// # Errors
-    /// Names the place where the text is no case, or what of it is out of its bounds.
+    /// Returns the position of a syntax error, or describes the value that is out of range.
     pub fn parse(text: &str) -> Result<Case, String> {
         let case: Case = serde_json::from_str(text).map_err(|why| why.to_string())?;
         case.check()?;
@@ -314,44 +314,44 @@ impl Case {
 
     fn check(&self) -> Result<(), String> {
         if !(1..=1_000).contains(&self.nodes) {
-            return Err(format!("{} nodes; a case has 1 to 1,000", self.nodes));
+            return Err(format!("invalid node count {}: must be between 1 and 1,000", self.nodes));
         }
         if self.links.floor_us < 100 {
-            return Err(format!("links of {} µs; the shortest latency is 100 µs", self.links.floor_us));
+            return Err(format!("invalid link latency of {} µs: must be at least 100 µs", self.links.floor_us));
         }
         match self.last_host() {
-            Some(host) if host >= self.nodes => Err(format!("host {host} of {}: they count from 0", self.nodes)),
+            Some(host) if host >= self.nodes => Err(format!("host {host} is out of range for {} nodes: hosts are numbered from 0", self.nodes)),
             _ => Ok(()),
         }
     }
 
-    /// The greatest number of a host that is named.
+    /// Returns the highest host number that the script or the seeds refer to.
     pub(crate) fn last_host(&self) -> Option<u32> {
         self.script.iter().flat_map(|e| e.act.hosts()).chain(self.seeds.iter().copied()).max()
     }
 
-    /// How long the dead are remembered, if the case says so.
+    /// Returns how long dead members are retained, if the case overrides the default.
     pub fn tombstone(&self) -> Option<Duration> {
         (self.tombstone_s > 0).then(|| Duration::from_secs(self.tombstone_s))
     }
 
-    /// When the calm begins.
+    /// Returns the start of the fault-free phase.
     pub fn calm(&self) -> Duration {
         Duration::from_millis(self.calm_ms)
     }
 
-    /// When the run ends.
+    /// Returns the end of the run.
     pub fn end(&self) -> Duration {
         Duration::from_millis(self.end_ms)
     }
 
-    /// Whether nothing ever hinders a living node: no loss, cut, pause, one-way link, long delay or processor that falls
-    /// behind, so that every death is a true one.
+    /// Returns whether no fault can make a live node appear dead. A benign case has no packet loss, partition, pause, long delay
+    /// or overloaded CPU, so any false positive of the failure detector is a bug.
     pub fn is_gentle(&self) -> bool {
         is_prompt(&self.links) && !self.script.iter().any(|e| e.act.hinders())
     }
 
-    /// Leaves out what hinders a living node: the rest [is gentle](Case::is_gentle).
+    /// Makes the case [benign](Case::is_benign) by removing every fault that can make a live node appear dead.
     pub(crate) fn soothe(&mut self) {
         self.links = soothed(&self.links);
         for entry in &mut self.script {
@@ -363,24 +363,24 @@ impl Case {
     }
 }
 
-/// Whether links lose nothing and hold nothing back for long.
+/// Returns whether the links have neither packet loss nor long delays.
 fn is_prompt(links: &Links) -> bool {
     let lossless = links.loss_ppm == 0 && links.udp_loss_ppm == 0 && links.burst.is_none() && links.bandwidth.is_none();
     lossless && (links.reorder_ppm == 0 || links.reorder_us <= 100_000) && links.delay == Delay::Uniform
 }
 
-/// The same links, prompt.
+/// Returns a copy of `links` without packet loss or long delays.
 fn soothed(links: &Links) -> Links {
     let Links { floor_us, spread_us, duplicate_ppm, mtu, .. } = *links;
     Links { floor_us, spread_us, duplicate_ppm, mtu, ..Links::default() }
 }
 
 impl Act {
-    /// Whether it may keep a living node from being heard in time.
+    /// Returns whether the action can delay or drop the messages of a live node for long enough that it appears dead.
     fn hinders(&self) -> bool {
         match self {
             Act::Pause { .. } | Act::Clog { .. } | Act::Cut { .. } | Act::OneWay { .. } => true,
-            // More than a slow processor keeps pace with.
+            // A stream of events can overload a slow host.
             Act::Stream { .. } => true,
             Act::Slow { service_us, .. } => *service_us > KEEPS_PACE_US,
             Act::Bottleneck { link } => link.is_some(),
@@ -455,7 +455,7 @@ mod tests {
         assert_eq!(Case::parse(&case.text()), Ok(case.clone()));
         assert!(case.text().contains(r#""do": "slow""#));
         let wrong = case.text().replace("\"nodes\": 3", "\"nodes\": 2");
-        assert!(Case::parse(&wrong).unwrap_err().contains("host 2 of 2"));
+        assert!(Case::parse(&wrong).unwrap_err().contains("host 2 is out of range for 2 nodes"));
     }
 
     #[test]

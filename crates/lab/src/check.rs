@@ -1,4 +1,4 @@
-//! Runs cases and watches what must hold of them: `bruit lab check`.
+//! Runs cases and checks their invariants: `bruit lab check`.
 
 mod data;
 mod events;
@@ -23,54 +23,54 @@ use std::time::Duration;
 pub use verdict::Verdict;
 pub use violation::{Invariant, Violation};
 
-/// What to check.
+/// The parameters of a check run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How many cases.
+    /// The number of cases.
     pub seeds: u64,
-    /// The first one's seed; the others follow.
+    /// The seed of the first case. The others use consecutive seeds.
     pub first_seed: u64,
-    /// Cases to run side by side.
+    /// The number of cases to run in parallel.
     pub threads: usize,
-    /// Cases to try while a failure is made small.
+    /// The maximum number of candidates to try when shrinking a failure.
     pub effort: u32,
 }
 
 /// A case that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// What the seed drew.
+    /// The seed that generated the original case.
     pub seed: u64,
-    /// What did not hold, in the small case.
+    /// The violation in the shrunk case.
     pub violation: Violation,
-    /// The small case: its [`text`](Case::text) is the file to replay.
+    /// The shrunk case. Save its [`text`](Case::text) to replay it.
     pub case: Case,
 }
 
-/// What came of it.
+/// The results of a check run.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Cases that were run.
+    /// The number of cases that were run.
     pub cases: u64,
-    /// Virtual time that they took together.
+    /// The total virtual time of all cases.
     pub virtual_time: Duration,
-    /// Those that failed, made small.
+    /// The failed cases, after shrinking.
     pub failures: Vec<Failure>,
-    /// How long after the end of faults all views were equal: the middle case and the last.
+    /// The median and the maximum time from the end of the faults until all views converged.
     pub agreed_after: (Duration, Duration),
-    /// In how many cases each of the [`marks`] was hit.
+    /// For each of the coverage [`marks`], the number of cases that hit it.
     pub marks: BTreeMap<&'static str, u64>,
 }
 
 impl Report {
-    /// The marks that a run of this length should have hit and did not.
+    /// Returns the coverage marks that no case hit. The list is empty if the run was too short to require full coverage.
     pub fn missed(&self) -> Vec<&'static str> {
         let missed = self.marks.iter().filter(|_| self.cases >= marks::LONG).filter(|mark| *mark.1 == 0);
         missed.map(|mark| *mark.0).collect()
     }
 }
 
-/// Lives through a case. A panic in it is a violation like any other.
+/// Runs a case and checks its invariants. A panic is reported as a violation.
 pub fn verify(case: &Case) -> Verdict {
     plant(&case.mutant);
     let lived = catch_unwind(AssertUnwindSafe(|| Run::new(case).live_to_the_end()));
@@ -91,19 +91,19 @@ fn plant(name: &str) {
 #[cfg(not(feature = "mutants"))]
 fn plant(_: &str) {}
 
-/// Runs a swarm of cases; `progress` hears of each as it ends.
+/// Generates and checks random cases. Calls `progress` after each.
 pub fn run(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
     run_drawn(swarm::draw, options, &mut progress)
 }
 
-/// The same of nodes that know their neighbours alone.
+/// Generates and checks random cases with partial membership. Calls `progress` after each.
 pub fn run_partial(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
     let report = run_drawn(swarm::draw_partial, options, &mut progress);
-    // Most paths are of what such nodes do not have.
+    // Most coverage marks are in code that partial membership does not use.
     Report { marks: BTreeMap::new(), ..report }
 }
 
-/// The same of nodes that share the ring, and have no database.
+/// Generates and checks random cases with a hash ring and without the key-value store. Calls `progress` after each.
 pub fn run_ring(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
     Report { marks: BTreeMap::new(), ..run_drawn(swarm::draw_ring, options, &mut progress) }
 }

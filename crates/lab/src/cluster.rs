@@ -1,4 +1,4 @@
-//! Worlds of whole clusters: nodes that run what the library's do.
+//! Constructors for simulated clusters whose nodes run the same protocol stack as the library.
 
 use bruit_aggregate::Aggregate;
 use bruit_kv::Kv;
@@ -13,12 +13,13 @@ use std::time::Duration;
 
 pub use bruit_sim::{id, name};
 
-/// What the process of this birth runs: [`Full`] under a name, with what the disk of its host holds, in the open or sealed.
+/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if `seal` is
+/// given.
 pub fn full(birth: &Birth<'_>, config: &CoreConfig, name: &str, seal: Option<Seal>) -> Node<Full> {
     full_and(birth, config, name, seal, |full| full)
 }
 
-/// The same, with what `add` adds to it.
+/// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
 pub(crate) fn full_and(
     birth: &Birth<'_>,
     config: &CoreConfig,
@@ -30,20 +31,20 @@ pub(crate) fn full_and(
     Node::new(settings, add(stack(birth, config, name)), Box::new(Nobody))
 }
 
-/// Takes part in adding up numbers: it has one, of this name, and `listener` hears what it is told.
+/// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
 pub(crate) fn with_number(full: Full, number: (&str, f64), listener: Listener) -> Full {
     let record = full.swim().me().record.clone();
-    let mut part = Aggregate::new(record, Arc::default()).expect("the default settings");
-    part.set(Time::ZERO, number.0, number.1).expect("a number with a name");
+    let mut part = Aggregate::new(record, Arc::default()).expect("the default settings are valid");
+    part.set(Time::ZERO, number.0, number.1).expect("the gauge is valid");
     full.with_aggregate(part, listener)
 }
 
-/// What a process of this id has of the database when it starts from this disk.
+/// Returns the key-value replica that node `me` would restore from `disk`.
 pub(crate) fn copy(me: PeerId, disk: &Disk) -> Kv {
-    Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored())).expect("the default settings")
+    Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored())).expect("the default settings are valid")
 }
 
-/// Has a copy of the database; `watcher` hears what becomes of it.
+/// Enables the key-value store, restored from `disk`. `watcher` receives its events.
 pub(crate) fn with_copy(full: Full, disk: &Disk, watcher: Watcher) -> Full {
     let kv = copy(full.swim().me().id(), disk);
     full.with_kv(kv, watcher)
@@ -51,24 +52,24 @@ pub(crate) fn with_copy(full: Full, disk: &Disk, watcher: Watcher) -> Full {
 
 fn stack(birth: &Birth<'_>, config: &CoreConfig, name: &str) -> Full {
     let record = Record::new(name, birth.seed, vec![birth.address], Tags::default());
-    let record = Arc::new(record.expect("a short name and one address"));
+    let record = Arc::new(record.expect("the record is within the size limits"));
     Full::full(birth.seed, config.clone(), history::Config::default(), record, &birth.disk.restored())
 }
 
-/// What the process that is born with this seed seals with: the key of all clusters here, and entropy that the seed decides.
+/// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
 pub fn seal(seed: u64, mode: Mode) -> Seal {
     let drawn = AtomicU64::new(0);
     let fresh = Arc::new(move || mix(seed ^ mix(1 + drawn.fetch_add(1, Ordering::Relaxed))));
     Seal { mode, keys: KeyRing::generate([7; 32]), session: seed, fresh }
 }
 
-/// A world of `n` hosts; none runs yet. With a mode they are sealed.
+/// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
 pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
     let make = move |birth: Birth<'_>| full(&birth, &config, &name(birth.node), mode.map(|mode| seal(birth.seed, mode)));
     World::new(n, seed, links, make)
 }
 
-/// The same in the open, of nodes that know everybody, or some neighbours.
+/// Creates an unencrypted world of `n` hosts with full or partial membership.
 pub(crate) fn cluster_of(membership: Membership, n: u32, seed: u64, links: Links, config: CoreConfig) -> World<Full> {
     let make = move |birth: Birth<'_>| {
         let add = |full: Full| full.with_membership(membership, Arc::default());
@@ -77,7 +78,7 @@ pub(crate) fn cluster_of(membership: Membership, n: u32, seed: u64, links: Links
     World::new(n, seed, links, make)
 }
 
-/// The same in the open, and each node has endpoint state with these settings.
+/// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings `state`.
 pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Arc<state::Config>) -> World<Full> {
     let make = move |birth: Birth<'_>| {
         let name = name(birth.node);
@@ -87,7 +88,7 @@ pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Ar
     World::new(n, seed, links, make)
 }
 
-/// A world of `n` hosts whose nodes run the protocols of a default agent: endpoint state, aggregates and the key-value store.
+/// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     let make = move |birth: Birth<'_>| {
         full_and(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
@@ -98,8 +99,10 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     World::new(n, seed, links, make)
 }
 
-/// The first `n` hosts run a process each, and all join the first at once; how long until all know all, or have a neighbour where
-/// that is all that they know, if they do in time.
+/// Starts the first `n` hosts and joins them all through host 0 at once.
+///
+/// Returns the time until every node has all members in its view (with partial membership, at least one neighbour), or `None`
+/// if `timeout` expires first.
 pub(crate) fn form(world: &mut World<Full>, n: u32, patience: Duration) -> Option<Duration> {
     (0..n).for_each(|i| world.start(i));
     (1..n).for_each(|i| join(world, i, &[0]));
@@ -107,7 +110,7 @@ pub(crate) fn form(world: &mut World<Full>, n: u32, patience: Duration) -> Optio
     world.run_until(patience, |world| (0..n).all(|i| knows(world.protocol(i))))
 }
 
-/// Node `i` joins through hosts.
+/// Makes node `i` join the cluster through the given hosts.
 pub fn join(world: &mut World<Full>, i: u32, through: &[u32]) {
     let contacts: Vec<_> = through.iter().map(|of| world.contact(i, *of)).collect();
     world.command(i, |full, cx| full.join(cx, &contacts));

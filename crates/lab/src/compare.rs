@@ -1,8 +1,8 @@
-//! Two failure detectors and the same crash: `bruit lab compare`.
+//! Compares two failure detectors on the same crash: `bruit lab compare`.
 //!
-//! One world of the nodes that the product runs, with both detectors at once: membership decides, the hearts in endpoint
-//! state beat beside it, and phi is looked at. So both see the same crash, the same links and the same losses. What each
-//! costs is told by a second world of the same seed, without endpoint state.
+//! One simulated cluster runs both detectors at once. SWIM decides membership, while endpoint state exchanges heartbeats and
+//! the phi values are sampled. Both therefore see the same crash, links and packet loss. A second cluster with the same seed
+//! but without endpoint state is used to attribute the traffic to each detector.
 
 use crate::cluster::{cluster, id, join, with_state};
 use bruit_proto::{Change, Peers, Rng};
@@ -13,51 +13,51 @@ use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A join or a detection that took longer has failed: phi 8 takes 18.42 mean gaps, of at most two rounds.
+/// The time limit for a join or a detection. Reaching phi 8 takes 18.42 mean heartbeat gaps, each of at most two rounds.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// The hearts beat so long before anything counts, so that each node knows the others' habits.
+/// The warm-up time, in which each node samples the heartbeat gaps of its peers.
 const SETTLE: Duration = Duration::from_secs(30);
-/// So long nothing happens: bytes are counted, and what is found dead is not.
+/// The length of the idle phase, in which traffic is measured and any declared death is a false positive.
 const QUIET: Duration = Duration::from_secs(60);
-/// How often phi is looked at: a node does each second.
+/// The interval at which phi is sampled. A real node evaluates it once per second.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// What to compare on.
+/// The parameters of a comparison.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Nodes, at least 3.
+    /// The number of nodes, at least 3.
     pub nodes: u32,
-    /// How many of them crash at once; at least two are left.
+    /// The number of nodes that crash at once. At least two must survive.
     pub crash: u32,
-    /// Packets lost, in parts per million.
+    /// The packet loss, in parts per million.
     pub loss_ppm: u32,
-    /// Seed of all dice.
+    /// The seed of all random number generators.
     pub seed: u64,
 }
 
-/// What a detector made of it.
+/// The results of one detector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Row {
-    /// Seconds from the crash until a survivor held one of the crashed for dead.
+    /// Seconds from the crash until the first survivor declared a crashed node dead.
     pub first_s: Option<f64>,
-    /// Until each survivor held each of them for dead.
+    /// Seconds from the crash until every survivor had declared every crashed node dead.
     pub all_s: Option<f64>,
-    /// How often a node held a living one for dead.
+    /// The number of times that a node declared a live node dead.
     pub false_positives: u32,
-    /// Bytes that a node sent in a second when nothing happened.
+    /// Bytes sent per node per second while idle.
     pub bytes_per_node_s: f64,
 }
 
-/// Both, side by side.
+/// The results of both detectors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Compared {
-    /// Membership's.
+    /// The results of SWIM.
     pub swim: Row,
-    /// Heartbeats' and phi's.
+    /// The results of the phi accrual detector.
     pub phi: Row,
 }
 
-/// Who holds whom for dead by one detector, and since when.
+/// For one detector, the time at which each node declared each other node dead.
 struct Views {
     n: u32,
     dead: Vec<Option<Duration>>,
@@ -69,14 +69,14 @@ impl Views {
         Views { n, dead: vec![None; (n * n) as usize], false_positives: 0 }
     }
 
-    /// `by` holds `of` for dead, or no more.
+    /// Records whether `observer` considers `target` dead. `alive` is the true state of `target`.
     fn see(&mut self, by: u32, of: u32, dead: bool, at: Duration, alive: bool) {
         let view = &mut self.dead[(by * self.n + of) as usize];
         self.false_positives += u32::from(alive && dead && view.is_none());
         *view = if dead { view.or(Some(at)) } else { None };
     }
 
-    /// When survivors, up to `survivors`, found out about the others.
+    /// Returns the detection time for each pair of a survivor (the hosts below `survivors`) and a crashed node.
     fn found(&self, survivors: u32) -> impl Iterator<Item = Option<Duration>> {
         let pairs = (0..survivors).flat_map(move |by| (survivors..self.n).map(move |of| by * self.n + of));
         pairs.map(|i| self.dead[i as usize])
@@ -94,7 +94,7 @@ impl Views {
     }
 }
 
-/// The hosts with the greatest numbers crash.
+/// A running comparison. The hosts with the highest numbers are the ones that crash.
 struct Watch {
     world: World<Full>,
     options: Options,
@@ -109,7 +109,7 @@ impl Watch {
         self.options.nodes - self.options.crash
     }
 
-    /// Lets time pass until all is found or the time is up.
+    /// Runs for `span`, or until both detectors have reported every crash at every survivor.
     fn pass(&mut self, span: Duration) {
         let end = self.world.now() + span;
         while self.world.now() < end && !(self.crashed && self.all_found()) {
@@ -128,7 +128,7 @@ impl Watch {
         let alive = |of: u32| !crashed || of < survivors;
         for told in self.world.told() {
             let FullEvent::Core(Event::Member { peer, change }) = told.event else { continue };
-            let of = (0..n).find(|i| id(*i) == peer).expect("a node of this world");
+            let of = (0..n).find(|i| id(*i) == peer).expect("the peer is a simulated node");
             match change {
                 Change::Down => self.swim.see(told.node, of, true, told.at, alive(of)),
                 Change::Up => self.swim.see(told.node, of, false, told.at, alive(of)),
@@ -149,7 +149,7 @@ impl Watch {
     }
 }
 
-/// Starts all, joins them, and waits until each knows all and their habits.
+/// Starts and joins all nodes, waits for membership to converge, and runs the warm-up.
 fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
     let (n, mut dice) = (world.len(), Rng::seeded(seed));
     for i in 0..n {
@@ -163,18 +163,18 @@ fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
     Some(())
 }
 
-/// Bytes that a node of a world sends in a second, from `before` on.
+/// Returns the bytes sent per node per second in the idle phase. `before` is the byte count at its start.
 fn rate(world: &World<Full>, before: u64) -> f64 {
     (world.total_traffic().bytes() - before) as f64 / f64::from(world.len()) / QUIET.as_secs_f64()
 }
 
-/// Both detectors on one crash. None if the nodes never knew each other.
+/// Runs both detectors on one crash. Returns `None` if the cluster did not form.
 ///
 /// # Panics
-/// If fewer than two nodes would be left.
+/// Panics if fewer than two nodes would survive.
 pub fn run(options: Options) -> Option<Compared> {
     let Options { nodes, crash, loss_ppm, seed } = options;
-    assert!(crash + 2 <= nodes, "at least two nodes survive");
+    assert!(crash + 2 <= nodes, "at least two nodes must survive");
     let links = Links { loss_ppm, ..Links::default() };
     let mut bare = cluster(nodes, seed, links.clone(), CoreConfig::default(), None);
     form(&mut bare, seed)?;

@@ -1,28 +1,28 @@
-//! Experiments: `bruit lab run`. A protocol with its settings, among n nodes, with a seed and under faults.
+//! Experiments (`bruit lab run`): one protocol disseminates one item among n nodes, under faults.
 //!
-//! An [`Experiment`] says how many nodes there are and what happens to them: loss, a crash of a share of them at the end of
-//! a cycle or of the one that has the item first, nodes that leave and join, a cut between the lower and the upper half of the
-//! places. It lasts until nobody is infective any more, or to its horizon; of a protocol that never ends, until all live nodes
-//! know the item; while nodes join, to its horizon. The world is that of synchronous [`Cycles`]: a contact and its answers fit
-//! in a cycle, but for multicast, which is measured in hops: there a message takes one.
+//! An [`Experiment`] gives the number of nodes and the faults: message loss, a crash of the origin or of a fraction of the nodes
+//! at the end of a cycle, churn, and a partition between the lower and upper half of the nodes. A run ends when no node is
+//! infective, or at the horizon. With a protocol that never terminates, it ends when all live nodes have the item. With churn,
+//! it always lasts until the horizon. By default, time advances in synchronous [`Cycles`], in which a contact and its replies
+//! complete within one cycle. Multicast is measured in hops instead, so each of its messages takes one cycle.
 //!
-//! Protocols that live on each other run in [`Whole`] nodes, always in [timed](timed) events.
+//! Protocols that depend on each other run in [`FullStack`] nodes, always as a [timed](timed) simulation.
 //!
-//! A [`Subject`] is a protocol with its settings. It says how a node is made, how one item enters at a node, and in which
-//! [`State`] of the epidemic a node is; a protocol that implements it can be run here. Its settings are written as a
-//! [`Setup`], `rumor:exchange=pull,k=2`: a name, then settings, each one of the subject's own keys.
+//! A [`Subject`] is a protocol with its settings. It defines how to create a node, how to inject the item, and which epidemic
+//! [`State`] a node is in. Any protocol can be run here by implementing it. A [`Setup`] is the text form of a subject: a name
+//! followed by settings, such as `rumor:exchange=pull,k=2`.
 //!
-//! An [`Outcome`] are figures of live nodes: who crashed counts neither as reached nor as missed. Delays are in cycles: t50
-//! and t99 are the ends of the first cycles in which half and 99 % of the live nodes know the item, last is that of the last
-//! arrival; in timed events they are the moments themselves. Traffic and messages are per node that there was at the start. The names are those of Demers et al. 1987,
-//! section 1.4: residue, traffic, delay.
+//! An [`Outcome`] covers only live nodes: a crashed node counts as neither reached nor missed. Delays are in cycles. `t50` and
+//! `t99` are the first cycles at whose end 50% and 99% of the live nodes have the item, and `last` is the cycle of the last
+//! arrival. A timed simulation reports the exact times instead. Traffic and messages are divided by the initial number of
+//! nodes. The terms residue, traffic and delay are from Demers et al. 1987, section 1.4.
 //!
-//! Of a protocol that [estimates](Subject::estimate) the item is the average of the live nodes' values, which changes with them,
-//! and a node knows it while its estimate is near. Such nodes act one after the other in a cycle, so that their exchanges do not
-//! overlap.
+//! For a protocol that [estimates](Subject::estimate) an average, the item is the average of the values of the live nodes, which
+//! changes when nodes crash or join. A node has the item while its estimate is within a tolerance. These nodes take turns within
+//! a cycle, so that their exchanges do not overlap.
 //!
-//! The seed decides everything. Which node has the item first and which crash depend on the seed alone, and not on the
-//! subject: two subjects under one seed live through the same faults.
+//! Runs are deterministic. The origin and the nodes that crash depend only on the seed, so two subjects that are run with the
+//! same seed see the same faults.
 
 mod adding;
 mod alone;
@@ -79,40 +79,40 @@ pub use subject::{Estimate, State, Subject};
 pub use tree::SpanningTree;
 pub use whole::Whole;
 
-/// What a subject lives through.
+/// The environment that a subject runs in: cluster size, seed and faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Experiment {
-    /// Nodes, at least 2.
+    /// The number of nodes, at least 2.
     pub nodes: u32,
-    /// Seed of all dice.
+    /// The seed of all random number generators.
     pub seed: u64,
-    /// Messages lost, in parts per million.
+    /// The message loss, in parts per million.
     pub loss_ppm: u32,
-    /// Who crashes.
+    /// The crash to inject, if any.
     pub crash: Option<Crash>,
-    /// In each cycle so many nodes leave for good and as many join that know nothing, in parts per million. Whoever left is in
-    /// the tables of all for ten cycles more.
+    /// The fraction of nodes that leave permanently in each cycle, in parts per million. The same number of nodes join, without
+    /// the item. A node that left stays in all peer tables for ten more cycles.
     pub churn_ppm: u32,
-    /// When the halves are cut off from each other.
+    /// The cycles in which the two halves of the cluster are partitioned, if any.
     pub cut: Option<Halves>,
-    /// How long packets are under way, in [timed](timed) events; in synchronous cycles, if none.
+    /// The packet latency, which selects a [timed](timed) simulation. `None` selects synchronous cycles.
     pub latency: Option<Latency>,
-    /// After so many cycles it ends, however it stands.
+    /// The maximum number of cycles.
     pub horizon: u64,
 }
 
-/// Runs the subject that a set-up names; `each` hears of each cycle.
+/// Runs the subject that `setup` names. Calls `on_cycle` after each cycle.
 ///
 /// # Errors
-/// Names what is wrong with the set-up; then nothing was run.
+/// Returns an error, without running anything, if `setup` is invalid.
 ///
 /// # Panics
-/// See [`watch`].
+/// Panics if there are fewer than two nodes.
 pub fn run(setup: &Setup, experiment: &Experiment, each: impl FnMut(&Round)) -> Result<Outcome, String> {
     Ok(Known::new(setup, experiment)?.watch(experiment, each))
 }
 
-/// A subject, whichever it is. Each is compiled once for each engine, however many callers there are.
+/// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
     fn in_cycles(&self, experiment: &Experiment, each: &mut dyn FnMut(&Round)) -> Outcome;
     fn timed(&self, experiment: &Experiment, each: &mut dyn FnMut(&timed::Course) -> bool) -> Outcome;
@@ -127,12 +127,12 @@ impl<S: Subject> AnySubject for S {
     }
 }
 
-/// Runs a subject; `each` hears of each cycle.
+/// Runs a subject in synchronous cycles. Calls `on_cycle` after each cycle.
 ///
 /// # Panics
-/// If there are fewer than two nodes.
+/// Panics if there are fewer than two nodes.
 pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl FnMut(&Round)) -> Outcome {
-    assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
+    assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
     let mid_send = experiment.mid_send(subject, &overlay);
@@ -145,7 +145,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     }
     let mut population = Population::new(experiment);
     population.gone().for_each(|place| cycles.set_up(place, false));
-    mid_send.into_iter().for_each(|mid_send| cycles.arm(mid_send));
+    if let Some(mid_send) = mid_send { cycles.arm(mid_send); }
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     cycles.lose(experiment.loss_ppm);
     cycles.shuffle();
@@ -186,7 +186,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
     outcome
 }
 
-/// How many know the item, live or not.
+/// Returns the number of nodes that have the item, including crashed ones.
 fn know<S: Subject>(subject: &S, truth: Truth, cycles: &Cycles<S::Protocol, S::Overlay>) -> usize {
     cycles.protocols().filter(|protocol| truth.state(subject, protocol) != State::Susceptible).count()
 }
@@ -206,22 +206,22 @@ fn count<S: Subject>(subject: &S, truth: Truth, cycles: &Cycles<S::Protocol, S::
 }
 
 impl Experiment {
-    /// How many nodes there may be.
+    /// The valid range for the number of nodes.
     pub const NODES: RangeInclusive<u32> = 2..=10_000_000;
-    /// The most cycles, unless said otherwise.
+    /// The default horizon, in cycles.
     pub const HORIZON: u64 = 1000;
 
-    /// Which node has the item first.
+    /// Returns the node at which the item is injected.
     pub fn origin(&self) -> u32 {
         (self.seed % u64::from(self.nodes)) as u32
     }
 
-    /// Sets what the command line calls so; whether anything is.
+    /// Sets the option that the command line calls `key`. Returns `false` if there is no such option.
     ///
     /// # Errors
-    /// If it cannot be that.
+    /// Returns an error if `value` is not valid for the option.
     pub fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
-        let wrong = || format!("{key} cannot be {value}");
+        let wrong = || format!("invalid value {value:?} for {key}");
         let given = Some(value).filter(|value| *value != "none");
         match key {
             "nodes" => self.nodes = value.parse().ok().filter(|n| Experiment::NODES.contains(n)).ok_or_else(wrong)?,
@@ -236,7 +236,7 @@ impl Experiment {
         Ok(true)
     }
 
-    /// The command that runs it again with a set-up, on any machine.
+    /// Returns the command that reproduces this experiment with `setup`, on any machine.
     pub fn command(&self, setup: &Setup) -> String {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = self;
         let mut words = vec![format!("bruit lab run {} --nodes {nodes} --loss {}", setup.spelled(), Share(*loss_ppm))];
@@ -248,23 +248,23 @@ impl Experiment {
         words.join(" ")
     }
 
-    /// Whether it is over at the end of a cycle.
+    /// Returns whether the run is finished after `round`.
     fn is_over<S: Subject>(&self, round: &Round, is_quiet: impl FnOnce() -> bool) -> bool {
         match S::ENDLESS {
-            // Newcomers come for ever.
+            // With churn there are always new nodes without the item.
             _ if self.churn_ppm > 0 => round.cycle >= self.horizon,
-            // What nobody knows any more is lost, but for an average.
+            // An item that no live node has is lost. An average is not, because the estimates can still converge.
             true => round.susceptible == 0 || round.know() == 0 && round.error.is_none(),
             false => is_quiet(),
         }
     }
 
-    /// Whether the halves are cut off from each other in a cycle.
+    /// Returns whether the halves are partitioned in `cycle`.
     fn is_cut(&self, cycle: u64) -> bool {
         self.cut.is_some_and(|cut| (cut.from..cut.to).contains(&cycle))
     }
 
-    /// How the origin crashes in the middle of its loop, if it does.
+    /// Returns the fault that crashes the origin partway through its send loop, if the experiment has one.
     fn mid_send<S: Subject>(
         &self,
         subject: &S,

@@ -1,4 +1,5 @@
-//! Studies made with the simulator, [`bruit_sim`]: checks under faults, experiments, sweeps, published results run again.
+//! Studies built on the simulator [`bruit_sim`]: invariant checks under random faults, experiments, parameter sweeps and
+//! reproductions of published results.
 
 pub mod antientropy;
 pub mod article;

@@ -1,4 +1,4 @@
-//! SWIM alone, among nodes that know each other from the start.
+//! Simulated clusters that run only SWIM and start with converged membership.
 
 use bruit_proto::{Record, Tags};
 use bruit_sim::{Links, Solo};
@@ -6,11 +6,11 @@ use bruit_swim::{Base, Config, Order, Profile, Swim};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-/// `n` nodes in one view that they share, everybody alive in it, in the order of their ids.
+/// Creates `n` nodes, ordered by id, that share one initial view in which all are alive.
 pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
-        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("a short name and one address"))
+        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("the record is within the size limits"))
     };
     let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
     records.sort_unstable_by_key(|r| r.id());
@@ -24,8 +24,8 @@ pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     )
 }
 
-/// SWIM as it was published, as far as settings go: each node probes by an order of its own, news rides on pings and acks
-/// alone, and nothing of Lifeguard's. Periods of a second, in which an ack is awaited for half of one.
+/// Returns the settings closest to the original SWIM paper: each node has its own probe order, updates are only piggybacked on
+/// pings and acks, and the Lifeguard extensions are off. The protocol period is one second and the ack timeout half a second.
 pub(crate) fn published() -> Config {
     Config {
         order: Order::Own,

@@ -1,7 +1,7 @@
-//! Checks the checkers: plants one fault after another in the protocols, and each must be caught.
+//! Mutation testing of the invariant checks: enables one injected bug at a time and verifies that a check catches it.
 //!
-//! A checker that cannot fail is worth nothing. The faults are in the protocols' own code, behind
-//! [`bruit_proto::mutant`], and exist only with the feature `mutants`.
+//! The bugs are in the protocol code itself, guarded by [`bruit_proto::mutant`], and are compiled only with the `mutants`
+//! feature.
 
 use crate::case::{Act, Carry, Case, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
@@ -9,16 +9,16 @@ use crate::{shrink, swarm};
 use Invariant::{A1, D2, D3, D4, D5, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
 use bruit_sim::{Links, runner};
 
-/// A fault that can be planted.
+/// A bug that can be injected into a protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mutant {
-    /// Its name, the same as in the protocol's code.
+    /// The name that the protocol code passes to [`bruit_proto::mutant`].
     pub name: &'static str,
-    /// The invariants that are there to catch it; another that does is as good.
+    /// The invariants expected to catch the bug. A violation of any other invariant also counts.
     pub meant_for: &'static [Invariant],
 }
 
-/// All of them.
+/// All mutants. Their names appear in case files and in JSON output, so they must not change.
 pub const ALL: [Mutant; 34] = [
     Mutant { name: "refute forgotten", meant_for: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", meant_for: &[M9, M5] },
@@ -56,18 +56,18 @@ pub const ALL: [Mutant; 34] = [
     Mutant { name: "who prepares owns its slots", meant_for: &[R2, R3] },
 ];
 
-/// What became of one mutant.
+/// The result of testing one mutant.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Which.
+    /// The mutant.
     pub mutant: Mutant,
-    /// Cases that were run.
+    /// The number of cases that were run.
     pub cases: u64,
-    /// The case that caught it, made small, and what did not hold in it; a survivor has none.
+    /// The shrunk case that caught the mutant, with its violation, or `None` if the mutant survived.
     pub caught: Option<(Case, Violation)>,
 }
 
-/// Plants each mutant until it is caught, in as many cases as `options` says at most; `progress` hears of each as its fate is known.
+/// Tests each mutant until it is caught, in at most `options.seeds` cases. Calls `progress` with each outcome.
 pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome> {
     let fate = |mutant: Mutant| {
         let outcome = hunt(mutant, options);
@@ -77,8 +77,8 @@ pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome
     ALL.into_iter().map(fate).collect()
 }
 
-/// A wiped node loses its donor at a moment that the seed chooses, and a new node then joins it. Random cases almost never have two
-/// incomplete replicas at once.
+/// Returns a case in which a wiped node loses its bootstrap source, at a time that depends on the seed, and a new node then
+/// joins it. Random cases almost never have two incomplete replicas at once.
 fn interrupted_bootstrap(seed: u64) -> Case {
     let start = |node, wipe| Act::Start { node, wipe, moved: false };
     let script = [
@@ -109,8 +109,8 @@ fn interrupted_bootstrap(seed: u64) -> Case {
     }
 }
 
-/// One node restarts without its disk within a second. Another crashes right after a delivery, and stays down while more than a
-/// window of events is sent. Random cases almost never hit such short intervals.
+/// Returns a case in which one node restarts without its disk within a second. Another crashes right after a delivery, and stays
+/// down while more than a window of events is sent. Random cases almost never hit such short intervals.
 pub fn quick_restarts(seed: u64) -> Case {
     let start = |node, wipe| Act::Start { node, wipe, moved: false };
     let kill = |node| Act::Kill { node, unplug: false };
@@ -148,7 +148,7 @@ fn hunt(mutant: Mutant, options: &Options) -> Outcome {
     };
     let draw = |seed| Case { mutant: mutant.name.into(), ..drawn(seed) };
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
-    // What fails without the mutant too is not its doing.
+    // A case that also fails without the mutant does not count as catching it.
     let sound = |seed| verify(&drawn(seed)).violation.is_none();
     let lived = |seed| verify(&draw(seed)).violation.filter(|_| sound(seed));
     let violations = runner::each(seeds, options.threads, lived, |_, violation| violation.is_none());

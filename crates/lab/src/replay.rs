@@ -1,4 +1,4 @@
-//! Tells the story of a case: `bruit lab replay`.
+//! Replays a case and prints its trace: `bruit lab replay`.
 
 use crate::case::Case;
 use crate::check::{Run, Violation};
@@ -6,21 +6,21 @@ use bruit_sim::sort_by_key;
 use std::io::{self, Write};
 use std::time::Duration;
 
-/// What of a story to tell.
+/// Selects the parts of the trace to print.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Each packet that is heard, too.
+    /// Whether to print every received packet as well.
     pub packets: bool,
-    /// Nothing before this.
+    /// The virtual time at which the output starts.
     pub from: Duration,
-    /// Nothing after this.
+    /// The virtual time at which the output ends.
     pub until: Option<Duration>,
 }
 
-/// Lives through a case and writes a line for each thing that happens; what did not hold, if something did not.
+/// Runs a case and writes one line per action or event to `out`. Returns the first violation, if any.
 ///
 /// # Errors
-/// Those of `out`.
+/// Returns any error from writing to `out`.
 pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Option<Violation>> {
     let mut run = Run::new(case);
     run.story = Some(Vec::new());

@@ -1,11 +1,11 @@
-//! Makes a failing case small: fewer lines (delta debugging; Zeller and Hildebrandt 2002), then shorter times and plainer
-//! links. A smaller case counts when the same is said of the same invariant.
+//! Shrinks a failing case by removing actions (delta debugging; Zeller and Hildebrandt 2002), simplifying the network and
+//! shortening faults. A candidate is accepted if it violates the same invariant with the same message, ignoring numbers and ids.
 
 use crate::case::{Act, Case, Entry};
 use crate::check::{Violation, verify};
 use bruit_sim::Links;
 
-/// The smallest case found within `effort` runs, and what does not hold in it.
+/// Returns the smallest failing case found within `effort` runs, and its violation.
 pub fn smallest(case: Case, violation: Violation, effort: u32) -> (Case, Violation) {
     let mut search = Search { case, violation, left: effort };
     search.stop_at_violation();
@@ -24,7 +24,7 @@ struct Search {
 }
 
 impl Search {
-    /// Takes `case` if it fails alike.
+    /// Runs `case` and keeps it if it fails in the same way. Returns whether it was kept.
     fn accept(&mut self, case: Case) -> bool {
         if self.left == 0 || case == self.case {
             return false;
@@ -43,14 +43,14 @@ impl Search {
         Case { script, ..self.case.clone() }
     }
 
-    /// Lines after the violation say nothing.
+    /// Removes the actions after the violation, which cannot have caused it.
     fn stop_at_violation(&mut self) {
         let at = self.violation.at.as_millis() as u64;
         let script = self.case.script.iter().filter(|e| e.at_ms <= at).cloned().collect();
         self.accept(self.with_script(script));
     }
 
-    /// Leaves out chunks of lines, of half the script first, of single lines last.
+    /// Removes chunks of actions, halving the chunk size from half of the script down to a single action.
     fn fewer_lines(&mut self) {
         let mut chunk = self.case.script.len().div_ceil(2);
         while chunk > 0 && self.left > 0 {
@@ -67,13 +67,13 @@ impl Search {
         }
     }
 
-    /// Leaves out the last hosts, if nothing names them.
+    /// Removes the highest-numbered hosts if the case does not refer to them.
     fn fewer_hosts(&mut self) {
         let nodes = self.case.last_host().map_or(1, |host| host + 1);
         self.accept(Case { nodes, ..self.case.clone() });
     }
 
-    /// Links that do less.
+    /// Resets the link settings to their defaults, first all at once and then one group at a time.
     fn plainer_links(&mut self) {
         let good = Links::default();
         let plainer: [fn(&mut Links, &Links); 7] = [
@@ -92,7 +92,7 @@ impl Search {
         }
     }
 
-    /// Halves pauses, sides and the time before the faults end, as long as it still fails.
+    /// Halves the duration or size of each action while the case still fails, then ends the fault phase as early as possible.
     fn shorter(&mut self) {
         for i in 0..self.case.script.len() {
             while let Some(act) = halved(&self.case.script[i].act) {
@@ -103,7 +103,7 @@ impl Search {
                 }
             }
         }
-        // The last fault is one still: what happens as the calm begins belongs to it.
+        // Add 1 ms, because an action at exactly `calm_ms` belongs to the fault-free phase.
         let last = self.case.script.iter().map(|e| e.at_ms + 1).filter(|at| *at <= self.case.calm_ms).max().unwrap_or(0);
         let gained = self.case.calm_ms - last;
         let mut case = self.case.clone();
@@ -115,7 +115,7 @@ impl Search {
     }
 }
 
-/// The same with half of its length or size, if it has one to halve.
+/// Returns `act` with its duration or size halved, or `None` if it cannot be halved.
 fn halved(act: &Act) -> Option<Act> {
     match act {
         Act::Clog { node, ms } if *ms > 1 => Some(Act::Clog { node: *node, ms: ms / 2 }),

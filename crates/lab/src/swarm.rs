@@ -1,5 +1,5 @@
-//! Draws cases: a swarm of faults (Groce et al. 2012, "Swarm testing"). Each class of fault is on in half of the cases,
-//! with an intensity of its own, so that no fault hides what another would show.
+//! Generates random cases by swarm testing (Groce et al. 2012, "Swarm testing"). Each fault class is enabled in half of the
+//! cases, with a random intensity, so that one fault cannot always mask a bug that another would expose.
 
 mod database;
 
@@ -9,26 +9,27 @@ use bruit_sim::sort_by_key;
 use bruit_sim::{Bandwidth, Burst, Delay, Links};
 use std::time::Duration;
 
-/// Faults happen for so long.
+/// The length of the fault phase.
 const FAULTS: u64 = 8 * 60_000;
-/// Then the calm: 30 seconds more of harmless doings, and a bound by which all must agree.
+/// The length of the fault-free phase: [`WORKLOAD_TAIL_MS`] of ordinary operations, then time for all nodes to converge.
 const CALM: u64 = 150_000;
-/// Nobody does anything in the last part of the calm: the bound of [`check`](crate::check).
+/// How long operations continue into the fault-free phase. The rest of it is the convergence bound of [`check`](crate::check).
 const DOINGS: u64 = 30_000;
-/// How long the dead are remembered where that is short, in seconds: four times the longest suspicion.
+/// The retention of dead members in cases that shorten it: four times the longest suspicion timeout.
 const TOMBSTONE: u64 = 60;
-/// Everybody has started by then.
+/// The time by which all nodes have started.
 const BEGIN: u64 = 10_000;
 
-/// Datagrams that a slow host's socket buffer holds, times 1 to 8: FreeBSD's 42,080 bytes (`net.inet.udp.recvspace`) of the
-/// largest packets, 1,200 and a header each; eight times as many are Linux's 212,992 bytes of small ones.
+/// The smallest socket buffer of a slow host, in datagrams; cases use 1 to 8 times this. FreeBSD's 42,080 bytes
+/// (`net.inet.udp.recvspace`) hold this many packets of the maximum size, 1,200 bytes plus a header. Linux's 212,992 bytes hold
+/// eight times as many small packets.
 const SOCKET_BUFFER: u32 = 32;
 
-/// The case that this seed draws: 5 to 40 nodes, more than ten virtual minutes.
+/// Generates the case for `seed`. It has 5 to 40 nodes and lasts more than ten virtual minutes.
 pub fn draw(seed: u64) -> Case {
     let mut dice = Rng::named(seed, bruit_proto::PeerId::NONE, "swarm");
     let nodes = 5 + dice.below(36);
-    // Dice of their own: the rest of the case is the same either way.
+    // These choices use separate RNG streams, so that they do not affect the rest of the case.
     let sealed = Rng::named(seed, bruit_proto::PeerId::NONE, "sealed").below(4) == 0;
     let carry = match Rng::named(seed, bruit_proto::PeerId::NONE, "carry").below(8) {
         0 => Carry::Rumor,
@@ -75,7 +76,7 @@ pub fn draw(seed: u64) -> Case {
     swarm.calm();
     swarm.asks(seed);
     swarm.sums(seed);
-    // Dice of their own: the rest of the case is the same either way.
+    // Each of the remaining classes uses a separate RNG stream, so that it does not affect the rest of the case.
     swarm.dice = Rng::named(seed, bruit_proto::PeerId::NONE, "slow");
     if swarm.coin() {
         swarm.slow_processors();
@@ -96,7 +97,7 @@ pub fn draw(seed: u64) -> Case {
     let mut script = swarm.script;
     sort_by_key(&mut script, |e| e.at_ms);
     let seeds = (0..nodes.min(3)).collect();
-    // One host more, for whoever mistakes its name.
+    // One extra host is reserved for a process with a duplicate name.
     let mut case = Case {
         seed,
         nodes: nodes + 1,
@@ -114,14 +115,14 @@ pub fn draw(seed: u64) -> Case {
         mutant: String::new(),
         script,
     };
-    // With so many classes of fault hardly any case is gentle by chance, and false deaths would go unseen.
+    // With this many fault classes almost no case is benign by chance, so false positives would go undetected.
     if Rng::named(seed, bruit_proto::PeerId::NONE, "gentle").below(16) == 0 {
         case.soothe();
     }
     case
 }
 
-/// The same, of nodes that know their neighbours alone: without what needs all members.
+/// Generates a case with partial membership, omitting the actions that require full membership.
 pub fn draw_partial(seed: u64) -> Case {
     let mut case = Case { partial: true, kv: false, carry: Carry::Backlog, ..draw(seed) };
     let needs_all = |act: &Act| matches!(act, Act::Claim { .. } | Act::Write { .. } | Act::Ask { .. } | Act::Sum { .. });
@@ -129,7 +130,7 @@ pub fn draw_partial(seed: u64) -> Case {
     case
 }
 
-/// The same, of nodes that share the ring. Long after the faults some join and leave it by plan, while clients ask.
+/// Generates a case with a hash ring. Well after the faults end, a node joins and leaves the ring while a client sends requests.
 pub fn draw_ring(seed: u64) -> Case {
     let mut dice = Rng::named(seed, bruit_proto::PeerId::NONE, "ring");
     let ring = Some([Slots::Move, Slots::Hold][dice.below(2) as usize]);
@@ -156,9 +157,9 @@ pub fn draw_ring(seed: u64) -> Case {
 
 struct Swarm {
     dice: Rng,
-    /// Of what links do besides, and of clogs: without them, the rest of a case is the same.
+    /// A separate RNG for the extra link faults and for clogs, so that they do not affect the rest of the case.
     storms: Rng,
-    /// Whether there are any: of half of the cases there are gentle ones, too.
+    /// Whether the case has extra link faults and clogs. Half of the cases do not, so that some are benign.
     stormy: bool,
     nodes: u32,
     script: Vec<Entry>,
@@ -169,7 +170,7 @@ impl Swarm {
         self.dice.below(2) == 0
     }
 
-    /// A number in `from..to`, small ones as often as large ones.
+    /// Returns a roughly log-uniform number in `from..to`, so that small magnitudes are as likely as large ones.
     fn skewed(&mut self, from: u64, to: u64) -> u64 {
         let octaves = (to / from.max(1)).max(1).ilog2();
         let top = (from.max(1) << self.dice.below(octaves + 1)).clamp(from + 1, to);
@@ -200,7 +201,7 @@ impl Swarm {
         self.script.push(Entry { at_ms, act });
     }
 
-    /// F1, F3, F4, F7: what is wrong with links, each with a chance of its own.
+    /// Returns random network conditions. Loss, duplication and reordering are each enabled independently.
     fn links(&mut self) -> Links {
         let floor_us = [200, 500, 1_000, 20_000][self.dice.below(4) as usize];
         let spread_us = [0, 500, 1_500, 30_000][self.dice.below(4) as usize];
@@ -224,7 +225,7 @@ impl Swarm {
         links
     }
 
-    /// F2, F3, F9, F10: losses in bursts, other delays, narrow ways out, small packets; each in one link of six.
+    /// Adds burst loss, a non-uniform delay, limited uplink bandwidth and a small MTU, each with probability 1/6.
     fn storm(&mut self, links: &mut Links) {
         let dice = &mut self.storms;
         let mut rolled = || dice.below(6) == 0;
@@ -248,8 +249,8 @@ impl Swarm {
         }
     }
 
-    /// F8: hosts at whose door packets wait, one after another, each for a time of its own: who is clogged first may be
-    /// the last to be free.
+    /// Holds back the inbound traffic of several hosts in quick succession, each for a random time, so the first host to be
+    /// blocked may be the last to be released.
     fn clogs(&mut self) {
         for _ in 0..1 + self.storms.below(4) {
             let mut at = BEGIN + u64::from(self.storms.below((FAULTS - BEGIN - 60_000) as u32));
@@ -261,8 +262,8 @@ impl Swarm {
         }
     }
 
-    /// A link that all nodes share, for 5 to 120 seconds. Its rate is between the idle traffic and 32 times that, and its queue
-    /// holds up to two seconds.
+    /// Adds a link that all nodes share, for 5 to 120 seconds. Its rate is between the idle traffic and 32 times that, and its
+    /// queue holds up to two seconds.
     fn bottlenecks(&mut self) {
         for _ in 0..1 + self.dice.below(3) {
             let (at, span) = (self.between(0, FAULTS - 1_000), self.skewed(5_000, 120_000));
@@ -280,7 +281,7 @@ impl Swarm {
         }
     }
 
-    /// F6: one node, halves, anything between; for a second to two minutes.
+    /// Adds partitions that last from one second to two minutes. They isolate a single node, up to half, or up to all but one.
     fn cuts(&mut self) {
         for _ in 0..1 + self.dice.below(5) {
             let (at, span) = (self.moment(), self.skewed(1_000, 120_000));
@@ -291,7 +292,7 @@ impl Swarm {
         }
     }
 
-    /// F7.
+    /// Adds one-way partitions.
     fn one_ways(&mut self) {
         for _ in 0..1 + self.dice.below(5) {
             let (at, span) = (self.moment(), self.skewed(1_000, 60_000));
@@ -301,7 +302,7 @@ impl Swarm {
         }
     }
 
-    /// F18: restarts sooner than the suspicion or never, with the disk or without, at the old place or another.
+    /// Adds crashes. A node may restart, possibly before it is declared dead, with or without its disk, and possibly on a new port.
     fn crashes(&mut self) {
         for _ in 0..1 + self.dice.below(self.nodes) {
             let (at, node, unplug) = (self.moment(), self.node(), self.coin());
@@ -314,7 +315,7 @@ impl Swarm {
         }
     }
 
-    /// F15.
+    /// Adds process pauses of up to a minute.
     fn pauses(&mut self) {
         for _ in 0..1 + self.dice.below(10) {
             let (at, node, ms) = (self.moment(), self.node(), self.skewed(10, 60_000));
@@ -322,7 +323,8 @@ impl Swarm {
         }
     }
 
-    /// Where the dead are soon forgotten, somebody is away for longer and must not bring back who ended meanwhile.
+    /// Pauses a node for longer than the tombstone retention while another crashes or leaves. The paused node must not resurrect
+    /// that member when it resumes.
     fn sleepers(&mut self) {
         for _ in 0..1 + self.dice.below(3) {
             let (at, sleeper, node) = (self.moment(), self.node(), self.node());
@@ -334,8 +336,7 @@ impl Swarm {
         }
     }
 
-    /// F16: nodes that are blocked and unblocked again and again (Lifeguard section V: 128 ms to 32.8 s blocked, 1 ms to
-    /// 16 s free).
+    /// Pauses and resumes some nodes repeatedly (Lifeguard section V: blocked for 128 ms to 32.8 s, running for 1 ms to 16 s).
     fn slow_node(&mut self) {
         for node in self.some(self.nodes / 4) {
             let (mut at, end) = (self.moment(), FAULTS - 1_000);
@@ -350,8 +351,8 @@ impl Swarm {
         }
     }
 
-    /// F17: processors that are stolen, for a second to two minutes: each event takes from what just keeps pace up to so many
-    /// times that; in a third of the cases no more.
+    /// Adds CPU starvation for one second to two minutes. Each event takes from [`MAX_TIMELY_SERVICE_US`] up to 1, 10 or 100 times
+    /// that, so in a third of the cases the hosts still keep up.
     fn slow_processors(&mut self) {
         let most = [1, 10, 100][self.dice.below(3) as usize];
         for _ in 0..1 + self.dice.below(5) {
@@ -364,7 +365,7 @@ impl Swarm {
         }
     }
 
-    /// F14: drifts up to 500 ppm, jumps of the wall clock up to a day.
+    /// Adds clock drift of up to 500 ppm and wall clock steps of up to a day.
     fn clocks(&mut self) {
         for node in self.some(self.nodes) {
             let at = self.moment();
@@ -374,7 +375,7 @@ impl Swarm {
         }
     }
 
-    /// F20: some leave, most of them come back. Some of the others may not hear of it in time to believe it.
+    /// Adds graceful leaves, most of them followed by a restart. A partition may keep some nodes from receiving the leave in time.
     fn leaves(&mut self) {
         for _ in 0..1 + self.dice.below(self.nodes / 2) {
             let (at, node) = (self.moment(), self.node());
@@ -398,7 +399,7 @@ impl Swarm {
         }
     }
 
-    /// Links change while it goes on.
+    /// Changes the network conditions during the run.
     fn weather(&mut self) {
         for _ in 0..1 + self.dice.below(4) {
             let (at, links) = (self.moment(), self.links());
@@ -406,7 +407,7 @@ impl Swarm {
         }
     }
 
-    /// F13: a process starts under a name that another may hold.
+    /// Starts a process under a name that another node may be using.
     fn claims(&mut self) {
         let (at, of) = (self.moment(), self.node());
         self.push(at, Act::Claim { node: self.nodes, of });
@@ -419,7 +420,7 @@ impl Swarm {
         }
     }
 
-    /// Nodes that say events without a pause: some hundred each, so that together they are more than a window holds.
+    /// Adds continuous streams of a few hundred events each, which together can overflow the event window.
     fn streams(&mut self) {
         for _ in 0..1 + self.dice.below(3) {
             let (node, bytes, every_ms) = (self.node(), self.dice.below(512), self.skewed(50, 1_000));
@@ -430,7 +431,8 @@ impl Swarm {
         }
     }
 
-    /// Dynamo section 4.8.1: few changes, hours apart in earnest. Dice of their own: what else a seed draws they leave alone.
+    /// Adds a few operator commands, which in production are hours apart (Dynamo section 4.8.1). Uses a separate RNG stream, so that
+    /// the rest of the case is unaffected.
     fn asks(&mut self, seed: u64) {
         let mut dice = Rng::named(seed, bruit_proto::PeerId::NONE, "asks");
         for _ in 0..dice.below(30) {
@@ -440,7 +442,7 @@ impl Swarm {
         }
     }
 
-    /// In half of the cases, and in a quarter of these somebody wants to know each second. Dice of their own, as well.
+    /// Adds aggregate queries to half of the cases, and standing queries to a quarter of those. Uses a separate RNG stream.
     fn sums(&mut self, seed: u64) {
         let mut dice = Rng::named(seed, bruit_proto::PeerId::NONE, "sums");
         if dice.below(2) == 0 {
@@ -457,8 +459,8 @@ impl Swarm {
         }
     }
 
-    /// The seeds are there, or some could never find the others. Then what any cluster does: one crashes, one leaves, one
-    /// changes, one mistakes its name, events.
+    /// Adds the actions of the fault-free phase. It restarts the seeds, without which some nodes could never find the others.
+    /// Ordinary operations follow: events, and possibly a crash, a leave, a tag change and a duplicate name.
     fn calm(&mut self) {
         for node in 0..self.nodes.min(3) {
             self.push(FAULTS, Act::Start { node, wipe: false, moved: false });

@@ -1,11 +1,11 @@
-//! Sweeps: `bruit lab sweep`. Set-ups over lists of their settings and of the world's, with so many runs of each.
+//! Parameter sweeps (`bruit lab sweep`): repeated runs over a grid of protocol settings and experiment options.
 //!
-//! A [`Cell`] is a set-up in an [`Experiment`]; the cells of a [`Sweep`] are the product of its lists. The runs of a cell have
-//! the seeds that follow the first, and those of another cell have the same: all cells live through the same faults. Runs are
-//! numbered through, cell by cell, and a [`Shard`] of n takes each n-th of them.
+//! A [`Cell`] is a setup paired with an [`Experiment`]. The cells of a [`Sweep`] are the Cartesian product of its axes. Every
+//! cell is run with the same consecutive seeds, so all cells see the same faults. Runs are numbered consecutively, cell by cell,
+//! and each of n [`Shard`]s takes every n-th run.
 //!
-//! Each run is a [`Row`], which says for itself where it belongs. Rows come in the order of their numbers whatever the
-//! threads, so that a file of them is always a beginning of the whole one. [`report`] merges rows again.
+//! Each run produces a [`Row`] that identifies its sweep and cell. Rows are emitted in run order regardless of the number of
+//! threads, so an interrupted output file is a prefix of the complete one. [`report`] merges and summarises rows.
 
 mod axis;
 mod picture;
@@ -23,12 +23,12 @@ pub use picture::picture;
 pub use row::Row;
 pub use shard::Shard;
 
-/// A set-up and its world, whose seed is that of the first run.
+/// One point of the grid. The seed of its experiment is the seed of its first run.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// What is run.
+    /// The protocol and its settings.
     pub setup: Setup,
-    /// In which world.
+    /// The cluster size, seed and faults.
     pub experiment: Experiment,
 }
 
@@ -45,13 +45,13 @@ impl Cell {
         Cell { setup: self.setup.clone(), experiment: Experiment { seed, ..self.experiment } }
     }
 
-    /// What tells it from other cells.
+    /// Returns the command that runs this cell, which also identifies it uniquely.
     pub fn command(&self) -> String {
         self.experiment.command(&self.setup)
     }
 }
 
-/// Cells, and so many runs of each.
+/// A list of cells and the number of runs per cell.
 #[derive(Clone, Debug)]
 pub struct Sweep {
     name: String,
@@ -60,19 +60,20 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// The most runs of all cells together: their outcomes take 100 MB.
+    /// The maximum number of runs over all cells. Their outcomes take 100 MB.
     pub const MOST: u64 = 1_000_000;
 
-    /// Each of these set-ups in each world that the lists make of this one, the last list fastest, `runs` times.
+    /// Creates a sweep with `runs` runs of each setup for each combination of the values of `axes`, applied to `world`. The last
+    /// axis varies fastest.
     ///
     /// # Errors
-    /// Names a cell that cannot be run or is there twice; or says that there are too many runs.
+    /// Returns an error if a cell is invalid or duplicated, or if the total number of runs is out of range.
     pub fn new(setups: &[Setup], world: &Experiment, axes: &[Axis], runs: u64) -> Result<Sweep, String> {
         let mut cells: Vec<Cell> = setups.iter().map(|setup| Cell { setup: setup.clone(), experiment: *world }).collect();
         let lists = axes.iter().map(|axis| axis.values.len() as u64);
         let all = lists.chain([runs]).try_fold(cells.len() as u64, u64::checked_mul);
         if !all.is_some_and(|all| (1..=Sweep::MOST).contains(&all)) {
-            return Err(format!("a sweep has from 1 to {} runs", Sweep::MOST));
+            return Err(format!("the total number of runs must be between 1 and {}", Sweep::MOST));
         }
         for Axis { key, values } in axes {
             let product = cells.iter().flat_map(|cell| values.iter().map(|value| cell.with(key, value)));
@@ -82,7 +83,7 @@ impl Sweep {
         for cell in &cells {
             Known::new(&cell.setup, &cell.experiment).map_err(|wrong| format!("{}: {wrong}", cell.setup))?;
             if !seen.insert(cell.command()) {
-                return Err(format!("there twice: {}", cell.command()));
+                return Err(format!("duplicate cell: {}", cell.command()));
             }
         }
         let commands = cells.iter().flat_map(|cell| cell.command().into_bytes());
@@ -90,32 +91,32 @@ impl Sweep {
         Ok(Sweep { name: format!("{hash:016x}"), cells, runs })
     }
 
-    /// A hash of the cells and the runs: two sweeps of one name are the same.
+    /// Returns the name of the sweep, a hash of its cells and run count. Sweeps with the same name are identical.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its cells, in order.
+    /// Returns the cells in order.
     pub fn cells(&self) -> &[Cell] {
         &self.cells
     }
 
-    /// How many runs there are in all.
+    /// Returns the total number of runs.
     pub fn len(&self) -> u64 {
         self.cells.len() as u64 * self.runs
     }
 
-    /// Whether there are none: never.
+    /// Returns whether there are no runs, which is never the case.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The numbers of the runs that a shard takes.
+    /// Returns the numbers of the runs that belong to `shard`.
     pub fn share(&self, shard: Shard) -> Vec<u64> {
         (shard.index..self.len()).step_by(shard.of as usize).collect()
     }
 
-    /// The cell of a run, with its seed.
+    /// Returns the cell of `run`, with the seed of that run.
     fn cell(&self, run: u64) -> Cell {
         let cell = &self.cells[(run / self.runs) as usize];
         cell.seeded(cell.experiment.seed.wrapping_add(run % self.runs))
@@ -123,13 +124,13 @@ impl Sweep {
 
     fn outcome(&self, run: u64) -> Outcome {
         let Cell { setup, experiment } = self.cell(run);
-        Known::new(&setup, &experiment).expect("checked when the sweep was made").watch(&experiment, |_| {})
+        Known::new(&setup, &experiment).expect("validated by Sweep::new").watch(&experiment, |_| {})
     }
 
-    /// Runs these on so many threads; `each` is given their rows in the order of `runs`, and may stop the rest by saying no.
+    /// Executes `runs` on `threads` threads. Calls `on_row` with each row in the order of `runs`, and stops if it returns `false`.
     ///
     /// # Panics
-    /// If there is no run of such a number.
+    /// Panics if a run number is out of range.
     pub fn run(&self, runs: &[u64], threads: usize, mut each: impl FnMut(Row) -> bool) {
         let (mut next, mut early) = (0, BTreeMap::new());
         let outcome = |k: u64| self.outcome(runs[k as usize]);
@@ -139,7 +140,7 @@ impl Sweep {
                 let run = runs[next as usize];
                 next += 1;
                 if !each(Row::new(self, run, &self.cell(run), &outcome)) {
-                    // What ends after this is not told of.
+                    // Discard the results of runs that are still in progress.
                     next = u64::MAX;
                     return false;
                 }

@@ -1,6 +1,7 @@
-//! What it takes to add up a cluster's numbers: `bruit bench aggregate --virtual`.
+//! Measures the latency and traffic of aggregate queries: `bruit bench aggregate --virtual`.
 //!
-//! Whole nodes where membership decides, the protocol alone ([`Solo`]) where many trials or many nodes do.
+//! Measurements that depend on membership use full-stack nodes. Those that need many trials or many nodes run only the
+//! aggregation protocol ([`Solo`]).
 
 use super::Spread;
 use super::trial::milliseconds;
@@ -15,55 +16,54 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// The nodes of most figures.
+/// The cluster size for most measurements.
 pub const NODES: u32 = 1_000;
-/// Whose bytes are counted.
+/// The cluster sizes for which traffic is measured.
 pub const SIZES: [u32; 3] = [64, 1_000, 10_000];
 /// The packet loss of the lossy trials.
 pub const LOSS_PPM: u32 = 200_000;
-/// The longest that is waited for an answer, or for all to know a change.
+/// The time limit for a query result, or for a change to reach all nodes.
 const WAIT: Duration = Duration::from_secs(5);
-/// How often nodes are looked at meanwhile.
+/// The interval at which the benchmark polls for a result.
 const LOOK: Duration = Duration::from_millis(1);
-/// A number is kept for so long before its cost and its errors are counted.
+/// How long a standing query runs before its traffic and error are measured.
 const SETTLE: Duration = Duration::from_secs(5);
 const KEPT: Duration = Duration::from_secs(20);
-/// Seconds in each of which a node crashes and another joins.
+/// The number of nodes replaced in the churn measurement, at a rate of one per second.
 const REPLACED: u32 = 30;
 const LOAD: &str = "load";
 
-/// What to measure.
+/// The parameters of the aggregation benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Questions with loss; a tenth of them without.
+    /// The number of queries with packet loss. A tenth as many are run without loss.
     pub trials: u32,
-    /// The first trial's seed.
+    /// The seed of the first trial.
     pub seed: u64,
-    /// Trials to run side by side.
+    /// The number of trials to run in parallel.
     pub threads: usize,
 }
 
-/// The figures of `bruit bench aggregate --virtual`.
+/// The results of `bruit bench aggregate --virtual`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
-    /// From a question to its answer, in milliseconds.
+    /// The latency of a one-shot query, in milliseconds.
     pub once_ms: Spread,
-    /// The same, where a fifth of all packets is lost.
+    /// The latency of a one-shot query with 20% packet loss, in milliseconds.
     pub lossy_ms: Spread,
-    /// How many of these answers were exact.
+    /// The number of queries with loss whose result was exact.
     pub exact: u32,
-    /// And how many there were.
+    /// The number of queries with loss.
     pub trials: u32,
-    /// Bytes that a node sends in a second for one number that is kept, by the number of nodes.
+    /// For each cluster size, the bytes sent per node per second for one standing query.
     pub kept_bytes_per_node_s: Vec<(u32, f64)>,
-    /// From a number that changes until all nodes know the new average, in milliseconds.
+    /// The time from a gauge change until all nodes have the new average, in milliseconds.
     pub changed_all_ms: Spread,
-    /// How far the average that a node knows is off the truth while a node is replaced each second: the root of the mean square,
-    /// in percent.
+    /// The root mean square error of the average at one node while one node per second is replaced, in percent.
     pub replaced_error: f64,
 }
 
-/// Measures; `progress` hears of each [step](STEPS) as it begins.
+/// Runs the benchmark. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     progress("once");
     let seeds = |count| options.seed..options.seed + u64::from(count);
@@ -89,32 +89,32 @@ pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> F
     }
 }
 
-/// What `progress` hears of.
+/// The number of steps that [`measure`] reports to its `progress` callback.
 pub const STEPS: u64 = 5;
 
 fn question() -> Question {
-    Question::of(LOAD).expect("a name")
+    Question::of(LOAD).expect("the gauge name is valid")
 }
 
-/// A load from 0 to 8 with two decimals, as machines have them.
+/// Returns a realistic pseudo-random load average: 0 to 8, with two decimals.
 fn load(of: u64) -> f64 {
     (mix(of) % 800) as f64 / 100.0
 }
 
-/// Nodes that know each other, each with a load.
+/// Creates fully connected nodes that each have a load gauge.
 fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
     let record = Record::new("node", 1, vec![([10, 0, 0, 1], 7946).into()], Tags::default());
-    let (record, config) = (Arc::new(record.expect("a short name and one address")), Arc::default());
+    let (record, config) = (Arc::new(record.expect("the record is within the size limits")), Arc::default());
     let make = |i: u32| {
         let mut node =
-            Aggregate::at(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config)).expect("the default settings");
-        node.set(Time::ZERO, LOAD, load(i.into())).expect("a number");
+            Aggregate::at(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config)).expect("the defaults are valid");
+            node.set(Time::ZERO, LOAD, load(i.into())).expect("the gauge is valid");
         node
     };
     Solo::over(seed, Links { loss_ppm, ..Links::default() }, Complete(nodes), 1, make)
 }
 
-/// How long a question takes, and whether its answer is the truth.
+/// Runs a one-shot query. Returns its latency and whether its result is exact.
 pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
     let mut solo = solo(NODES, seed, loss_ppm);
     let answer = Rc::new(RefCell::new(None));
@@ -125,35 +125,35 @@ pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
         }
     });
     let asker = Rng::seeded(seed).below(NODES);
-    solo.command(asker, |node, cx| node.ask(cx, question(), WAIT)).expect("the first question");
+    solo.command(asker, |node, cx| node.ask(cx, question(), WAIT)).expect("no other query is in flight");
     while answer.borrow().is_none() {
         solo.run(LOOK);
     }
-    let Answer { totals, took, .. } = *answer.take().expect("it was just there");
+    let Answer { totals, took, .. } = *answer.take().expect("the loop ends only with a result");
     let truth: f64 = (0..NODES).map(|i| load(i.into())).sum();
     (took, totals.count == NODES && (totals.sum - truth).abs() < 1e-6)
 }
 
-/// Bytes that each node sends in a second.
+/// Returns the bytes sent per node per second for one standing query.
 pub fn kept(nodes: u32, seed: u64) -> f64 {
     let mut solo = solo(nodes, seed, 0);
-    solo.command(nodes / 2, |node, cx| node.keep(cx, question())).expect("a short question");
+    solo.command(nodes / 2, |node, cx| node.keep(cx, question())).expect("the query is within the limits");
     solo.run(SETTLE);
     solo.weigh();
     solo.run(KEPT);
     solo.weight().bytes as f64 / f64::from(nodes) / KEPT.as_secs_f64()
 }
 
-/// Whole nodes, with room for those that replace others.
+/// A cluster of full-stack nodes, with spare hosts for replacements.
 struct Whole {
     world: World<Full>,
     dice: Rng,
-    /// The loads of the hosts that run.
+    /// The load of each host, or `None` if the host is not running.
     loads: Vec<Option<f64>>,
 }
 
 impl Whole {
-    /// The first [`NODES`] hosts are a cluster, and the first of them wants to know.
+    /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> Whole {
         let config = CoreConfig::default();
         let make = move |birth: Birth<'_>| {
@@ -161,19 +161,19 @@ impl Whole {
             full_and(&birth, &config, &name(birth.node), None, |full| with_number(full, number, Box::new(drop)))
         };
         let mut world = World::new(NODES + REPLACED, seed, Links::default(), make);
-        crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("they join");
+        crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");
         let loads = (0..NODES + REPLACED).map(|i| (i < NODES).then(|| load(i.into()))).collect();
         let mut whole = Whole { world, dice: Rng::seeded(seed), loads };
-        whole.of(0, |node, cx| node.keep(cx, question()).expect("a short question"));
+        whole.of(0, |node, cx| node.keep(cx, question()).expect("the query is within the limits"));
         whole.world.run(SETTLE);
         whole
     }
 
     fn of<T>(&mut self, host: u32, f: impl FnOnce(&mut Aggregate, &mut bruit_proto::Context<'_, Aggregate>) -> T) -> T {
-        self.world.command(host, |full, cx| full.in_aggregate(cx, f)).expect("it takes part")
+        self.world.command(host, |full, cx| full.in_aggregate(cx, f)).expect("aggregation is enabled")
     }
 
-    /// The average that a host knows.
+    /// Returns the latest average that `host` has received.
     fn known(&self, host: u32) -> Option<f64> {
         self.world.protocol(host).aggregate()?.found().next()?.1.average()
     }
@@ -183,12 +183,12 @@ impl Whole {
         sum / f64::from(count)
     }
 
-    /// How long until all know the average after one load has changed, at any moment of a second.
+    /// Changes one load at a random time within a second. Returns the time until all nodes have the new average.
     fn change(&mut self) -> Option<Duration> {
         let wait = self.dice.between(Duration::ZERO, Duration::from_secs(1));
         self.world.run(wait);
         let (host, load) = (self.dice.below(NODES), f64::from(100 + self.dice.below(1_000)));
-        self.of(host, |node, cx| node.set(cx.now, LOAD, load).expect("a number"));
+        self.of(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
         self.loads[host as usize] = Some(load);
         let truth = self.truth();
         let knows = |world: &World<Full>, i| {
@@ -198,7 +198,7 @@ impl Whole {
         self.world.run_until(WAIT, |world| (0..NODES).all(|i| knows(world, i)))
     }
 
-    /// The error of the average at a node, while one of the others crashes and a new one joins in each second.
+    /// Replaces one node per second. Returns the root mean square error of the average at host 0, in percent.
     fn replace(&mut self) -> f64 {
         let mut squares = 0.0;
         for new in NODES..NODES + REPLACED {

@@ -1,6 +1,7 @@
-//! What endpoint state costs beside membership that decides, and how fast it is: `bruit bench state --virtual --detector swim`.
+//! Measures the traffic and latency of endpoint state when SWIM detects failures:
+//! `bruit bench state --virtual --detector swim`.
 //!
-//! Whole nodes, with state and without it.
+//! The benchmark compares full-stack nodes with and without endpoint state.
 
 use super::state::{Figures, Options as StateOptions, Setting};
 use super::trial::{Bench, milliseconds};
@@ -11,18 +12,18 @@ use bruit_state::{Config, Round};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A value that took longer has failed.
+/// The time limit for a value to reach all nodes.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A cluster is quiet so long after its join.
+/// The time after the join before the cluster is considered idle.
 const SETTLE: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(30);
-/// Values set in each cluster, one after another.
+/// The number of values set in each cluster, one at a time.
 const VALUES: u32 = 9;
 
-/// Steps of a trial beside one for each setting: the cluster without state.
+/// The number of steps per trial in addition to one per setting: the baseline cluster without endpoint state.
 pub const STEPS: u64 = 1;
 
-/// What one cluster did.
+/// The measurements of one cluster.
 #[derive(Default)]
 struct Trial {
     join_ms: f64,
@@ -32,7 +33,7 @@ struct Trial {
     values_ms: Vec<f64>,
 }
 
-/// Measures the default setting and those of the exchange alone; `progress` hears of each [step](STEPS) of a trial as it begins.
+/// Measures the default settings and each exchange-only setting. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     let run = |config: Option<Arc<Config>>, what: &'static str| {
         let bench = Options { nodes: options.nodes, state: config, ..Options::default() };
@@ -49,7 +50,7 @@ pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync))
     let alone = options.alone.iter().map(|live| Config { spread: false, round: round(live), ..default.clone() });
     let settings = [default.clone()].into_iter().chain(alone).map(|config| {
         let (live, spread) = (config.round.live, config.spread);
-        let seen = run(Some(Arc::new(config)), if spread { "with" } else { "exchange alone" });
+        let seen = run(Some(Arc::new(config)), if spread { "with" } else { "exchange only" });
         let of = |f: fn(&Trial) -> f64| Spread::of(seen.iter().map(f));
         let added = seen.iter().zip(&without).map(|(with, without)| with.bytes - without.bytes);
         Setting {
@@ -83,13 +84,13 @@ fn trial(options: &Options, seed: u64) -> Trial {
     }
 }
 
-/// How long until all know a value that is set at any moment of a round, in milliseconds.
+/// Sets a value at a random time within a round. Returns the milliseconds until all nodes have it.
 fn value(bench: &mut Bench, value: &str) -> f64 {
     let wait = bench.dice.between(Duration::ZERO, Config::default().every);
     bench.pass(wait);
     let writer = bench.dice.below(bench.nodes);
     let set = bench.world.command(writer, |full, cx| full.in_also(cx, |state, cx| state.set(cx, "bench", value)));
-    set.expect("it has state").expect("a short value");
+    set.expect("endpoint state is enabled").expect("the value is within the size limit");
     let knows = |bench: &Bench, i| {
         let state = bench.world.protocol(i).state();
         state.and_then(|state| state.get(id(writer), "bench")).is_some_and(|seen| &*seen.value == value)

@@ -1,57 +1,57 @@
 use serde::{Deserialize, Serialize};
 
-/// What one trial measured. `bruit bench cluster` fills it from real sockets or from the lab.
+/// The measurements of one trial of `bruit bench cluster`, over real sockets or in the simulator.
 ///
-/// Bytes are UDP and TCP payload as sent. A time that never came is infinite.
+/// Byte counts are sent UDP and TCP payload. A step that timed out is recorded as infinity.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Trial {
-    /// From the first dial until all know all, in milliseconds.
+    /// The time from the first connection attempt until membership has converged, in milliseconds.
     pub join_all_ms: f64,
-    /// Bytes sent meanwhile.
+    /// The bytes sent during the join.
     pub join_bytes: f64,
-    /// What no join can do without: each node learns the record of each other.
+    /// The lower bound for `join_bytes`: each node must receive the record of every other node.
     pub join_bytes_floor: f64,
-    /// The seed's part of the join's bytes, in percent.
+    /// The percentage of `join_bytes` that the seed sent.
     pub seed_share: f64,
-    /// Bytes sent by a node in a second when nothing happens.
+    /// Bytes sent per node per second while idle.
     pub idle_bytes_per_node_s: f64,
-    /// Datagrams likewise.
+    /// Datagrams sent per node per second while idle.
     pub idle_packets_per_node_s: f64,
-    /// From an event until its last delivery, in milliseconds.
+    /// The time from sending an event until its last delivery, in milliseconds.
     pub event_all_ms: f64,
-    /// Bytes that it cost until silence, those of an idle cluster not counted.
+    /// The bytes sent for the event until retransmission stopped, excluding idle traffic.
     pub event_bytes: f64,
-    /// Nodes that it never reached.
+    /// The number of nodes that the event never reached.
     pub event_missed: f64,
-    /// From a waited-for event until its sender knows that all have it, in milliseconds.
+    /// The time from sending an acknowledged event until its sender has confirmation from all nodes, in milliseconds.
     pub covered_all_ms: f64,
-    /// Packets that say so, as the sender hears them.
+    /// The number of delivery reports that the sender of the acknowledged event received.
     pub covered_packets: f64,
-    /// From a crash until the last survivor knows of it, in milliseconds.
+    /// The time from a crash until the last survivor has detected it, in milliseconds.
     pub crash_all_ms: f64,
-    /// Views in which a living node was dead.
+    /// The number of times that a node declared a live node dead.
     pub false_deaths: f64,
-    /// Bytes of streams until a node that missed the changes of ten others knows them.
+    /// The stream bytes that a node needed to catch up after missing the updates of ten members.
     pub delta_bytes: f64,
-    /// Processor time of an idle node in a second, in microseconds. Real sockets alone.
+    /// The CPU time of an idle node, in microseconds per second. Measured only over real sockets.
     pub cpu_us_per_node_s: Option<f64>,
-    /// Memory of all nodes, in MiB. Real sockets alone.
+    /// The resident memory of all nodes, in MiB. Measured only over real sockets.
     pub rss_mib: Option<f64>,
 }
 
-/// The spread of one figure over all trials. A value that never came is `None`.
+/// The minimum, median and maximum of one measurement over all trials. `None` stands for a timeout or for no data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Spread {
-    /// The least.
+    /// The minimum.
     pub min: Option<f64>,
-    /// The middle one; of an even number the lower.
+    /// The median. For an even number of values, this is the lower of the middle two.
     pub median: Option<f64>,
-    /// The greatest.
+    /// The maximum.
     pub max: Option<f64>,
 }
 
 impl Spread {
-    /// The spread of these values.
+    /// Summarises `values`, rounded to one decimal.
     pub fn of(values: impl IntoIterator<Item = f64>) -> Spread {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
@@ -61,13 +61,13 @@ impl Spread {
     }
 }
 
-/// The figures of `bruit bench cluster`. What each means is said at [`Trial`].
+/// The results of `bruit bench cluster`. Each measurement is documented on the field of the same name in [`Trial`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the trial says what each figure means")]
+#[expect(missing_docs, reason = "the fields are documented on `Trial`")]
 pub struct Figures {
-    /// Nodes in the cluster.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Trials that were run.
+    /// The number of trials.
     pub trials: u32,
     pub join_all_ms: Spread,
     pub join_bytes: Spread,
@@ -90,7 +90,7 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Of all trials.
+    /// Summarises `trials`.
     pub fn of(nodes: u32, trials: &[Trial]) -> Figures {
         let spread = |f: fn(&Trial) -> f64| Spread::of(trials.iter().map(f));
         let some = |f: fn(&Trial) -> Option<f64>| {

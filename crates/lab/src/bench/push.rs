@@ -1,7 +1,8 @@
-//! How fast the lab is: one rumor, pushed, by the crate `rumor` and by a loop written by hand for the same work.
+//! Measures the overhead of the simulator by pushing one rumor twice: with the `rumor` crate, and with a special-purpose loop
+//! that does the same work.
 //!
-//! Feedback, a counter of 4, a cycle each 200 ms; latencies of a millisecond and log-normal with a median of 20 ms above it,
-//! one packet in a hundred lost.
+//! Both use feedback, a counter of 4 and a cycle of 200 ms. The latency is 1 ms plus a log-normal delay with a median of 20 ms,
+//! and the packet loss is 1%.
 
 mod by_hand;
 
@@ -17,7 +18,7 @@ pub use by_hand::ByHand;
 
 /// The counter at which a node loses interest.
 const K: u32 = 4;
-/// A cycle.
+/// The length of a cycle.
 const EVERY: Duration = Duration::from_millis(200);
 
 fn links() -> Links {
@@ -25,18 +26,18 @@ fn links() -> Links {
     Links { floor_us: 1_000, spread_us: 20_000, delay, loss_ppm: 10_000, ..Links::default() }
 }
 
-/// A run that can be watched: by the crate, or by hand.
+/// The interface shared by the two implementations of the benchmark.
 pub trait Run {
-    /// Lets virtual time pass.
+    /// Advances virtual time by `span`.
     fn run(&mut self, span: Duration);
 
-    /// Messages heard and wake-ups so far.
+    /// Returns the number of received messages and timer wake-ups so far.
     fn events(&self) -> u64;
 
-    /// Nodes that know it.
+    /// Returns the number of nodes that have the rumor.
     fn known(&self) -> u64;
 
-    /// Lets a second pass; whether anything happened in it.
+    /// Advances virtual time by one second. Returns whether any event occurred.
     fn goes_on(&mut self) -> bool {
         let before = self.events();
         self.run(Duration::from_secs(1));
@@ -44,14 +45,14 @@ pub trait Run {
     }
 }
 
-/// Nodes of the crate `rumor`, the first of which has begun one.
+/// The implementation that runs the `rumor` crate in the simulator.
 pub struct ByCrate(Solo<Rumor<One>, Complete>);
 
 impl ByCrate {
-    /// So many nodes.
+    /// Creates `nodes` nodes and starts a rumor at the first.
     pub fn new(nodes: u32, seed: u64) -> ByCrate {
         let config = Arc::new(Config { every: EVERY, stop: Stop::Counter { feedback: true, k: K }, ..Config::default() });
-        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("settings in their bounds");
+        let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("the settings are valid");
         let mut solo = Solo::over(seed, links(), Complete(nodes), 1, node);
         solo.command(0, |rumor, cx| rumor.start(cx, ()));
         ByCrate(solo)
@@ -74,7 +75,7 @@ impl Run for ByCrate {
 mod tests {
     use super::*;
 
-    /// The loop by hand does the same work: as many events, as many nodes reached, but for the dice.
+    /// The two implementations process as many events and reach as many nodes, up to random variation.
     #[test]
     fn both_do_the_same_work() {
         let nodes = 20_000;

@@ -1,32 +1,32 @@
-//! How fast the lab is: quiet SWIM nodes that share one view, and nothing else.
+//! Measures the speed of the simulator with an idle cluster of SWIM-only nodes that share one view.
 
 use crate::members;
 use bruit_sim::Solo;
 use bruit_swim::{Config, Message, Profile, Swim};
 use std::time::Duration;
 
-/// A quiet cluster, made but not run.
+/// An idle SWIM cluster.
 pub struct Cluster(Solo<Swim>);
 
 impl Cluster {
-    /// `n` nodes that know each other.
+    /// Creates `n` nodes with converged membership.
     pub fn new(n: u32, seed: u64) -> Cluster {
         Cluster(members::solo(n, seed, Config::of(Profile::Lan)))
     }
 
-    /// From now on `tap` hears every message that reaches a node: from which, to which, what.
+    /// Calls `tap` with the sender, the receiver and the content of every message delivered from now on.
     pub fn tap(&mut self, tap: impl FnMut(u32, u32, &Message) + 'static) {
         self.0.tap(tap);
     }
 
-    /// Lets virtual time pass; messages heard and wake-ups meanwhile.
+    /// Advances virtual time by `span`. Returns the number of received messages and timer wake-ups in that time.
     pub fn run(&mut self, span: Duration) -> u64 {
         let before = self.0.events();
         self.0.run(span);
         self.0.events() - before
     }
 
-    /// Members suspected so far, over all views; zero unless something is wrong.
+    /// Returns the number of suspicions so far, summed over all nodes. It is zero in a healthy cluster.
     pub fn suspicions(&self) -> u64 {
         self.0.protocols().map(|swim| swim.counters().suspicions).sum()
     }

@@ -1,4 +1,4 @@
-//! How soon all nodes switch to another ring: `bruit bench ring`.
+//! Measures how quickly a change of the hash ring reaches all nodes: `bruit bench ring`.
 
 use super::Spread;
 use super::trial::milliseconds;
@@ -10,40 +10,40 @@ use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A join or a switch that took longer has failed.
+/// The time limit for a join or a ring change.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Between two switches there is silence.
+/// The idle time between two ring changes.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// What to measure.
+/// The parameters of the ring benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Nodes that share the ring.
+    /// The number of ring members.
     pub nodes: u32,
-    /// How often one of them leaves the ring or comes back.
+    /// The number of ring changes. In each, one node leaves or rejoins the ring.
     pub switches: u32,
-    /// Packets lost, in parts per million.
+    /// The packet loss, in parts per million.
     pub loss_ppm: u32,
-    /// Seed of all dice.
+    /// The seed of all random number generators.
     pub seed: u64,
 }
 
-/// From the first node that has another ring to the last, in milliseconds; `done` hears of each switch.
+/// Measures the milliseconds from the first node that has a new ring to the last. Calls `done` after each change.
 pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let Options { nodes, switches, loss_ppm, seed } = *options;
     let links = Links { loss_ppm, ..Links::default() };
     let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::default());
-    form(&mut world, nodes, PATIENCE).expect("they join");
+    form(&mut world, nodes, PATIENCE).expect("the cluster forms");
     (0..nodes).for_each(|i| stand(&mut world, i, Standing::Ready));
     let config = Config::default();
     let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).sharers(&config).len() == nodes as usize);
-    // Seldom, for each look goes through all members of each node.
+    // Poll only once per second, because each poll scans all members of every node.
     let heard = (0..PATIENCE.as_secs()).any(|_| {
         world.run(Duration::from_secs(1));
         world.told();
         all_ready(&world)
     });
-    assert!(heard, "all hear of all");
+    assert!(heard, "not every node sees all ring members");
     let mut dice = Rng::seeded(seed);
     let mut switch = || {
         world.run(SILENCE);
@@ -57,10 +57,10 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     };
     let spread = Spread::of((0..switches).map(|_| switch()).collect::<Vec<_>>());
     let rings = |i: u32| Shares::of_nobody(id(i)).next(world.protocol(i).sharers(&config), &config).version();
-    assert_eq!(rings(0), rings(nodes - 1), "who knows the same has the same ring");
+    assert_eq!(rings(0), rings(nodes - 1), "nodes with the same members must compute the same ring");
     spread
 }
 
 fn stand(world: &mut World<Full>, i: u32, standing: Standing) {
-    world.command(i, |full, cx| full.stand(cx, standing, &Config::default())).expect("it runs");
+    world.command(i, |full, cx| full.stand(cx, standing, &Config::default())).expect("the node accepts the status");
 }

@@ -3,24 +3,24 @@ use super::trial::Bench;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What a long quiet time brought.
+/// The results of a soak test: a long run of an idle cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Soak {
-    /// Nodes in the cluster.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Virtual hours that passed.
+    /// The length of the run, in virtual hours.
     pub hours: f64,
-    /// Views in which a living node was dead, per hour.
+    /// The number of times per hour that a node declared a live node dead.
     pub false_deaths: f64,
-    /// Of these, the most in one hour.
+    /// The highest number of false deaths in a single hour.
     pub worst_hour: u32,
-    /// Bytes sent by a node in a second.
+    /// Bytes sent per node per second.
     pub bytes_per_node_s: f64,
-    /// Datagrams likewise.
+    /// Datagrams sent per node per second.
     pub packets_per_node_s: f64,
 }
 
-/// Forms a cluster and lets it be; `progress` hears of each minute that passed.
+/// Forms a cluster and leaves it idle for `span`. Calls `progress` with the elapsed time after each virtual minute.
 pub fn soak(options: &Options, span: Duration, mut progress: impl FnMut(Duration)) -> Soak {
     let mut bench = Bench::new(options, options.seed);
     bench.form();

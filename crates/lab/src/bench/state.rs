@@ -1,7 +1,7 @@
-//! What endpoint state costs with heartbeats, and how fast it is: `bruit bench state --virtual`.
+//! Measures the traffic and latency of endpoint state with heartbeats: `bruit bench state --virtual`.
 //!
-//! The protocol alone ([`Solo`]), each node with a generation of its own within a day. Versions are those of young nodes,
-//! two bytes; after two days they have three.
+//! Only the state protocol runs ([`Solo`]). The generations of the nodes are spread randomly over one day. The nodes have just
+//! started, so their versions encode in two bytes; after two days they would take three.
 
 use super::Spread;
 use bruit_proto::{PeerId, Restored, Rng};
@@ -11,30 +11,30 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A join or a value that took longer has failed.
+/// The time limit for a join, or for a value to reach all nodes.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// A cluster is quiet so long after its join.
+/// The time after the join before the cluster is considered idle.
 const SETTLE: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(10);
-/// How often views are looked at, in a join and while a value spreads.
+/// The intervals at which views are polled: during the join, and while a value spreads.
 const LOOK: Duration = Duration::from_millis(100);
 const LOOK_CLOSELY: Duration = Duration::from_millis(5);
-/// The first generation, in seconds, and how far others are above it.
+/// The lowest generation, in seconds since the Unix epoch. Each node adds a random offset of up to a day.
 pub(crate) const BORN: u64 = 1_900_000_000;
 const DAY: u32 = 24 * 3600;
 
-/// What to measure.
+/// The parameters of the endpoint state benchmark.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Nodes in the cluster, at least 2.
+    /// The number of nodes, at least 2.
     pub nodes: u32,
-    /// How often to measure; each trial has dice of its own.
+    /// The number of trials. Each uses a different seed.
     pub trials: u32,
-    /// The first trial's seed.
+    /// The seed of the first trial.
     pub seed: u64,
-    /// Trials to run side by side.
+    /// The number of trials to run in parallel.
     pub threads: usize,
-    /// Live peers of a round, by the exchange alone: a cluster is measured for each of these, beside the default one.
+    /// The exchange-only settings to measure in addition to the default, each given as the number of live peers per round.
     pub alone: Vec<u32>,
 }
 
@@ -44,7 +44,7 @@ impl Default for Options {
     }
 }
 
-/// What one cluster did.
+/// The measurements of one cluster.
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     join_all_ms: f64,
@@ -54,43 +54,43 @@ struct Trial {
     largest_packet: f64,
 }
 
-/// The figures of one setting, over all trials.
+/// The results for one setting, over all trials.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Setting {
-    /// Live peers of a round.
+    /// The number of live peers contacted per round.
     pub live: u32,
-    /// Whether a change also leaves at once.
+    /// Whether changes are also pushed immediately, in addition to the periodic exchange.
     pub spread: bool,
-    /// From the start until all hold all for alive, in milliseconds.
+    /// The time from the start until every node considers all nodes alive, in milliseconds.
     pub join_all_ms: Spread,
-    /// Bytes sent by a node in a second when nothing happens.
+    /// Bytes sent per node per second while idle.
     pub idle_bytes_per_node_s: Spread,
-    /// Datagrams likewise.
+    /// Datagrams sent per node per second while idle.
     pub idle_packets_per_node_s: Spread,
-    /// Of these bytes, what state adds to membership, events and history. Real sockets alone.
+    /// The part of the idle bytes that endpoint state adds to membership, events and history. Measured only with full-stack nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_added_bytes_per_node_s: Option<Spread>,
-    /// From a value being set until all know it, in milliseconds.
+    /// The time from setting a value until all nodes have it, in milliseconds.
     pub set_all_ms: Spread,
     /// The largest datagram since the start, in bytes.
     pub largest_packet: Spread,
 }
 
-/// The figures of `bruit bench state`.
+/// The results of `bruit bench state`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
-    /// Nodes in the cluster.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Trials that were run.
+    /// The number of trials.
     pub trials: u32,
-    /// The default setting first.
+    /// The results for each setting, starting with the default.
     pub settings: Vec<Setting>,
 }
 
-/// Steps of a trial: what `progress` hears of.
+/// The number of steps per trial that [`measure`] reports to its `progress` callback.
 pub const STEPS: u64 = 4;
 
-/// Measures all settings; `progress` hears of each [step](STEPS) of a trial as it begins, from whatever thread runs it.
+/// Measures all settings. Calls `progress` at the start of each [step](STEPS), from the thread that runs the trial.
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     let default = Config::phi();
     let alone = |live: &u32| Config { spread: false, round: Round { live: *live, ..Round::CASSANDRA }, ..Config::phi() };
@@ -132,10 +132,10 @@ fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'stati
     solo.run(IDLE);
     let (after, node_seconds) = (solo.weight(), f64::from(nodes) * IDLE.as_secs_f64());
     progress("value");
-    // At any moment of a round.
+    // Write at a random time within a round.
     solo.run(dice.between(Duration::ZERO, config.every));
     let writer = dice.below(nodes);
-    solo.command(writer, |state, cx| state.set(cx, "bench", "1")).expect("a short value");
+    solo.command(writer, |state, cx| state.set(cx, "bench", "1")).expect("the value is within the size limit");
     let set = until(&mut solo, LOOK_CLOSELY, |solo| solo.protocols().all(|state| state.get(id(writer), "bench").is_some()));
     let milliseconds = |took: Option<Duration>| took.map_or(f64::INFINITY, |took| took.as_secs_f64() * 1_000.0);
     Trial {
@@ -151,7 +151,7 @@ pub(crate) fn id(i: u32) -> PeerId {
     PeerId(u64::from(i) + 1)
 }
 
-/// A node whose disk holds the generation before this one; node 0 is everybody's seed.
+/// Creates a node that will start with `generation`, by restoring the preceding one. Node 0 is its seed.
 pub(crate) fn node(me: PeerId, config: &Arc<Config>, generation: u64) -> State {
     let row = (b"generation".to_vec(), (generation - 1).to_be_bytes().to_vec());
     let mut state = State::new(me, config.clone()).keep(&Restored::new([row].into_iter().collect()));
@@ -163,7 +163,7 @@ pub(crate) fn knows_all(state: &State, nodes: u32) -> bool {
     state.is_running() && state.nodes().count() == nodes as usize && (0..nodes).all(|i| state.is_alive(id(i)))
 }
 
-/// How long it took until something held, looked at so often.
+/// Runs until `condition` is true, polling it every `interval`. Returns the elapsed time, or `None` on timeout.
 pub(crate) fn until(solo: &mut Solo<State>, look: Duration, holds: impl Fn(&Solo<State>) -> bool) -> Option<Duration> {
     let mut passed = Duration::ZERO;
     while !holds(solo) {

@@ -1,4 +1,4 @@
-//! One trial: join, idle, an event, a delta, a crash.
+//! One trial of the cluster benchmark: join, idle traffic, event delivery, catch-up after a partition, and crash detection.
 
 use super::{Options, Trial};
 use crate::cluster::{form, id};
@@ -9,18 +9,18 @@ use bruit_stacks::{Event, Full, FullEvent};
 use bruit_swim as swim;
 use std::time::Duration;
 
-/// A join, an event and a crash that took longer have failed.
+/// The time limit for a join, a catch-up or a crash detection. An event gets a quarter of it.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Nodes start at random moments within this, or their wake-ups would coincide.
+/// Nodes start at random times within this window, so that their timers are not synchronised.
 const START: Duration = Duration::from_secs(2);
-/// A cluster is quiet so long after its join.
+/// The time after the join before the cluster is considered idle.
 const SETTLE: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(30);
-/// An event is over so long after its last delivery: its copies are told for a second at most.
+/// How long traffic is still counted after the last delivery of an event. Retransmission lasts at most one second.
 const SILENCE: Duration = Duration::from_secs(2);
-/// Members that change while one node does not hear of it, and for how long it does not: long enough for the news to be
-/// told, too short for a death.
+/// The number of members that change their tags while one node is partitioned.
 const CHANGED: u32 = 10;
+/// The length of that partition: long enough for gossip about the changes to end, but too short for a node to be declared dead.
 const CUT_OFF: Duration = Duration::from_secs(2);
 
 /// A cluster under measurement.
@@ -28,12 +28,12 @@ pub(super) struct Bench {
     pub(super) world: World<Full>,
     pub(super) dice: Rng,
     pub(super) nodes: u32,
-    /// Views in which a living node was dead.
+    /// The number of times that a node declared a live node dead.
     pub(super) false_deaths: u32,
-    /// Nodes that delivered the last event, and survivors that know the last crash.
+    /// The number of nodes that delivered the latest event, or that detected the latest crash.
     reached: u32,
     crashed: Option<u32>,
-    /// Deaths are not false now: somebody is cut off.
+    /// Whether a node is deliberately partitioned, in which case deaths do not count as false.
     excused: bool,
 }
 
@@ -72,7 +72,7 @@ impl Bench {
         bench
     }
 
-    /// Every node but the first joins it, at once; how long until all know all.
+    /// Joins all nodes through the first at once. Returns the time until membership has converged.
     pub(super) fn form(&mut self) -> Option<Duration> {
         form(&mut self.world, self.nodes, PATIENCE)
     }
@@ -100,7 +100,7 @@ impl Bench {
         let payload: Vec<u8> = (0..64).map(|_| self.dice.bits() as u8).collect();
         self.reached = 0;
         let said = self.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()));
-        said.expect("64 bytes are an event");
+        said.expect("the payload is within the size limit");
         let took = self.until(PATIENCE / 4, |b| b.reached == b.nodes);
         trial.event_all_ms = milliseconds(took);
         self.pass(SILENCE);
@@ -109,7 +109,7 @@ impl Bench {
         trial.event_bytes = (self.world.total_traffic() - before).bytes() as f64 - idle * spent;
     }
 
-    /// One more event, and its sender waits until it knows that all have it.
+    /// Sends an acknowledged event and measures the time until its sender has confirmation from all nodes.
     fn covered(&mut self, trial: &mut Trial) {
         let from = self.dice.below(self.nodes);
         let heard = |b: &Bench| b.world.protocol(from).events().counters().reports;
@@ -117,7 +117,7 @@ impl Bench {
         let said = self.world.command(from, |full, cx| {
             full.in_events(cx, |events, cx| events.event_covered(cx, "bench", &[7; 64], Filter::all()))
         });
-        let id = said.expect("64 bytes are an event");
+        let id = said.expect("the payload is within the size limit");
         let all = |b: &mut Bench| match b.world.protocol(from).events().covered(id) {
             Some(Covered::Named(nodes)) => nodes.len() == b.nodes as usize,
             Some(Covered::Counted(n)) => n == b.nodes,
@@ -128,14 +128,14 @@ impl Bench {
         trial.covered_packets = (heard(self) - before) as f64;
     }
 
-    /// One node is cut off while ten others change; what it costs until it knows.
+    /// Partitions one node while ten others change their tags, then measures the stream bytes that it needs to catch up.
     fn delta(&mut self, trial: &mut Trial) {
         self.excused = true;
         self.world.partition(&[0]);
         for i in 1..self.nodes.min(CHANGED + 1) {
             let tags: Tags = [("v", "2")].into_iter().collect();
             let changed = self.world.command(i, |full, cx| full.set_tags(cx, tags));
-            changed.expect("a small tag");
+            changed.expect("the tag is within the size limit");
         }
         self.pass(CUT_OFF);
         self.world.heal();
@@ -152,7 +152,7 @@ impl Bench {
         self.excused = false;
     }
 
-    /// Bytes of a node's conversations, both ways.
+    /// Returns the bytes that `node` has sent and received on streams.
     fn conversed(&self, node: u32) -> u64 {
         let traffic = self.world.traffic(node);
         traffic.stream_bytes + traffic.stream_bytes_heard
@@ -166,7 +166,7 @@ impl Bench {
         trial.crash_all_ms = milliseconds(self.until(PATIENCE, |b| b.reached == b.nodes - 1));
     }
 
-    /// Lets time pass; what it cost.
+    /// Runs for `span` and returns the traffic in that time.
     pub(super) fn cost_of(&mut self, span: Duration) -> Traffic {
         let before = self.world.total_traffic();
         self.pass(span);
@@ -191,7 +191,7 @@ impl Bench {
         None
     }
 
-    /// Takes what nodes told.
+    /// Drains the events that the nodes emitted and updates the counters.
     fn listen(&mut self) {
         for told in self.world.told() {
             let FullEvent::Core(event) = told.event else { continue };
@@ -204,7 +204,7 @@ impl Bench {
         }
     }
 
-    /// Bytes that no join can do without.
+    /// Returns the lower bound for the bytes of a join: each node must receive the record of every other node.
     fn floor(&self) -> f64 {
         let node = self.world.protocol(0).swim().me();
         let alive = swim::Update::Alive { incarnation: node.incarnation, record: node.record.clone() };

@@ -1,4 +1,4 @@
-//! What users wrote to the database, and what they were promised: K2 and K5.
+//! A model of all writes to the key-value store and of their durability guarantees, for invariants K1, K2 and K5.
 
 use super::events::Process;
 use super::violation::Invariant;
@@ -7,19 +7,19 @@ use bruit_kv::{Accepted, Base, Kv, Name, Order, Row, Safe, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// For so long a user who has written does nothing else but wait.
+/// How long after a write the run polls closely for its acknowledgement.
 const AWAITED: Duration = Duration::from_millis(100);
 
-/// What a write made of a key.
+/// One version of a key.
 #[derive(Debug)]
 struct Made {
-    /// Nothing: it was deleted.
+    /// The value, or `None` for a delete.
     value: Option<Vec<u8>>,
-    /// Whether the value is gone by itself some day.
+    /// Whether the value has a TTL.
     ends: bool,
 }
 
-/// A write and the disks that have it.
+/// A write, with the hosts whose disks are known to contain it.
 #[derive(Debug)]
 struct Kept {
     at: Duration,
@@ -28,38 +28,41 @@ struct Kept {
     disks: BTreeSet<u32>,
 }
 
-/// A write that all others had when a process began.
+/// A write that a process must have once it is synced, because all other synced replicas had it when the process started.
 #[derive(Debug)]
 struct Owed {
-    /// Its place in [`Data::kept`].
+    /// The index of the write in [`KvModel::durable`].
     kept: usize,
-    /// Databases of which a node has come back without it since: that one may be the donor, and catch up before anybody looks.
+    /// The ids of databases in which a replica has since restarted without the write. Such a replica may serve as the bootstrap
+    /// source and then catch up before the check runs.
     missed_in: BTreeSet<u64>,
 }
 
-/// All that was ever written.
+/// The record of every write in a run.
 #[derive(Debug, Default)]
 pub(super) struct Data {
     made: BTreeMap<String, BTreeMap<Stamp, Made>>,
-    /// Whose write a stamp was.
+    /// The process that issued each version.
     stamps: BTreeMap<Stamp, Process>,
-    /// When how many changes of how many bytes were made.
+    /// The time, number of mutations and size in bytes of each write.
     sizes: Vec<(Duration, u64, u64)>,
-    /// Writes whose users wait, by process and number.
+    /// The writes that await their acknowledgement, by process and write id.
     waiting: BTreeMap<(Process, u32), Kept>,
-    /// Writes that are on disks, as their users were told.
+    /// The writes that were acknowledged as persisted.
     kept: Vec<Kept>,
-    /// What each host's process must have to be whole.
+    /// For each host, the writes that its process must have once it is synced.
     owed: BTreeMap<u32, Vec<Owed>>,
-    /// When disks were lost, and whose.
+    /// The time and host of each disk loss.
     lost: Vec<(Duration, u32)>,
 }
 
 type Found = Result<(), (Invariant, String)>;
 
 impl Data {
-    /// A node took a write. While two processes go by one name, their stamps are one writer's; and whose disk was lost may know
-    /// nothing of its last ones.
+    /// Records a write that a node accepted, and checks that its version is unique (K5).
+    ///
+    /// There are two exemptions. Processes with the same name issue versions as one writer, and a host that lost its disk may
+    /// have no record of the last versions that it issued.
     pub(super) fn accepted(&mut self, by: Process, at: Duration, orders: &[Order], taken: Accepted, alone: bool) -> Found {
         let Accepted { id, stamp } = taken;
         let before = self.stamps.insert(stamp, by);
@@ -73,24 +76,24 @@ impl Data {
         self.waiting.insert((by, id), Kept { at, stamp, keys, disks: BTreeSet::new() });
         match before {
             Some(other) if alone && !self.lost.iter().any(|lost| lost.1 == by.0) => {
-                Err((Invariant::K5, format!("{stamp:?} is the stamp of a write of {other:?}, too")))
+                Err((Invariant::K5, format!("version {stamp:?} was already used for a write by {other:?}")))
             }
             _ => Ok(()),
         }
     }
 
-    /// The last version of a key that anybody made.
+    /// Returns the latest version of `key` that any node has written.
     pub(super) fn last(&self, key: &str) -> Option<Stamp> {
         self.made.get(key)?.last_key_value().map(|made| *made.0)
     }
 
-    /// How many changes of how many bytes were made since then.
+    /// Returns the number of mutations since `at` and their total size in bytes.
     pub(super) fn since(&self, at: Duration) -> (u64, u64) {
         let recent = self.sizes.iter().rev().take_while(|made| made.0 >= at);
         recent.fold((0, 0), |sum, made| (sum.0 + made.1, sum.1 + made.2))
     }
 
-    /// K5: what a node has was written, under this stamp.
+    /// Checks that `row` was written with this value and version (K5).
     pub(super) fn is_made(&self, row: &Row) -> Found {
         let made = self.made.get(row.key()).and_then(|made| made.get(&row.stamp()));
         if made.is_some_and(|made| made.value.as_deref() == Some(row.value())) {
@@ -99,8 +102,10 @@ impl Data {
         Err((Invariant::K5, format!("{row:?} was never written")))
     }
 
-    /// K2: a user was told on how many disks a write is. `disk`: what a process would have that starts from a host's disk. On so many
-    /// hosts something flipped that their processes have not seen yet: the log is read no further than there.
+    /// Checks that a write is on as many disks as its acknowledgement reports (K2).
+    ///
+    /// `disk` returns the replica that a process would restore from the disk of a host. `damaged` is the number of hosts with a
+    /// flipped bit that their process has not encountered yet. Their logs are only readable up to that bit, so they count as lost.
     pub(super) fn written(
         &mut self,
         by: Process,
@@ -113,23 +118,24 @@ impl Data {
         if safe.disks == 0 {
             return Ok(());
         }
-        // Its own first: mostly that is all.
+        // Check the writer's disk first, which is usually enough.
         let others = (0..hosts).filter(|host| *host != by.0);
         kept.look([by.0].into_iter().chain(others), safe.disks as usize, disk);
         let lost = damaged + self.lost.iter().filter(|lost| lost.0 >= kept.at).count();
         let (found, told) = (kept.disks.len(), safe.disks as usize);
         let (stamp, is_true) = (kept.stamp, found + lost >= told);
         self.kept.push(kept);
-        if is_true { Ok(()) } else { Err((Invariant::K2, format!("{stamp:?} is said to be on {told} disks and is on {found}"))) }
+        if is_true { Ok(()) } else { Err((Invariant::K2, format!("{stamp:?} was acknowledged as stored on {told} disks, but is on {found}"))) }
     }
 
-    /// A host's disk is lost.
+    /// Records that `host` lost its disk.
     pub(super) fn lost(&mut self, host: u32, at: Duration) {
         self.lost.push((at, host));
         self.kept.iter_mut().for_each(|kept| _ = kept.disks.remove(&host));
     }
 
-    /// A host may not come back, or not with its disk: where else is what only it was known to have? `up`: whose process runs.
+    /// Searches the disks of the running hosts `up` for writes that are only known to be on `host`, whose process is ending.
+    /// The host may never restart, or may restart without its disk.
     pub(super) fn may_go(&mut self, host: u32, up: &[u32], disk: impl FnMut(u32) -> Kv) {
         let lone = |kept: &&mut Kept| kept.disks.contains(&host) && !up.iter().any(|up| kept.disks.contains(up));
         let mut lone: Vec<&mut Kept> = self.kept.iter_mut().filter(lone).collect();
@@ -143,13 +149,14 @@ impl Data {
         }
     }
 
-    /// K2, after the calm: what is on the disk of one of these is current at all of them, or overwritten by a later write.
+    /// Checks that each write persisted by one of `members` is present at all of them, or was overwritten by a later write (K2).
+    /// Applies after the fault-free phase.
     pub(super) fn is_kept(&self, members: &[(u32, &Base)]) -> Result<(), (u32, String)> {
         for kept in self.kept.iter().filter(|kept| members.iter().any(|member| kept.disks.contains(&member.0))) {
             for (node, base) in members {
                 if let Some(key) = kept.keys.iter().find(|key| !self.is_current(base, key, kept.stamp)) {
                     let (has, disks) = (base.row(key).map(Row::stamp), &kept.disks);
-                    return Err((*node, format!("{key} was written at {:?}, is on disks {disks:?}, and is {has:?}", kept.stamp)));
+                    return Err((*node, format!("{key} has version {has:?}, but {:?} is stored on disks {disks:?}", kept.stamp)));
                 }
             }
         }
@@ -163,37 +170,37 @@ impl Data {
         }
     }
 
-    /// Whether a key ever had a value that is gone by itself.
+    /// Returns whether `key` was ever written with a TTL.
     pub(super) fn ends(&self, key: &str) -> bool {
         self.made.get(key).is_some_and(|made| made.values().any(|made| made.ends))
     }
 
-    /// All such keys.
+    /// Returns the hashes of all keys that were ever written with a TTL.
     pub(super) fn ending(&self) -> BTreeSet<Name> {
         self.made.keys().filter(|key| self.ends(key)).map(|key| Name::of(key)).collect()
     }
 
-    /// Whether somebody has just written and waits.
+    /// Returns whether a recent write still awaits its acknowledgement.
     pub(super) fn is_awaited(&self, now: Duration) -> bool {
         self.waiting.values().any(|kept| kept.at + AWAITED > now)
     }
 
-    /// A process starts at this host, when the others that are whole have this.
+    /// Records the writes that the process starting on `host` must obtain: those present in all of the synced replicas `others`.
     pub(super) fn begins(&mut self, host: u32, others: &[&Base]) {
         let known = |kept: &Kept| !others.is_empty() && others.iter().all(|other| kept.is_in(other));
         let known = self.kept.iter().enumerate().filter(|kept| known(kept.1));
         self.owed.insert(host, known.map(|(kept, _)| Owed { kept, missed_in: BTreeSet::new() }).collect());
     }
 
-    /// A process starts from a disk that has all there was when the one before ended.
+    /// Records that `kv` counts as synced without bootstrapping, although it may lack the writes made while it was down.
     pub(super) fn comes_back(&mut self, kv: &Kv) {
         for owed in self.owed.values_mut().flatten().filter(|owed| !self.kept[owed.kept].is_in(kv.base())) {
             owed.missed_in.insert(kv.id());
         }
     }
 
-    /// K1: a process says that it is whole. It has what all others had who were whole when it began, and have now: one that came back
-    /// meanwhile has all that there was when it went.
+    /// Checks that a replica which reports being synced is complete (K1). It must have each write that all synced replicas had
+    /// when it started and that all of `others` have now. A replica that restarted meanwhile only has the data from before it stopped.
     pub(super) fn is_whole(&self, host: u32, kv: &Kv, others: &[&Base]) -> Found {
         let owed = self.owed.get(&host).into_iter().flatten().filter(|owed| !owed.missed_in.contains(&kv.id()));
         match owed
@@ -201,16 +208,16 @@ impl Data {
             .find(|kept| !kept.is_in(kv.base()) && others.iter().all(|other| kept.is_in(other)))
         {
             None => Ok(()),
-            Some(kept) => Err((Invariant::K1, format!("says that it is whole and lacks {:?}, which all had", kept.stamp))),
+            Some(kept) => Err((Invariant::K1, format!("reports being synced but lacks {:?}, which all other replicas had", kept.stamp))),
         }
     }
 
-    /// Writes that somebody waits for, or waited for when their process ended.
+    /// Returns the number of unacknowledged writes, including those whose process has ended.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// How many keys were ever written.
+    /// Returns the number of distinct keys ever written.
     pub(super) fn keys(&self) -> usize {
         self.made.len()
     }
@@ -222,7 +229,7 @@ impl Kept {
         self.keys.iter().all(|key| base.has(version(key)))
     }
 
-    /// Looks for so many disks that have it.
+    /// Searches the disks of `hosts` for this write, until `count` of them are known to contain it.
     fn look(&mut self, hosts: impl Iterator<Item = u32>, many: usize, mut disk: impl FnMut(u32) -> Kv) {
         for host in hosts {
             if self.disks.len() >= many {

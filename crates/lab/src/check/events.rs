@@ -1,4 +1,4 @@
-//! What must hold of events: D1, D2, D3, D4.
+//! The invariants of event delivery: D1 to D4.
 
 use super::violation::Invariant;
 use bruit_events::{Covered, Delivered, EventId};
@@ -6,49 +6,50 @@ use bruit_proto::PeerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A node is sure to count as a member of old when it had joined so long before: an event's age is known to a second or
-/// so, more when clocks drift and nodes pause.
+/// A node must deliver an event only if it joined at least this long before the event was sent. The age of an event is only
+/// accurate to about a second, and less with clock drift and pauses.
 const MARGIN: Duration = Duration::from_secs(10);
 
-/// An event that is said in the calm is everywhere within this: push takes 50 ms, a gap is found by the next digests.
+/// The delivery deadline for an event sent in the fault-free phase. A push takes 50 ms, and the next digests reveal any gap.
 const BOUND: Duration = Duration::from_secs(5);
 
-/// The events that a node keeps here, an eighth of the default: a stream said while some node is away overtakes what it lacks.
+/// The number of events that each node retains. It is an eighth of the default, so that a stream of events can evict those that
+/// a disconnected node has missed.
 pub(super) const WINDOW: usize = 512;
 
-/// Who was away while so many events were said may find that nobody keeps the first of them. Half a window: what nodes hold is
-/// ordered by their clocks, not by when it was said.
+/// Once this many later events have been sent, an event may have been evicted everywhere. The threshold is only half a window,
+/// because nodes order events by Lamport time and not by send time.
 const OVERTAKEN: usize = WINDOW / 2;
 
-/// A process: host and life.
+/// Identifies a process by its host and its generation on that host.
 pub(super) type Process = (u32, u32);
 
-/// An event that was said.
+/// An event that was broadcast.
 #[derive(Debug)]
 struct SentEvent {
     at: Duration,
     payload: Vec<u8>,
     by: Process,
-    /// Its origin had met nobody yet.
+    /// Whether the origin had not yet joined any peer.
     alone: bool,
-    /// Its Lamport time, once somebody has delivered it.
+    /// The Lamport time of the event, known after its first delivery.
     ltime: Option<u64>,
-    /// Processes that delivered it.
+    /// The processes that delivered the event.
     at_processes: BTreeSet<Process>,
-    /// And the nodes that these were.
+    /// The node ids of those processes.
     at_nodes: BTreeSet<PeerId>,
-    /// Whether all members of old have.
+    /// Whether every member that must deliver the event has done so.
     done: bool,
 }
 
 impl SentEvent {
-    /// A member of old that has not delivered it.
+    /// Returns a member that must deliver the event but has not.
     fn missing(&self, members: &[(Process, Duration)]) -> Option<Process> {
         let mut old = members.iter().filter(|m| m.1 + MARGIN <= self.at || m.0 == self.by);
         old.find(|m| !self.at_processes.contains(&m.0)).map(|m| m.0)
     }
 
-    /// Whether a process that has it lives. What died with its only holders is lost, as it must be.
+    /// Returns whether a live process has the event. If all of its holders have crashed, its loss is unavoidable.
     fn is_held(&self, members: &[(Process, Duration)]) -> bool {
         members.iter().any(|m| m.0 == self.by || self.at_processes.contains(&m.0))
     }
@@ -77,58 +78,59 @@ impl EventLog {
 
     pub(super) fn delivered(&mut self, at: Process, node: PeerId, event: &Delivered) -> Result<(), (Invariant, String)> {
         let Some(said) = self.0.get_mut(&event.id) else {
-            return Err((Invariant::D1, format!("{:?} was never said", event.id)));
+            return Err((Invariant::D1, format!("{:?} was delivered but never sent", event.id)));
         };
         if said.payload != event.payload[..] {
-            return Err((Invariant::D1, format!("{:?} has another payload than it was said with", event.id)));
+            return Err((Invariant::D1, format!("{:?} was delivered with a different payload than it was sent with", event.id)));
         }
         said.ltime = Some(event.ltime);
         said.at_nodes.insert(node);
         if !said.at_processes.insert(at) {
-            return Err((Invariant::D2, format!("{:?} comes again", event.id)));
+            return Err((Invariant::D2, format!("{:?} was delivered twice", event.id)));
         }
         Ok(())
     }
 
-    /// What the origin of an event was reported.
+    /// Checks the delivery report at the origin of an event against the actual deliveries (D4).
     pub(super) fn covered(&self, id: EventId, covered: &Covered) -> Result<(), String> {
-        let Some(said) = self.0.get(&id) else { return Err(format!("{id:?} was never said")) };
+        let Some(said) = self.0.get(&id) else { return Err(format!("{id:?} was never sent")) };
         match covered {
             Covered::Named(nodes) => match nodes.difference(&said.at_nodes).next() {
-                Some(node) => Err(format!("{id:?} is reported to be at {node:?}, which has not delivered it")),
+                Some(node) => Err(format!("{id:?} is reported as delivered at {node:?}, which has not delivered it")),
                 None => Ok(()),
             },
             Covered::Counted(n) if *n as usize > said.at_nodes.len() => {
-                Err(format!("{id:?} is reported to be at {n} nodes, and is at {}", said.at_nodes.len()))
+                Err(format!("{id:?} is reported as delivered at {n} nodes, but only {} delivered it", said.at_nodes.len()))
             }
             Covered::Counted(_) => Ok(()),
         }
     }
 
-    /// How many events were said since then.
+    /// Returns the number of events sent since `at`.
     pub(super) fn said_since(&self, at: Duration) -> u64 {
         self.0.values().filter(|said| said.at >= at).count() as u64
     }
 
-    /// Whether a missing event may be lost: so many came after it that others need not keep it. The clock of who has met nobody
-    /// is behind all that was ever said.
+    /// Returns whether enough events followed the one sent at `at` that it may have been evicted everywhere. If its origin had
+    /// not joined yet, its Lamport time may precede that of every other event, so all events count as later.
     fn is_overtaken(&self, at: Duration, alone: bool) -> bool {
         self.0.values().filter(|other| alone || other.at > at).take(OVERTAKEN).count() == OVERTAKEN
     }
 
-    /// Whether a whole window is ordered after it. Some of that may be older: what its origin had missed while it was away.
+    /// Returns whether a full window of events has a higher Lamport time than `sent`. Some of them may have been sent earlier,
+    /// while the origin of `sent` was disconnected.
     fn is_below_the_window(&self, said: &SentEvent) -> bool {
         said.ltime.is_some() && self.0.values().filter(|other| other.ltime > said.ltime).count() >= WINDOW
     }
 
-    /// In the calm, which began at `calm`: what is overdue, and at which node.
+    /// Checks the delivery deadline of the events sent since `calm` (D3). The error names a node at which an event is overdue.
     pub(super) fn in_time(
         &mut self,
         now: Duration,
         calm: Duration,
         members: &[(Process, Duration)],
     ) -> Result<(), (u32, String)> {
-        // The youngest: if that is overtaken, so are the others.
+        // Track only the newest overdue event: if it may have been evicted, so may all older ones.
         let mut late: Option<(Duration, (u32, String))> = None;
         for (id, said) in self.0.iter_mut().filter(|(_, s)| s.at >= calm && !s.alone && !s.done) {
             let missing = said.missing(members).filter(|_| said.is_held(members));
@@ -137,15 +139,15 @@ impl EventLog {
                 && said.at + BOUND <= now
                 && late.as_ref().is_none_or(|late| late.0 <= said.at)
             {
-                let text = format!("{id:?}, said at {:?} by {:?}, has not come after {BOUND:?}", said.at, said.by.0);
+                let text = format!("{id:?}, sent at {:?} by node {:?}, was not delivered within {BOUND:?}", said.at, said.by.0);
                 late = Some((said.at, (process.0, text)));
             }
         }
         late.filter(|(at, _)| !self.is_overtaken(*at, false)).map_or(Ok(()), |(_, late)| Err(late))
     }
 
-    /// How many events a node that joined at `since` must have counted as missed, given those that it delivered. It cannot notice
-    /// an event whose Lamport time precedes its join.
+    /// Returns how many events a node that joined at `since` must have counted as missed, given those that it delivered. It cannot
+    /// detect an event whose Lamport time precedes its join.
     pub(super) fn detectable_losses(
         &self,
         since: Duration,
@@ -157,14 +159,14 @@ impl EventLog {
         undelivered.filter(|sent| sent.ltime > joined && !sent.alone && sent.is_held(members)).count() as u64
     }
 
-    /// At the end: `members` are the processes that live, each with the moment since which it is a member.
+    /// Checks at the end of the run that every event was delivered (D3). `members` lists the live processes with their join times.
     pub(super) fn all_reached(&self, members: &[(Process, Duration)]) -> Result<(), (u32, String)> {
         for (id, said) in self.0.iter().filter(|(_, said)| said.is_held(members)) {
             if let Some(process) = said.missing(members)
                 && !self.is_overtaken(said.at, said.alone)
                 && !self.is_below_the_window(said)
             {
-                let text = format!("{id:?}, said at {:?} by {:?}, never came", said.at, said.by.0);
+                let text = format!("{id:?}, sent at {:?} by node {:?}, was never delivered", said.at, said.by.0);
                 return Err((process.0, text));
             }
         }

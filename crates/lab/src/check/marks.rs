@@ -1,19 +1,19 @@
-//! Coverage marks: rare paths, each of which a long swarm must have taken at some node, or its silence says little.
+//! Coverage marks: rare code paths that a long check run must exercise, since otherwise a pass would prove little about them.
 
 use bruit_aggregate::{Aggregate, Counters};
 use bruit_sim::Traffic;
 use bruit_stacks::Full;
 use std::collections::BTreeSet;
 
-/// After so many cases each mark must have been hit.
+/// The number of cases from which a run must hit every mark.
 pub const LONG: u64 = 200;
 
-/// How often a node has taken a path.
+/// Returns how often a node took a code path.
 type Count = fn(&Full) -> u64;
-/// How often a host has, which its process does not know of.
+/// Returns how often a condition occurred on a host, outside the view of its process.
 type OfHost = fn(Traffic) -> u64;
 
-/// The paths by name.
+/// The marks for protocol code. Their names are keys in the JSON output of `bruit lab check`, so they must not change.
 const ALL: [(&str, Count); 24] = [
     ("swim: an indirect probe", |full| full.swim().counters().probes_indirect),
     ("swim: a suspicion refuted", |full| full.swim().counters().refuted),
@@ -41,7 +41,7 @@ const ALL: [(&str, Count); 24] = [
     ("carried: by tree", |full| carried(full, "tree")),
 ];
 
-/// Those of hosts.
+/// The marks for simulated hosts.
 const OF_HOSTS: [(&str, OfHost); 1] = [("host: too slow for what it was sent", |traffic| traffic.overrun)];
 
 fn added(full: &Full) -> Counters {
@@ -52,12 +52,12 @@ fn carried(full: &Full, way: &str) -> u64 {
     full.core().carrier().filter(|carrier| carrier.way() == way).map_or(0, |carrier| carrier.sent())
 }
 
-/// All marks.
+/// Returns the names of all marks.
 pub fn names() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|mark| mark.0).chain(OF_HOSTS.map(|mark| mark.0))
 }
 
-/// Adds the marks that this node and its host have hit.
+/// Adds the marks that a node and its host have hit to `marks`.
 pub(super) fn hit(full: &Full, traffic: Traffic, marks: &mut BTreeSet<&'static str>) {
     marks.extend(OF_HOSTS.iter().filter(|mark| mark.1(traffic) > 0).map(|mark| mark.0));
     marks.extend(ALL.iter().filter(|mark| mark.1(full) > 0).map(|mark| mark.0));

@@ -1,4 +1,4 @@
-//! What must hold of what nodes believe: M1, M2, M5, M6, L1.
+//! The invariants of membership views: M1, M2, M5, M6 and L1.
 
 use super::violation::Invariant;
 use bruit_proto::PeerId;
@@ -6,15 +6,15 @@ use bruit_swim::{Member, Status, Swim};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A member as an observer held it last.
+/// The last state of a member that was seen in the view of one observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Held {
     incarnation: u64,
     status: Status,
     session: u64,
-    /// Since when it has not been live, in virtual time.
+    /// The virtual time at which the member was first seen as dead or left.
     gone: Option<Duration>,
-    /// The last look at which it was in the table.
+    /// The number of the last check at which the member was in the table.
     seen: u32,
 }
 
@@ -24,44 +24,44 @@ impl Held {
     }
 }
 
-/// What one process has believed so far.
+/// The history of the membership view of one process.
 #[derive(Debug, Default)]
 pub(super) struct View {
     life: u32,
     looks: u32,
     held: BTreeMap<PeerId, Held>,
-    /// The table as it was then: mostly it still is.
+    /// The member table at the last check, used to skip the check in the common case that nothing has changed.
     table: Vec<(PeerId, u64, Status, u64)>,
     digest: u32,
-    /// Since when the digest has been this one.
+    /// The time at which the digest last changed.
     since: Duration,
 }
 
-/// What members say of themselves.
+/// The state of each member according to its own process, which is the ground truth for the views of other nodes.
 #[derive(Debug, Default)]
 pub(super) struct Selves {
-    /// The highest incarnation that each has issued.
+    /// The highest incarnation that each member has issued.
     issued: BTreeMap<PeerId, u64>,
-    /// When the process of each session was last seen to run and not to have left.
+    /// For each session, the last time that its process was running and had not left.
     ran: BTreeMap<u64, Duration>,
-    /// When a process of this name was.
+    /// For each node id, the last time that any process with that id was running and had not left.
     lived: BTreeMap<PeerId, Duration>,
-    /// How late a slow processor hears what came, at the most: as long as its queue takes.
+    /// The longest delay with which a slow host processes a message: the time to drain its full queue.
     late: Duration,
 }
 
-/// Packets and conversations under way, and looks that are far between.
+/// The allowance for packets and streams in flight, and for the interval between checks.
 const SLACK: Duration = Duration::from_secs(5);
 
 type Found = Result<(), (Invariant, String)>;
 
 impl Selves {
-    /// Some node is slow, and so late.
+    /// Records that a slow host may process messages with this delay.
     pub(super) fn hear_late(&mut self, late: Duration) {
         self.late = self.late.max(late);
     }
 
-    /// All that run now.
+    /// Records the own member entry of each running process.
     pub(super) fn note<'a>(&mut self, now: Duration, selves: impl Iterator<Item = &'a Member>) {
         for me in selves {
             if me.is_live() {
@@ -79,12 +79,12 @@ impl Selves {
 }
 
 impl View {
-    /// Since when this process has held the same members.
+    /// Returns the time since which the membership view of this process has been unchanged.
     pub(super) fn steady_since(&self) -> Duration {
         self.since
     }
 
-    /// Compares what an observer holds now with what it held, and with what members say of themselves.
+    /// Checks the current view of an observer against its previous view and against the ground truth.
     pub(super) fn look(&mut self, now: Duration, life: u32, swim: &Swim, selves: &Selves, tombstone: Duration) -> Found {
         if self.life != life {
             *self = View { life, ..View::default() };
@@ -99,19 +99,19 @@ impl View {
         }
         self.table = swim.members().map(key).collect();
         self.looks += 1;
-        // Of whom there is no word yet nothing is claimed.
+        // Skip members that were restored from disk and are not confirmed yet.
         for member in swim.members().filter(|m| !m.is_recalled()) {
             if member.status == Status::Suspect {
                 independent(member.id(), swim.accusers(member.id()))?;
             }
             self.one(now, member, selves, tombstone)?;
         }
-        // What is forgotten in its time is still held here: it may not return as it was.
+        // Members whose tombstone has expired stay in `observed`, so that a resurrection with the old state is detected.
         let too_soon = |held: &Held| held.gone.is_none_or(|gone| now < gone + tombstone - tombstone / 10);
         match self.held.iter().find(|(_, held)| held.seen < self.looks && too_soon(held)) {
             None => Ok(()),
-            Some((id, held)) if held.status.is_live() => Err((Invariant::M2, format!("{id:?} was {held:?} and is forgotten"))),
-            Some((id, held)) => Err((Invariant::M6, format!("{id:?} was {held:?} and its tombstone is gone"))),
+            Some((id, held)) if held.status.is_live() => Err((Invariant::M2, format!("live member {id:?} disappeared; it was {held:?}"))),
+            Some((id, held)) => Err((Invariant::M6, format!("the tombstone of {id:?} was removed early; it was {held:?}"))),
         }
     }
 
@@ -119,7 +119,7 @@ impl View {
         let id = member.id();
         let mut gone_before = None;
         if let Some(held) = self.held.get_mut(&id) {
-            // As it was at the last look, where all that follows was asked of it.
+            // The entry is unchanged since the last check, in which it passed the tests below.
             if held.is(member) && held.seen + 1 == self.looks {
                 held.seen = self.looks;
                 return Ok(());
@@ -134,12 +134,13 @@ impl View {
             seen: self.looks,
         };
         if now.incarnation > selves.issued(id) {
-            return Err((Invariant::M1, format!("{id:?} is held at {now:?}, it issued {}", selves.issued(id))));
+            return Err((Invariant::M1, format!("{id:?} is listed as {now:?}, but its highest incarnation is {}", selves.issued(id))));
         }
         let Some(before) = self.held.insert(id, now) else { return Ok(()) };
-        // A process that was away until everybody had forgotten its death cannot be told of it. It may come back, and so may
-        // word of it that is younger than half of the tombstone time; nothing older may. Where the name lives again, its
-        // packets speak for the first life too, and the second announces itself above it. To whom all comes late, old word is young.
+        // A process that was unreachable until all tombstones for it had expired cannot learn that it was declared dead. It may
+        // reappear, and so may an update about it that is younger than half the tombstone retention, but no older update. If the
+        // name is in use again, packets of the new process also revive the old entry, until the new process announces a higher
+        // incarnation. A slow host processes updates late, so its queueing delay is added to the allowed age.
         let over = before.gone.is_some_and(|gone| at + SLACK >= gone + tombstone);
         let forgotten = over || before.seen + 1 < self.looks;
         let again = selves.lived.get(&id).is_some_and(|lived| at <= *lived + SLACK);
@@ -147,17 +148,17 @@ impl View {
         if forgotten && word {
             return Ok(());
         }
-        // The order is said anew here, not asked of swim: a checker that leans on what it checks sees nothing.
+        // The precedence rule is restated here on purpose. Calling the one in `swim` would hide any bug in it.
         let back = (now.incarnation, now.status) < (before.incarnation, before.status);
         match (back && before.session == now.session, before.status.is_live()) {
             (false, _) => Ok(()),
-            (true, true) => Err((Invariant::M2, format!("{id:?} goes back from {before:?} to {now:?}"))),
-            (true, false) => Err((Invariant::M6, format!("{id:?} returns from {before:?} as {now:?}"))),
+            (true, true) => Err((Invariant::M2, format!("{id:?} regressed from {before:?} to {now:?}"))),
+            (true, false) => Err((Invariant::M6, format!("{id:?} was resurrected from {before:?} to {now:?}"))),
         }
     }
 }
 
-/// Lifeguard section IV-B: what shortens a suspicion are independent accusers.
+/// Checks that the accusers are independent, since only those may shorten a suspicion (L1; Lifeguard section IV-B).
 fn independent(accused: PeerId, accusers: &[PeerId]) -> Found {
     let twice = accusers.iter().enumerate().any(|(i, a)| accusers[..i].contains(a));
     if twice || accusers.contains(&accused) {
@@ -166,33 +167,33 @@ fn independent(accused: PeerId, accusers: &[PeerId]) -> Found {
     Ok(())
 }
 
-/// Who must be in every view, at which version.
+/// The membership that every view must converge to.
 pub(super) struct Truth {
-    /// The living members as they see themselves, by id: incarnation and digest of the record.
+    /// The incarnation and record digest of each live member, according to its own process.
     pub(super) live: BTreeMap<PeerId, (u64, u64)>,
-    /// Those whose goodbye everybody could hear.
+    /// The members that left in the fault-free phase, when every node could receive the leave.
     pub(super) left: Vec<PeerId>,
 }
 
 impl Truth {
-    /// Whether this view is the truth, and what of it is not.
+    /// Checks that the view of `swim` matches. The error describes the first difference.
     pub(super) fn agrees(&self, swim: &Swim) -> Result<(), String> {
         for member in swim.members() {
             let (id, status) = (member.id(), member.status);
             match self.live.get(&id) {
-                Some(_) if status != Status::Alive => return Err(format!("{id:?} lives and is held {status:?}")),
+                Some(_) if status != Status::Alive => return Err(format!("{id:?} is alive but listed as {status:?}")),
                 Some(truth) if *truth != (member.incarnation, member.record.digest()) => {
-                    return Err(format!("{id:?} is at {}, held at {} {:?}", truth.0, member.incarnation, member.record));
+                    return Err(format!("{id:?} has incarnation {} but is listed with {} {:?}", truth.0, member.incarnation, member.record));
                 }
-                None if member.is_live() => return Err(format!("{id:?} is gone and held {status:?}")),
+                None if member.is_live() => return Err(format!("{id:?} is gone but listed as {status:?}")),
                 None if self.left.contains(&id) && status != Status::Left && !member.is_recalled() => {
-                    return Err(format!("{id:?} left and is held {status:?}"));
+                    return Err(format!("{id:?} left but is listed as {status:?}"));
                 }
                 _ => {}
             }
         }
         match self.live.keys().find(|id| swim.member(**id).is_none()) {
-            Some(id) => Err(format!("{id:?} lives and is not known")),
+            Some(id) => Err(format!("{id:?} is alive but missing from the view")),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! One case, lived through and watched. What is seen is held against the invariants in `judge`.
+//! Executes the script of one case and records what happens. The submodules check the invariants against that record.
 
 mod judge;
 mod overlay;
@@ -31,12 +31,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use users::Users;
 
-/// How often nodes are heard.
+/// The interval at which node events are collected.
 const HEAR: Duration = Duration::from_millis(100);
-/// How often while a user waits for a write: what is said of it is held against disks that go on writing.
+/// The collection interval while a write awaits its acknowledgement. It is short because the acknowledgement is checked against
+/// disks that continue to be written.
 const ACKNOWLEDGED: Duration = Duration::from_millis(1);
 
-/// What the run knows of the process on a host.
+/// The checker's record of the process on a host.
 #[derive(Clone, Debug)]
 struct ProcessState {
     id: PeerId,
@@ -48,39 +49,39 @@ struct ProcessState {
 pub(crate) struct Run<'a> {
     case: &'a Case,
     pub(crate) world: World<Full>,
-    /// The name of each host's next process, by the number of the host whose name it is.
+    /// For each host, the number of the host whose name its next process uses.
     names: Rc<RefCell<Vec<u32>>>,
     known: Vec<Option<ProcessState>>,
     views: Vec<View>,
-    /// Of whom each host's process has told that they are up.
+    /// For each host, the members that its process has reported as up.
     told_up: Vec<BTreeSet<PeerId>>,
     selves: Selves,
     book: EventLog,
     disks: Vec<restarts::DiskRecord>,
-    /// Nodes that say event after event: the next moment, the last, and how.
+    /// The active event streams: the time of the next event, the end time, and the action that started the stream.
     streams: Vec<(Duration, Duration, Act)>,
     asked: Acknowledged,
     sums: Sums,
     users: Users,
     rings: Option<Rings>,
-    /// Somebody in the calm wants to know each second what all add up to.
+    /// Whether a standing query was registered in the fault-free phase.
     keeps: bool,
     next: usize,
     dice: Rng,
     calm: bool,
     left: Vec<PeerId>,
-    /// When a process of this name was last told that it is taken.
+    /// For each node id, the last time that a process with that id received `NameTaken`.
     told_taken: BTreeMap<PeerId, Duration>,
-    /// Claims made in the calm against a process that all knew: claimant, and whose name.
+    /// Duplicate names introduced in the fault-free phase against a process that was in every view: the new and the original host.
     claims: Vec<(u32, u32)>,
     facts: Facts,
     pings: Pings,
     marks: BTreeSet<&'static str>,
     tombstone: Duration,
     weighed: Vec<Traffic>,
-    /// From when until when each host's processor was slow last.
+    /// The start and end of the latest CPU slowdown of each host.
     slow: Vec<(Duration, Duration)>,
-    /// From when until when somebody was cut off last.
+    /// The start and end of the latest partition.
     apart: (Duration, Duration),
     busiest: u64,
     agreed_after: Option<Duration>,
@@ -103,7 +104,7 @@ impl<'a> Run<'a> {
             let of = of_host.borrow()[birth.node as usize];
             let config = CoreConfig { spread: carry.at(birth.node), ..config.clone() };
             let (ear, watch, host) = (ear.clone(), watch.clone(), birth.node);
-            // The run may be over when the last node is told something.
+            // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = ear.send((host, event)));
             let number = (sums::NUMBER, sums::number(id(of)));
             let seal = sealed.then(|| seal(birth.seed, Mode::Require));
@@ -158,7 +159,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Until the end, or the first violation.
+    /// Runs the case until its end or its first violation.
     pub(crate) fn live_to_the_end(mut self) -> Verdict {
         let violation = loop {
             match self.step() {
@@ -179,7 +180,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The next slice of time; whether there was one.
+    /// Runs the next time slice. Returns `false` if the case has already ended.
     pub(crate) fn step(&mut self) -> Result<bool, Violation> {
         let now = self.world.now();
         if now >= self.case.end() {
@@ -223,7 +224,7 @@ impl<'a> Run<'a> {
         });
         let pings = self.pings.clone();
         self.world.tap(move |at, from, to, packet| pings.hear(at, from, to, packet));
-        self.note(None, || "the faults end".into());
+        self.note(None, || "fault-free phase begins".into());
     }
 
     fn heal(&mut self) {
@@ -277,19 +278,19 @@ impl<'a> Run<'a> {
                 self.world.step(*node, *jump_ms);
                 self.users.clock_set(*node);
             }
-            // Half of them are waited for: what is reported of them must be true.
+            // Half of the events request delivery reports, which D4 checks.
             Act::Event { node, bytes } => self.event(*node, *bytes, bytes.is_multiple_of(2)),
             Act::Stream { ms, .. } => {
                 let now = self.world.now();
                 self.streams.push((now, now + Duration::from_millis(*ms), act.clone()));
             }
-            // A node that has only just started, or whose disk is far behind, refuses.
+            // A node rejects the command if it has only just started or if its disk lags far behind.
             Act::Ask { node } if self.can_act(*node) => {
                 let what = What::ForceLeave;
                 let _ = self.world.command(*node, |full, cx| full.append(cx, what, "somebody", "an operator"));
             }
             Act::Sum { node, keep: false } if self.can_act(*node) => {
-                // With many questions under way it refuses.
+                // The node rejects the query if too many are in flight.
                 let _ = self
                     .world
                     .command(*node, |full, cx| full.in_aggregate(cx, |sums, cx| sums.ask(cx, sums::question(), sums::WAIT)));
@@ -301,7 +302,7 @@ impl<'a> Run<'a> {
             Act::Tag { node, value } if self.can_act(*node) => {
                 let tags: Tags = [("value", value.to_string())].into_iter().collect();
                 let changed = self.world.command(*node, |core, cx| core.set_tags(cx, tags));
-                // A node that is leaving refuses, rightly.
+                // A node that is leaving correctly rejects the change.
                 if changed.is_ok() && self.agreed_after.is_some() {
                     let me = self.world.protocol(*node).swim().me();
                     self.facts.add(self.world.now(), Fact::Change(me.id(), me.incarnation));
@@ -320,7 +321,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Whether a user can talk to the process on this host.
+    /// Returns whether the process on this host can accept commands.
     fn can_act(&self, node: u32) -> bool {
         self.world.is_up(node) && !self.world.is_paused(node)
     }
@@ -350,7 +351,8 @@ impl<'a> Run<'a> {
         self.check_seeds_of(node);
         self.left.retain(|left| *left != id(named));
         self.facts.forget(id(named));
-        // Who claims a name asks everybody else: the holder itself takes a namesake's packets for its own.
+        // A process with a duplicate name joins through all other hosts, because the original holder of the name would treat
+        // its packets as its own.
         let through: Vec<u32> = match named == node {
             true => self.case.seeds.iter().copied().filter(|seed| *seed != node).collect(),
             false => (0..self.case.nodes).filter(|host| ![node, named].contains(host)).collect(),
@@ -361,14 +363,14 @@ impl<'a> Run<'a> {
         self.issue();
     }
 
-    /// What it has gone through counts, however it ends.
+    /// Collects the coverage marks of a running process. Called before the process ends, so that none are lost.
     fn mark(&mut self, node: u32) {
         if self.world.is_up(node) {
             marks::hit(self.world.protocol(node), self.world.traffic(node), &mut self.marks);
         }
     }
 
-    /// The process on this host ends now, without a word.
+    /// Records that the process on this host is about to end.
     fn end(&mut self, node: u32) {
         self.mark(node);
         self.may_go(node);
@@ -392,7 +394,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// What is due of the streams of events.
+    /// Sends the events that are due in the active streams.
     fn go_on_saying(&mut self, now: Duration) {
         let mut streams = std::mem::take(&mut self.streams);
         for (next, _, act) in &mut streams {
@@ -430,7 +432,7 @@ impl<'a> Run<'a> {
         (node, self.world.life(node))
     }
 
-    /// What members say of themselves is what others may hold.
+    /// Records the own member entry of each running process, as the ground truth for other views.
     fn issue(&mut self) {
         let up = (0..self.world.len()).filter(|i| self.world.is_up(*i));
         self.selves.note(self.world.now(), up.map(|i| self.world.protocol(i).swim().me()));
@@ -440,7 +442,8 @@ impl<'a> Run<'a> {
         Violation { at: self.world.now(), invariant, node, what }
     }
 
-    /// A line of the story: what a node told, or what was done to the world. Nodes go by their numbers.
+    /// Appends a line to the replay log, if it is enabled. `source` is the time and node of an event, or `None` for an action of
+    /// the script. Node ids are replaced with node names.
     fn note(&mut self, told: Option<(Duration, u32)>, what: impl FnOnce() -> String) {
         let Some(story) = &mut self.story else { return };
         let (at, mut line) = match told {
@@ -454,7 +457,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A fault begins, or goes on, until then.
+/// Extends the interval of an ongoing fault to `until`, or starts a new interval if the previous one has ended.
 fn prolong((from, end): &mut (Duration, Duration), now: Duration, until: Duration) {
     (*from, *end) = (if *end >= now { *from } else { now }, until);
 }

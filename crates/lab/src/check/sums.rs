@@ -1,26 +1,26 @@
-//! What must hold of numbers that are added up: A1 and A2.
+//! The invariants of aggregation: A1 and A2.
 
 use bruit_aggregate::{Answer, Event, Question, Totals};
 use bruit_proto::PeerId;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// The name of the number that each process has.
+/// The name of the gauge that every process publishes.
 pub(super) const NUMBER: &str = "number";
-/// The longest that an answer is waited for.
+/// The timeout of a one-shot query.
 pub(super) const WAIT: Duration = Duration::from_secs(2);
 
-/// The number of whoever goes by this name: small and whole, so that sums are exact.
+/// Returns the gauge value of a node. It is a small integer, so that sums are exact.
 pub(super) fn number(id: PeerId) -> f64 {
     (id.0 % 1000) as f64
 }
 
-/// What is asked.
+/// Returns the query for the gauge.
 pub(super) fn question() -> Question {
-    Question::of(NUMBER).expect("a name")
+    Question::of(NUMBER).expect("the gauge name is valid")
 }
 
-/// What hosts were told.
+/// Collects the aggregation events of all hosts.
 #[derive(Debug)]
 pub(super) struct Sums {
     ear: Sender<(u32, Event)>,
@@ -39,7 +39,7 @@ impl Sums {
         self.ear.clone()
     }
 
-    /// Holds each answer since the last call against the numbers of those that it says it covers; whose is wrong, and how.
+    /// Checks each result since the last call against the gauges of the members that it covers (A1). The error names the host.
     pub(super) fn check(&self) -> Result<(), (u32, String)> {
         self.heard.try_iter().try_for_each(|(node, event)| match event {
             Event::Answered(answer) => is_true(&answer).map_err(|what| (node, what)),
@@ -54,14 +54,14 @@ fn is_true(Answer { asked, totals, .. }: &Answer) -> Result<(), String> {
     if (totals.count, totals.sum) != (count, sum) {
         let (missing, asked) = (totals.missing.len(), asked.len());
         return Err(format!(
-            "adds up {} numbers to {}; those of the {asked} that were asked but for {missing} are {count} and make {sum}",
+            "result has {} values with sum {}; expected {count} with sum {sum} from {asked} members queried and {missing} missing",
             totals.count, totals.sum
         ));
     }
     Ok(())
 }
 
-/// Whether this is what all members add up to.
+/// Returns whether `totals` is the sum over all `members`, with none missing.
 pub(super) fn is_of_all(totals: &Totals, members: impl Iterator<Item = PeerId>) -> bool {
     let sum: f64 = members.map(number).sum();
     totals.sum == sum && totals.silent() == 0

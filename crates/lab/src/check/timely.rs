@@ -1,4 +1,4 @@
-//! What must become known in time once the faults are over: M3.
+//! The deadlines for membership changes in the fault-free phase: M3.
 
 use bruit_proto::{PeerId, Reader};
 use bruit_stacks::beside::Message;
@@ -9,17 +9,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A crash: found within a period or two, then at most the longest suspicion, 6 x 1.5 s x log10 41 = 14.5 s.
+/// The deadline for a crash: one or two periods to detect it, plus the longest suspicion, 6 x 1.5 s x log10 41 = 14.5 s.
 const CRASH: Duration = Duration::from_secs(20);
-/// A change that a member makes of itself.
+/// The deadline for a change that a member makes to its own record.
 const CHANGE: Duration = Duration::from_secs(2);
 
-/// Something that all are to know.
+/// A membership change that must reach every node.
 #[derive(Clone, Debug)]
 pub(super) enum Fact {
-    /// This member's process has ended.
+    /// The process of this member has ended.
     Crash(PeerId),
-    /// This member has changed; it is at this incarnation now.
+    /// This member has changed its record and now has this incarnation.
     Change(PeerId, u64),
 }
 
@@ -39,7 +39,7 @@ impl Fact {
     }
 }
 
-/// Facts that are not known to all yet.
+/// The changes that have not reached every node yet, with the time of each.
 #[derive(Debug, Default)]
 pub(super) struct Facts(Vec<(Duration, Fact)>);
 
@@ -48,12 +48,12 @@ impl Facts {
         self.0.push((now, fact));
     }
 
-    /// Whoever is gone need not be known any more, nor need what it said of itself.
+    /// Drops the pending changes of a member, which are obsolete once its process ends or restarts.
     pub(super) fn forget(&mut self, id: PeerId) {
         self.0.retain(|(_, fact)| !matches!(fact, Fact::Crash(x) | Fact::Change(x, _) if *x == id));
     }
 
-    /// Drops what all these views know; what is overdue, and at which of them.
+    /// Drops the changes that have reached all `views`. The error names a node at which a change is overdue.
     pub(super) fn look<'a>(
         &mut self,
         now: Duration,
@@ -65,7 +65,7 @@ impl Facts {
             if let Some((node, _)) = ignorant
                 && *at + fact.bound() <= now
             {
-                overdue = Some((node, format!("{fact:?} at {at:?} is not known after {:?}", fact.bound())));
+                overdue = Some((node, format!("{fact:?} at {at:?} was not received within {:?}", fact.bound())));
             }
             ignorant.is_some()
         });
@@ -73,7 +73,7 @@ impl Facts {
     }
 }
 
-/// Who has pinged whom, as the network sees it.
+/// The time of the last ping between each pair of hosts, as observed on the network.
 #[derive(Clone, Debug)]
 pub(super) struct Pings {
     n: usize,
@@ -86,7 +86,7 @@ impl Pings {
         Pings { n, last: Rc::new(RefCell::new(vec![Duration::ZERO; n * n])) }
     }
 
-    /// A datagram came.
+    /// Records any ping in a delivered datagram.
     pub(super) fn hear(&self, at: Duration, from: u32, to: u32, packet: &[u8]) {
         let mut input = Reader::new(packet.get(Envelope::HEADER..).unwrap_or_default());
         while let Ok(message) = take_message::<Message<history::Message, Never>>(&mut input) {
@@ -96,7 +96,7 @@ impl Pings {
         }
     }
 
-    /// When `from` last pinged `to`.
+    /// Returns when `from` last pinged `to`.
     pub(super) fn last(&self, from: u32, to: u32) -> Duration {
         self.last.borrow()[from as usize * self.n + to as usize]
     }

@@ -3,27 +3,27 @@ use bruit_sim::Traffic;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What became of a case.
+/// The result of running a case.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// The first invariant that did not hold, if one did not.
+    /// The first invariant violation, if any.
     pub violation: Option<Violation>,
-    /// How long after the faults ended all views were equal for the first time.
+    /// The time from the end of the faults until all views first converged.
     pub agreed_after: Option<Duration>,
-    /// The hash of the run.
+    /// The trace hash of the run.
     pub trace: u64,
-    /// Virtual time that passed.
+    /// The elapsed virtual time.
     pub passed: Duration,
-    /// What all nodes sent.
+    /// The total traffic of all nodes.
     pub traffic: Traffic,
-    /// The most datagrams that one node sent in a second, over ten of them.
+    /// The highest datagram rate of any node, per second, averaged over ten seconds.
     pub busiest: u64,
-    /// The [`marks`](super::marks) that it hit.
+    /// The coverage [`marks`](super::marks) that the run hit.
     pub marks: BTreeSet<&'static str>,
 }
 
 impl Verdict {
-    /// Of a run that did not get to its end.
+    /// Returns the verdict for a run that panicked with `message`.
     pub(super) fn panicked(what: String) -> Verdict {
         let violation = Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, what };
         Verdict {

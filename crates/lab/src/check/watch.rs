@@ -1,21 +1,21 @@
-//! Who watches a node's copy of the database: K3 and K4.
+//! A simulated client that watches one replica of the key-value store, for invariants K3 and K4.
 
 use super::data::Data;
 use super::violation::Invariant;
 use bruit_kv::{Base, Change, Place, Row, Stamp};
 use std::collections::BTreeMap;
 
-/// Changes that are read at once: few, so that a watcher is behind now and then.
+/// The number of changes per read. It is small so that watchers sometimes fall behind.
 const AT_ONCE: usize = 7;
 
-/// What a user knows who reads what changed, and all only where some changes are not known any more.
+/// A client that mirrors a replica by applying its changes. It rescans the replica only when the change log has a gap.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
-    /// Which of the host's processes is watched.
+    /// The generation of the watched process on its host.
     life: u32,
     place: Place,
     rows: BTreeMap<String, Row>,
-    /// The last version of each key, and whether that was gone.
+    /// The latest version of each key, and whether that version was a deletion or an expiry.
     last: BTreeMap<String, (Stamp, bool)>,
     is_behind: bool,
 }
@@ -23,13 +23,13 @@ pub(super) struct Watcher {
 type Found = Result<(), (Invariant, String)>;
 
 impl Watcher {
-    /// There is something to read.
+    /// Records that the replica has reported new changes.
     pub(super) fn told(&mut self) {
         self.is_behind = true;
     }
 
-    /// Reads what there is, if it was told of something. `set`: this host's clock was set, so that a value with an end may have
-    /// been gone too early.
+    /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed` indicates that the clock of the
+    /// host was changed, in which case a value with a TTL may have expired early.
     pub(super) fn read(&mut self, life: u32, base: &Base, data: &Data, set: bool) -> Found {
         let is_new = std::mem::replace(&mut self.life, life) != life;
         if !self.is_behind && !is_new {
@@ -39,7 +39,7 @@ impl Watcher {
         if is_new {
             self.last.clear();
             if !seen.gap {
-                return Err((Invariant::K3, "goes on from a place of the process before".into()));
+                return Err((Invariant::K3, "accepted a cursor from the previous process without reporting a gap".into()));
             }
         }
         (self.place, self.is_behind) = (seen.next, seen.more);
@@ -54,7 +54,7 @@ impl Watcher {
             };
             let before = self.last.insert(key.clone(), now);
             if before.is_some_and(|before| now < before) && !(set && data.ends(&key)) {
-                return Err((Invariant::K4, format!("{key} goes back from {before:?} to {now:?}")));
+                return Err((Invariant::K4, format!("{key} regressed from {before:?} to {now:?}")));
             }
             match change {
                 Change::Put(row) => {
@@ -67,13 +67,13 @@ impl Watcher {
         self.is_true(base)
     }
 
-    /// Whether what it knows is what the node holds, unless there is more to read.
+    /// Checks that the mirror matches the replica, unless there are unread changes (K3).
     pub(super) fn is_true(&self, base: &Base) -> Found {
         let same = |(known, held): (&Row, &Row)| (known.stamp(), known.key()) == (held.stamp(), held.key());
         if self.is_behind || (self.rows.len() == base.len() && self.rows.values().zip(base.scan("", None)).all(same)) {
             return Ok(());
         }
         let (known, held) = (self.rows.len(), base.len());
-        Err((Invariant::K3, format!("has {held} keys, and its changes lead to {known}, or to others")))
+        Err((Invariant::K3, format!("its {held} keys differ from the {known} keys that its changes produce")))
     }
 }

@@ -5,11 +5,11 @@ use bruit_proto::{Context, PeerId, Record, Tags, Time};
 use bruit_sim::cycles::Complete;
 use std::sync::Arc;
 
-/// The name of the nodes' number.
+/// The name of the gauge that every node publishes.
 const NUMBER: &str = "value";
 
-/// A number that is added up along a tree each second: one node wants to know, and what is found is told to all. Each node has a
-/// value that the seed draws, as in [gossip averaging](super::Estimating), and the item is the average.
+/// Tree aggregation: one node registers a standing query, which is evaluated every second and whose result is sent to all nodes.
+/// As in [gossip averaging](super::GossipAveraging), each node has a value derived from the seed, and the item is the average.
 #[derive(Clone, Debug)]
 pub struct Adding {
     seed: u64,
@@ -19,19 +19,19 @@ pub struct Adding {
 }
 
 impl Adding {
-    /// Reads the settings.
+    /// Parses the settings.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed or out of range.
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Self, String> {
         let within = accuracy(&mut setup)?;
         let default = Config::default();
         let config = Config { fan_out: setup.take("fan-out")?.unwrap_or(default.fan_out), ..default };
         setup.finish()?;
         config.check().map_err(|why| why.to_string())?;
-        // No group is asked, so it does not matter whose record it is.
+        // The query selects no group of nodes, so all nodes can share one record.
         let record = Record::new("node", 1, vec![([10, 0, 0, 1], 7946).into()], Tags::default());
-        let record = Arc::new(record.expect("a short name and one address"));
+        let record = Arc::new(record.expect("the record is within the size limits"));
         Ok(Adding { seed: experiment.seed, within, config: Arc::new(config), record })
     }
 }
@@ -45,17 +45,17 @@ impl Subject for Adding {
         Complete(experiment.places())
     }
     fn node(&self, me: PeerId) -> Aggregate {
-        let mut node = Aggregate::at(me, self.record.clone(), self.config.clone()).expect("checked settings");
-        node.set(Time::ZERO, NUMBER, value(self.seed, me)).expect("a value in its bounds");
+        let mut node = Aggregate::at(me, self.record.clone(), self.config.clone()).expect("the settings were validated");
+        node.set(Time::ZERO, NUMBER, value(self.seed, me)).expect("the value is in range");
         node
     }
     fn begin(&self, node: &mut Aggregate, cx: &mut Context<'_, Aggregate>) {
-        node.keep(cx, Question::of(NUMBER).expect("a name")).expect("the first question");
+        node.keep(cx, Question::of(NUMBER).expect("the gauge name is valid")).expect("there is no other standing query");
     }
     fn state(&self, _: &Aggregate) -> State {
         State::Infective
     }
-    /// Before it is told anything, a node takes its own value for the average.
+    /// Until a node receives a result, its estimate is its own value.
     fn estimate(&self, node: &Aggregate) -> Option<Estimate> {
         let own = value(self.seed, node.me());
         let average = node.found().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);

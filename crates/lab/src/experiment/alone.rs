@@ -3,42 +3,42 @@ use super::{
 };
 use bruit_aggregate::averaging::{Exchange, Flows, Mass};
 
-/// A protocol that runs alone: a [`Subject`](super::Subject) that a [`Setup`] can name.
+/// A [`Subject`](super::Subject) that a [`Setup`] can name and that runs without the rest of the protocol stack.
 #[derive(Clone, Debug)]
 pub enum Alone {
-    /// `rumor`.
+    /// Rumor mongering: `rumor`.
     Rumor(Mongering),
-    /// `rumor` with `sync-every`.
+    /// Rumor mongering backed by anti-entropy: `rumor` with `sync-every`.
     BackedRumor(Backing<Mongering>),
-    /// `antientropy`.
+    /// Anti-entropy: `antientropy`.
     AntiEntropy(Reconciling),
-    /// `mail`.
+    /// Direct mail: `mail`.
     Mail(Mailing),
-    /// `mail` with `sync-every`.
+    /// Direct mail backed by anti-entropy: `mail` with `sync-every`.
     BackedMail(Backing<Mailing>),
-    /// `tree`.
+    /// Tree multicast: `tree`.
     Tree(SpanningTree),
-    /// `flood`.
+    /// Flooding over partial views: `flood`.
     Flood(Flooding),
-    /// `aggregate`.
+    /// Tree aggregation: `aggregate`.
     Aggregate(Adding),
-    /// `push-sum`.
+    /// Averaging by Push-Sum: `push-sum`.
     PushSum(Estimating<Mass>),
-    /// `push-pull-averaging`.
+    /// Averaging by pairwise exchange: `push-pull-averaging`.
     PushPull(Estimating<Exchange>),
-    /// `flow-updating`.
+    /// Averaging by Flow Updating: `flow-updating`.
     FlowUpdating(Estimating<Flows>),
 }
 
 impl Alone {
-    /// Their names.
+    /// The names of the standalone protocols.
     pub const NAMES: [&str; 9] =
         ["rumor", "antientropy", "mail", "tree", "flood", "aggregate", "push-sum", "push-pull-averaging", "flow-updating"];
 
-    /// Reads a set-up for an experiment.
+    /// Creates the subject that `setup` names.
     ///
     /// # Errors
-    /// Names what is wrong with the set-up.
+    /// Returns an error if `setup` is invalid or does not support the faults of `experiment`.
     pub(super) fn new(setup: &Setup, experiment: &Experiment) -> Result<Alone, String> {
         let alone = match setup.name.as_str() {
             "rumor" => rumor(setup.clone(), experiment),
@@ -50,7 +50,7 @@ impl Alone {
             "push-sum" => Estimating::new(setup.clone(), experiment).map(Alone::PushSum),
             "push-pull-averaging" => Estimating::new(setup.clone(), experiment).map(Alone::PushPull),
             "flow-updating" => Estimating::new(setup.clone(), experiment).map(Alone::FlowUpdating),
-            other => Err(format!("{other} does not run alone: {} do", Alone::NAMES.join(", "))),
+            other => Err(format!("{other} is not a standalone protocol: expected one of {}", Alone::NAMES.join(", "))),
         }?;
         match experiment.crash {
             Some(crash @ Crash::Root { .. }) if !alone.loops() => Err(crash.misplaced(&setup.name)),
@@ -58,22 +58,22 @@ impl Alone {
         }
     }
 
-    /// Whether its origin sends the item in a loop.
+    /// Returns whether the origin sends the item to its recipients in a loop.
     fn loops(&self) -> bool {
         matches!(self, Alone::Mail(_) | Alone::BackedMail(_) | Alone::Tree(_))
     }
 
-    /// Whether the item is an average.
+    /// Returns whether the item is an average.
     pub(super) fn estimates(&self) -> bool {
         matches!(self, Alone::Aggregate(_) | Alone::PushSum(_) | Alone::PushPull(_) | Alone::FlowUpdating(_))
     }
 
-    /// Whether it has no cycles: it waits for answers, which take a time.
+    /// Returns whether the protocol needs a timed simulation, because it waits for replies instead of running in cycles.
     pub(super) fn is_timed(&self) -> bool {
         matches!(self, Alone::Aggregate(_))
     }
 
-    /// Inlined, it would make each crate that calls it compile all subjects again.
+    /// Returns the type-erased subject. Inlining this would make every calling crate compile all subjects again.
     #[inline(never)]
     pub(super) fn subject(&self) -> &dyn AnySubject {
         match self {
@@ -101,6 +101,6 @@ fn rumor(mut setup: Setup, experiment: &Experiment) -> Result<Alone, String> {
 
 fn mail(mut setup: Setup, experiment: &Experiment) -> Result<Alone, String> {
     let Some(every) = setup.period("sync-every")? else { return Mailing::new(setup).map(Alone::Mail) };
-    // What was mailed to all once is not mailed again by each who missed it.
+    // Never redistribute: each node that missed the mail would send it to all nodes again.
     Ok(Alone::BackedMail(Backing::new(Mailing::new(setup)?, every, false, experiment)))
 }

@@ -6,21 +6,23 @@ use bruit_proto::{Context, PeerId};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
-/// The one item: its name and its stamp.
+/// The key and the version of the item.
 const ITEM: u64 = 1;
-/// Cycles for which an item is recent, unless said otherwise: well above the time in which it reaches all.
+/// The default number of cycles for which an item counts as recent. It is well above the time to reach all nodes.
 const RECENT: u32 = 60;
 
-/// Anti-entropy of one item, which never ends: an experiment ends when all know it. Settings: `exchange` (push, pull,
-/// push-pull), `compare` (full, recent with `within`, in cycles; peel-back, merkle, sketch). Traffic are items given.
+/// Anti-entropy with one item. The protocol never terminates, so the experiment ends when all nodes have the item.
+///
+/// The settings are `exchange` (push, pull or push-pull) and `compare` (full, recent, peel-back, merkle or sketch). The recent
+/// method also takes `within`, in cycles. Traffic counts the items sent.
 #[derive(Clone, Debug)]
 pub struct Reconciling(Arc<Config>);
 
 impl Reconciling {
-    /// Reads the settings; what is not set is as [`Config::default`] has it. A cycle is as long as the engine's.
+    /// Parses the settings, with defaults from [`Config::default`]. Each node starts one exchange per simulator cycle.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read, does not belong to the others or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
     pub fn new(mut setup: Setup) -> Result<Reconciling, String> {
         let config = Config::default();
         let exchange = match setup.take::<String>("exchange")?.as_deref() {
@@ -28,7 +30,7 @@ impl Reconciling {
             Some("push") => Exchange::Push,
             Some("pull") => Exchange::Pull,
             Some("push-pull") => Exchange::PushPull,
-            Some(other) => return Err(format!("exchange is push, pull or push-pull, not {other}")),
+            Some(other) => return Err(format!("invalid exchange {other:?}: expected push, pull or push-pull")),
         };
         let compare = match setup.take::<String>("compare")?.as_deref() {
             None => config.compare,
@@ -37,7 +39,7 @@ impl Reconciling {
             Some("peel-back") => Compare::PeelBack,
             Some("merkle") => Compare::Merkle,
             Some("sketch") => Compare::Sketch,
-            Some(other) => return Err(format!("compare is full, recent, peel-back, merkle or sketch, not {other}")),
+            Some(other) => return Err(format!("invalid compare {other:?}: expected full, recent, peel-back, merkle or sketch")),
         };
         setup.finish()?;
         let config = Config { every: CYCLE, exchange, compare, ..config };
@@ -56,7 +58,7 @@ impl Subject for Reconciling {
     }
     fn node(&self, me: PeerId) -> Node {
         let keep = Retention { sketch: self.0.compare == Compare::Sketch, ..Retention::default() };
-        AntiEntropy::new(Arc::clone(&self.0), Items::new(me, keep)).expect("checked settings")
+        AntiEntropy::new(Arc::clone(&self.0), Items::new(me, keep)).expect("the settings were validated")
     }
     fn begin(&self, node: &mut Node, _: &mut Context<'_, Node>) {
         node.ledger_mut().insert(item(ITEM, ITEM));

@@ -4,14 +4,15 @@ use bruit_proto::{Context, PeerId, Rng};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::marker::PhantomData;
 
-/// The greatest value of a node; the least is 0.
+/// The maximum value of a node. The minimum is 0.
 const GREATEST: u32 = 100;
-/// Values are drawn in steps of one over this.
+/// The number of distinct values per unit.
 const STEPS: u32 = 10_000;
 
-/// Gossip averaging, by any method: each node has a value that the seed draws, from 0 to 100, and the item is the average of
-/// all live nodes' values. It never ends: an experiment ends when all know the average. Setting: `accuracy` (how near to it
-/// that is). Traffic are messages sent.
+/// Gossip averaging with method `M`. Each node has a value from 0 to 100, derived from the seed, and the item is the average over
+/// all live nodes. The protocol never terminates, so the experiment ends when all estimates are close to the average.
+///
+/// The only setting is `accuracy`, the relative tolerance. Traffic counts the messages sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Estimating<M> {
     seed: u64,
@@ -20,10 +21,10 @@ pub struct Estimating<M> {
 }
 
 impl<M> Estimating<M> {
-    /// Reads the settings.
+    /// Parses the settings.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed or out of range.
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Self, String> {
         let within = accuracy(&mut setup)?;
         setup.finish()?;
@@ -31,15 +32,15 @@ impl<M> Estimating<M> {
     }
 }
 
-/// How near to the average an estimate must be: the setting of all that estimate it.
+/// Removes and parses the `accuracy` setting, the relative tolerance that all averaging subjects accept.
 pub(super) fn accuracy(setup: &mut Setup) -> Result<f64, String> {
     match setup.take("accuracy")?.unwrap_or(Share(10_000)) {
-        Share(0) => Err("an accuracy is from 0.0001% to 100%".into()),
+        Share(0) => Err("accuracy must be between 0.0001% and 100%".into()),
         Share(ppm) => Ok(f64::from(ppm) / 1e6),
     }
 }
 
-/// A node's value, as the seed draws it.
+/// Returns the value of a node, derived from the seed.
 pub(super) fn value(seed: u64, node: PeerId) -> f64 {
     f64::from(Rng::named(seed, node, "value").below(GREATEST * STEPS + 1)) / f64::from(STEPS)
 }
@@ -54,7 +55,7 @@ impl<M: Method> Subject for Estimating<M> {
         Complete(experiment.places())
     }
     fn node(&self, me: PeerId) -> Averaging<M> {
-        Averaging::new(CYCLE, value(self.seed, me)).expect("a value in its bounds")
+        Averaging::new(CYCLE, value(self.seed, me)).expect("the value is in range")
     }
     fn begin(&self, _: &mut Averaging<M>, _: &mut Context<'_, Averaging<M>>) {}
     fn state(&self, _: &Averaging<M>) -> State {

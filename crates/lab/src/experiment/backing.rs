@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 /// A subject that anti-entropy can back up.
 pub trait Backable: Subject {
-    /// Its protocol over data that anti-entropy reconciles.
+    /// The protocol of the subject, operating on data that anti-entropy can reconcile.
     type Fast: Fast;
 
-    /// A node's, with what it has.
+    /// Creates the protocol instance of a node that stores `items`.
     fn fast(&self, items: Items) -> Self::Fast;
 }
 
@@ -32,11 +32,14 @@ impl Backable for Mailing {
     }
 }
 
-/// One item by a rumor or by direct mail, and anti-entropy behind it, which serves whom that missed (Demers et al. 1987,
-/// sections 1.2 and 1.5). It never ends: an experiment ends when all know the item. A node that the fast part has no more to
-/// do with is removed, and passes the item on by anti-entropy alone. Settings: those of the fast part
-/// and `sync-every`, the cycles from one exchange of a node to its next; of a rumor also `redistribute`, whether what
-/// anti-entropy finds becomes a rumor again. Traffic is that of both parts.
+/// Rumor mongering or direct mail, backed by anti-entropy for the nodes that the fast protocol misses (Demers et al. 1987,
+/// sections 1.2 and 1.5).
+///
+/// Anti-entropy never terminates, so the experiment ends when all nodes have the item. A node counts as removed once the fast
+/// protocol has stopped sending, although it still passes the item on by anti-entropy. Traffic counts both protocols.
+///
+/// The settings are those of the fast protocol plus `sync-every`, the number of cycles between the exchanges of a node. With a
+/// rumor, `redistribute` selects whether an item found by anti-entropy becomes a rumor again.
 #[derive(Clone, Debug)]
 pub struct Backing<S> {
     fast: S,
@@ -46,14 +49,14 @@ pub struct Backing<S> {
 }
 
 impl<S> Backing<S> {
-    /// A fast part, and an exchange of each node each `every`, the rest as [`Config::default`] has it.
+    /// Wraps `fast` with one anti-entropy exchange per node at the interval `every`. Other settings are from [`Config::default`].
     pub(super) fn new(fast: S, every: Duration, again: bool, experiment: &Experiment) -> Backing<S> {
         let config = Arc::new(Config { every, ..Config::default() });
         Backing { fast, config, again, seed: experiment.seed }
     }
 }
 
-/// The one item.
+/// Returns the item to disseminate.
 fn one() -> Item {
     item(1, 1)
 }

@@ -2,29 +2,29 @@ use super::Share;
 use std::fmt;
 use std::str::FromStr;
 
-/// Who ends for good, and when.
+/// A permanent crash that is injected into an experiment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crash {
-    /// A share of the nodes after a cycle: `20%@5`.
+    /// A fraction of the nodes crashes after a cycle. Written as `20%@5`.
     Nodes {
-        /// How many, in parts per million, rounded down to whole nodes; at least one node is left.
+        /// The fraction in parts per million, rounded down to a whole number of nodes. At least one node survives.
         ppm: u32,
-        /// After which cycle; 0 is before the first.
+        /// The cycle after which the nodes crash; 0 means before the first cycle.
         after: u64,
     },
-    /// The node that has the item first, in the loop in which it sends the item to all whom it serves: `root@50%`.
+    /// The origin crashes partway through the loop in which it sends the item to its recipients. Written as `root@50%`.
     Root {
-        /// After which share of the sends, in parts per million, rounded down to whole ones.
+        /// The fraction of the sends that complete, in parts per million, rounded down to a whole number of sends.
         ppm: u32,
     },
 }
 
 impl Crash {
-    /// What is wrong with it for a protocol whose origin sends nothing in a loop.
+    /// Returns the error message for a root crash with a protocol whose origin has no send loop.
     pub(super) fn misplaced(self, protocol: &str) -> String {
         format!(
-            "crash {self}: {protocol} has no loop of sends that its root could crash in, mail and tree have; give a share of the \
-             nodes and a cycle, as 20%@5"
+            "invalid crash {self}: {protocol} has no send loop for the root to crash in (only mail and tree do); use a \
+             percentage of the nodes and a cycle, such as 20%@5"
         )
     }
 }
@@ -33,7 +33,7 @@ impl FromStr for Crash {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Crash, String> {
-        let wrong = || "give a share and a cycle, as 20%@5, or root and a share of its sends, as root@50%".to_owned();
+        let wrong = || "expected a percentage of nodes and a cycle (20%@5), or root and a percentage of its sends (root@50%)".to_owned();
         let (who, when) = text.split_once('@').ok_or_else(wrong)?;
         if who == "root" {
             return when.parse().map(|Share(ppm)| Crash::Root { ppm });

@@ -2,9 +2,9 @@ use super::timed::{CRASHED, Change};
 use super::{Outcome, State};
 use bruit_sim::cycles::CYCLE;
 
-/// When so many of the live nodes knew the item, to the microsecond, from what each turned into, in order of time.
+/// Computes `t50`, `t99` and `last` to the microsecond from the state changes of the nodes, which must be recorded in time order.
 pub(super) struct Delays {
-    /// What each node is.
+    /// The current state of each node, encoded as in [`Change::now`].
     now: Vec<u8>,
     know: u32,
     live: u32,
@@ -14,7 +14,7 @@ pub(super) struct Delays {
 }
 
 impl Delays {
-    /// Nobody knows it yet.
+    /// Creates a tracker in which all nodes are susceptible.
     pub(super) fn new(nodes: u32) -> Delays {
         let now = vec![State::Susceptible as u8; nodes as usize];
         Delays { now, know: 0, live: nodes, half: None, nearly_all: None, last: 0 }
@@ -33,7 +33,7 @@ impl Delays {
         self.nearly_all = self.nearly_all.or_else(|| reaches(99).then_some(change.at_us));
     }
 
-    /// Says so, in cycles.
+    /// Writes the delays to `outcome`, in cycles.
     pub(super) fn tell(&self, outcome: &mut Outcome) {
         let cycles = |us: u64| us as f64 / CYCLE.as_micros() as f64;
         outcome.t50 = self.half.map(cycles);

@@ -3,7 +3,7 @@ use crate::overlay::{Broadcast, Cyclon, Flood, Node};
 use bruit_proto::{Context, PeerId, Rng};
 use bruit_sim::cycles::Alone;
 
-/// A flood over partial views, as Cyclon makes them: nodes pass an item on once, to `fan-out` of their neighbours, hop by hop.
+/// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its neighbours. A hop takes one cycle.
 #[derive(Clone, Debug)]
 pub struct Flooding {
     places: u32,
@@ -12,15 +12,15 @@ pub struct Flooding {
 }
 
 impl Flooding {
-    /// Reads the settings; the fan-out is that of the comparison of 2007, four.
+    /// Parses the settings. The default fan-out is 4, as in the comparison by Leitão et al. 2007.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed or out of range.
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Flooding, String> {
         let fan_out = setup.take("fan-out")?.unwrap_or(4);
         setup.finish()?;
         if !(1..=Cyclon::VIEW).contains(&fan_out) {
-            return Err(format!("a node passes it on to 1 to {} others", Cyclon::VIEW));
+            return Err(format!("fan-out must be between 1 and {}", Cyclon::VIEW));
         }
         Ok(Flooding { places: experiment.places(), seed: experiment.seed, fan_out })
     }
@@ -34,7 +34,7 @@ impl Subject for Flooding {
     fn overlay(&self, experiment: &Experiment) -> Alone {
         Alone(experiment.places())
     }
-    /// A node whose neighbours are random, as shuffles make them.
+    /// Creates a node with random neighbours, as if Cyclon's shuffles had converged.
     fn node(&self, me: PeerId) -> Self::Protocol {
         let mut dice = Rng::named(self.seed, me, "neighbours");
         let others = (0..).map(|_| PeerId(1 + u64::from(dice.below(self.places))));

@@ -1,12 +1,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// Nothing passes between the lower and the upper half: `3..8` in the cycles 3 to 7.
+/// A partition between the lower and upper half of the nodes. Written as a half-open range: `3..8` covers cycles 3 to 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Halves {
-    /// The first cycle of the cut, from 1.
+    /// The first cycle of the partition, counted from 1.
     pub from: u64,
-    /// The first cycle without it.
+    /// The first cycle after the partition.
     pub to: u64,
 }
 
@@ -17,7 +17,7 @@ impl FromStr for Halves {
         let ends = text.split_once("..").and_then(|(from, to)| Some((from.parse().ok()?, to.parse().ok()?)));
         match ends {
             Some((from, to)) if from >= 1 && from < to => Ok(Halves { from, to }),
-            _ => Err("give the first cycle of the cut, from 1, and the first after it, as 3..8".into()),
+            _ => Err("expected the first cycle of the partition (at least 1) and the first cycle after it, such as 3..8".into()),
         }
     }
 }

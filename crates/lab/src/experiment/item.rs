@@ -7,13 +7,13 @@ use bruit_stacks::beside::Message;
 use bruit_stacks::{Full, state};
 use bruit_swim as swim;
 
-/// The key of the value, and of the tag, that enters.
+/// The tag key, event name or state key of the injected item.
 const KEY: &str = "lab";
 
-/// What enters among whole nodes.
+/// The kind of item that is injected into a cluster of full-stack nodes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Item {
-    /// Other tags of a member.
+    /// A change of a member's tags.
     Tags,
     /// An event.
     Event,
@@ -21,31 +21,31 @@ pub(super) enum Item {
     Value,
 }
 
-/// What has entered, and where.
+/// Identifies an item after it has been injected.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Entered {
-    /// A member's record of this incarnation.
+    /// The record of this member at this incarnation.
     Tags(PeerId, u64),
     Event(EventId),
     Value(PeerId),
 }
 
 impl Item {
-    /// Enters at a node.
+    /// Injects the item at node `origin`.
     pub(super) fn enter(self, world: &mut World<Full>, origin: u32) -> Entered {
         match self {
             Item::Tags => {
                 let tags: Tags = [(KEY, "1")].into_iter().collect();
-                world.command(origin, |full, cx| full.set_tags(cx, tags)).expect("a small tag");
+                world.command(origin, |full, cx| full.set_tags(cx, tags)).expect("the tag is within the size limit");
                 Entered::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
             }
             Item::Event => {
                 let said = world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
-                Entered::Event(said.expect("32 bytes are an event"))
+                Entered::Event(said.expect("the payload is within the size limit"))
             }
             Item::Value => {
                 let set = world.command(origin, |full, cx| full.in_also(cx, |state, cx| state.set(cx, KEY, "1")));
-                set.expect("it has state").expect("a short value");
+                set.expect("endpoint state is enabled").expect("the value is within the size limit");
                 Entered::Value(id(origin))
             }
         }
@@ -53,7 +53,7 @@ impl Item {
 }
 
 impl Entered {
-    /// What a node is. Endpoint state is exchanged for ever: whoever knows a value passes it on.
+    /// Returns the epidemic state of a node. Endpoint state is exchanged indefinitely, so a node with the value stays infective.
     pub(super) fn state(&self, full: &Full) -> State {
         match *self {
             Entered::Tags(peer, incarnation) => {
@@ -76,7 +76,7 @@ impl Entered {
         }
     }
 
-    /// Whether a message brings it.
+    /// Returns whether `message` carries the item.
     pub(super) fn is_copy(&self, message: &<Full as Protocol>::Message) -> bool {
         match (self, message) {
             (Entered::Tags(peer, least), Message::Swim(swim::Message::Update(update))) => {

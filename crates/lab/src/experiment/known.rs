@@ -1,20 +1,20 @@
 use super::timed::Course;
 use super::{Alone, CATALOG, Crash, Experiment, Outcome, Round, Setup, Whole};
 
-/// What a [`Setup`] can name: a protocol alone, or one among those that whole nodes run.
+/// A validated [`Setup`] that is ready to run.
 #[derive(Clone, Debug)]
 pub enum Known {
-    /// Alone.
+    /// A protocol that runs on its own.
     Alone(Alone),
-    /// In whole nodes.
+    /// A protocol that runs within full-stack nodes.
     Whole(Whole),
 }
 
 impl Known {
-    /// Reads a set-up for an experiment.
+    /// Validates `setup` for `experiment`.
     ///
     /// # Errors
-    /// Names what is wrong with the set-up.
+    /// Returns an error if the protocol is unknown, a setting is invalid, or the protocol does not support the experiment.
     pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Known, String> {
         let name = setup.name.as_str();
         if Alone::NAMES.contains(&name) {
@@ -22,7 +22,7 @@ impl Known {
         }
         if !Whole::NAMES.contains(&name) {
             let names = CATALOG.map(|entry| entry.name).join(", ");
-            return Err(format!("no protocol is called {name}: there are {names}"));
+            return Err(format!("unknown protocol {name:?}: expected one of {names}"));
         }
         match experiment.crash {
             Some(crash @ Crash::Root { .. }) => Err(crash.misplaced(name)),
@@ -30,16 +30,16 @@ impl Known {
         }
     }
 
-    /// Their names.
+    /// Returns the names of all subjects.
     pub fn names() -> Vec<&'static str> {
         [&Alone::NAMES[..], &Whole::NAMES].concat()
     }
 
-    /// Runs it, in cycles or in timed events as the experiment says; whole nodes always live in timed events. `each` hears of
-    /// each cycle.
+    /// Runs the experiment, as a timed simulation if [`is_timed`](Self::is_timed) and otherwise in synchronous cycles. Calls
+    /// `on_cycle` after each cycle.
     ///
     /// # Panics
-    /// If there are fewer than two nodes.
+    /// Panics if there are fewer than two nodes.
     pub fn watch(&self, experiment: &Experiment, mut each: impl FnMut(&Round)) -> Outcome {
         match self {
             Known::Alone(alone) if !self.is_timed(experiment) => alone.subject().in_cycles(experiment, &mut each),
@@ -52,11 +52,13 @@ impl Known {
         }
     }
 
-    /// Runs it in timed events; `each` hears of each cycle, the first of which is what happens at time zero, and ends the run by
-    /// saying no. Without a latency packets of a protocol alone take 20 to 80 ms, and whole nodes are in one data centre.
+    /// Runs the experiment as a timed simulation. Calls `on_cycle` after each cycle, starting with cycle 0 for time zero, and
+    /// stops if it returns `false`.
+    ///
+    /// The default latency is 20 to 80 ms for a standalone protocol, and that of a single data centre for full-stack nodes.
     ///
     /// # Panics
-    /// See [`watch`](Known::watch).
+    /// Panics if there are fewer than two nodes.
     pub fn watch_timed(&self, experiment: &Experiment, mut each: impl FnMut(&Course) -> bool) -> Outcome {
         match self {
             Known::Alone(alone) => alone.subject().timed(experiment, &mut each),
@@ -64,21 +66,21 @@ impl Known {
         }
     }
 
-    /// What the figures of an experiment do not show, if whoever reads them may think that they do.
+    /// Returns a warning if the results of `experiment` are easy to misinterpret.
     pub fn caveat(&self, experiment: &Experiment) -> Option<&'static str> {
         let crash = matches!(experiment.crash, Some(Crash::Nodes { .. }));
         (crash && matches!(self, Known::Alone(Alone::Tree(_)))).then_some(
-            "no failure detector runs beside this tree, so nodes below a crashed one stay cut off, whatever the repair; \
-             `events:spread=tree` runs complete nodes, where membership reports the crash",
+            "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \
+             `events:spread=tree` runs full-stack nodes, where membership reports the crash",
         )
     }
 
-    /// Whether the item is an average, so that outcomes have an [error](Outcome::error).
+    /// Returns whether the item is an average, in which case outcomes have an [error](Outcome::error).
     pub fn estimates(&self) -> bool {
         matches!(self, Known::Alone(alone) if alone.estimates())
     }
 
-    /// Whether an experiment is run in timed events.
+    /// Returns whether `experiment` runs as a timed simulation. Full-stack nodes and tree aggregation always do.
     pub fn is_timed(&self, experiment: &Experiment) -> bool {
         match self {
             Known::Alone(alone) => experiment.latency.is_some() || alone.is_timed(),

@@ -4,14 +4,19 @@ use std::str::FromStr;
 
 /// The standard deviation of the logarithm of a log-normal latency, in thousandths.
 const SIGMA_PERMILLE: u32 = 500;
-/// The longest that may be asked for, in microseconds.
+/// The largest accepted latency parameter, in microseconds.
 const MOST_US: u32 = 10_000_000;
 
-/// How long a packet is under way: `50ms`, `20ms..80ms` all alike, `pairs:20ms..80ms` the same drawn once for each two nodes,
-/// `exponential:1ms+20ms` a floor and a mean above it, `log-normal:1ms+20ms` a floor and a median above it, `regions` between
-/// eight regions of the world.
+/// A distribution of packet latency. Its text forms are:
 ///
-/// No packet takes less than a millisecond and no bound is above ten seconds.
+/// * `50ms`: constant.
+/// * `20ms..80ms`: uniform.
+/// * `pairs:20ms..80ms`: uniform, but fixed for each pair of nodes.
+/// * `exponential:1ms+20ms`: a minimum plus an exponential delay with the given mean.
+/// * `log-normal:1ms+20ms`: a minimum plus a log-normal delay with the given median.
+/// * `regions`: the latencies between eight geographic regions.
+///
+/// The minimum must be at least one millisecond, and no parameter may exceed ten seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Latency {
     floor_us: u32,
@@ -20,7 +25,7 @@ pub struct Latency {
 }
 
 impl Latency {
-    /// Links that take so long and lose so many packets in a million.
+    /// Returns links with this latency and a packet loss of `loss_ppm` parts per million.
     pub(super) fn links(self, loss_ppm: u32) -> Links {
         let Latency { floor_us, spread_us, delay } = self;
         Links { floor_us, spread_us, delay, loss_ppm, ..Links::default() }
@@ -28,7 +33,7 @@ impl Latency {
 }
 
 impl Default for Latency {
-    /// From 20 to 80 ms.
+    /// Returns a uniform latency of 20 to 80 ms.
     fn default() -> Self {
         Latency { floor_us: 20_000, spread_us: 60_000, delay: Delay::Uniform }
     }
@@ -50,19 +55,20 @@ impl FromStr for Latency {
         };
         match latency {
             Some(((floor_us, spread_us), delay)) if floor_us >= 1_000 => Ok(Latency { floor_us, spread_us, delay }),
-            _ => Err("give 50ms, 20ms..80ms, pairs:20ms..80ms, exponential:1ms+20ms, log-normal:1ms+20ms or regions, from 1 ms to 10 s".into()),
+            _ => Err("expected a latency between 1 ms and 10 s, such as 50ms, 20ms..80ms, pairs:20ms..80ms, \
+                      exponential:1ms+20ms, log-normal:1ms+20ms or regions".into()),
         }
     }
 }
 
-/// `20ms..80ms` or `50ms`: the shortest, and how much longer the longest is.
+/// Parses `20ms..80ms` or `50ms` into the minimum and the width of the range, in microseconds.
 fn span(text: &str) -> Option<(u32, u32)> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let from = micros(from)?;
     Some((from, micros(to)?.checked_sub(from)?))
 }
 
-/// `1ms+20ms`: a floor and what comes on top of it.
+/// Parses `1ms+20ms` into the minimum and the additional delay, in microseconds.
 fn sum(text: &str) -> Option<(u32, u32)> {
     let (floor, above) = text.split_once('+')?;
     Some((micros(floor)?, micros(above)?))

@@ -8,8 +8,10 @@ use bruit_proto::{Context, PeerId, Peers, Rng};
 use bruit_sim::cycles::CYCLE;
 use std::sync::Arc;
 
-/// Direct mail of one item, hop by hop. Settings: `known` (the share of the others that the sender knows, drawn by the seed),
-/// `burst` (peers that it serves in a cycle).
+/// Direct mail of one item. A hop takes one cycle.
+///
+/// The settings are `known`, the fraction of the other nodes in the peer table of the origin (chosen by the seed), and `burst`,
+/// the number of sends per cycle.
 #[derive(Clone, Debug)]
 pub struct Mailing {
     config: Arc<Config>,
@@ -17,11 +19,10 @@ pub struct Mailing {
 }
 
 impl Mailing {
-    /// Reads the settings; what is not set is as [`Config::default`] has it, and the sender knows all. Bursts are a cycle
-    /// apart.
+    /// Parses the settings, with defaults from [`Config::default`]. By default the origin has all nodes in its peer table.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed or out of range.
     pub fn new(mut setup: Setup) -> Result<Mailing, String> {
         let (known, pace) = (setup.take("known")?, setup.pace()?);
         setup.finish()?;
@@ -30,17 +31,17 @@ impl Mailing {
         Ok(Mailing { config: Arc::new(config), known })
     }
 
-    /// A node with what it has.
+    /// Creates the protocol instance of a node that stores `set`.
     pub(super) fn mail<S: Set>(&self, set: S) -> Mail<S> {
-        Mail::new(Arc::clone(&self.config), set).expect("checked settings")
+        Mail::new(Arc::clone(&self.config), set).expect("the settings were validated")
     }
 }
 
 impl Setup {
-    /// Takes out the setting `burst`: sends in a cycle.
+    /// Removes and parses the `burst` setting, the number of sends per cycle.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Returns an error if the value is malformed.
     pub(super) fn pace(&mut self) -> Result<Pace, String> {
         Ok(Pace { burst: self.take("burst")?.unwrap_or(Pace::default().burst), every: CYCLE })
     }

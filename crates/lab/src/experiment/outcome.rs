@@ -1,74 +1,73 @@
 use super::{Experiment, Subject};
 use serde::Serialize;
 
-/// The live nodes at the end of a cycle.
+/// The state of the live nodes at the end of a cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Round {
-    /// Which, from 1.
+    /// The number of the cycle, counted from 1.
     pub cycle: u64,
-    /// How many do not know the item.
+    /// The number of nodes that do not have the item.
     pub susceptible: u32,
-    /// How many pass it on.
+    /// The number of nodes that are spreading the item.
     pub infective: u32,
-    /// How many know it and do not.
+    /// The number of nodes that have the item and no longer spread it.
     pub removed: u32,
-    /// Messages heard by all nodes in this cycle.
+    /// The number of messages that all nodes received in this cycle.
     pub messages: u64,
-    /// Where the item is an average: see [`Outcome::error`].
+    /// If the item is an average, the root mean square error of the estimates, relative to it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<f64>,
 }
 
 impl Round {
-    /// Live nodes.
+    /// Returns the number of live nodes.
     pub fn live(&self) -> u32 {
         self.susceptible + self.infective + self.removed
     }
 
-    /// Live nodes that know the item.
+    /// Returns the number of live nodes that have the item.
     pub fn know(&self) -> u32 {
         self.infective + self.removed
     }
 }
 
-/// How it went.
+/// The results of an experiment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Outcome {
-    /// The share of live nodes that the item never reached.
+    /// The fraction of live nodes that the item never reached.
     pub residue: f64,
-    /// How often the item was told, useful or not, per node.
+    /// Copies of the item sent per node, including redundant ones.
     pub traffic: f64,
-    /// Messages of any kind heard, per node.
+    /// Messages of any kind received per node.
     pub messages: f64,
-    /// Messages to nodes that had crashed or left, per node.
+    /// Messages sent to nodes that had crashed or left, per node.
     pub wasted: f64,
-    /// Of a rumor or mail that anti-entropy backs up: how many anti-entropy served, per node.
+    /// With anti-entropy as a backup for rumor or mail, the deliveries by anti-entropy per node.
     pub found: f64,
-    /// When half of the live nodes knew it, in cycles; none if they never did.
+    /// The time until half of the live nodes had the item, in cycles, or `None` if they never did.
     pub t50: Option<f64>,
-    /// When 99 % of the live nodes knew it, in cycles.
+    /// The time until 99% of the live nodes had the item, in cycles, or `None` if they never did.
     pub t99: Option<f64>,
-    /// When it arrived last, in cycles; 0 if it never did.
+    /// The time of the last arrival of the item, in cycles, or 0 if it never arrived anywhere.
     pub last: f64,
-    /// Where the item is an average: how far the live nodes' estimates are off in the end, as a share of it; the root of the mean
-    /// square.
+    /// If the item is an average, the root mean square error of the final estimates of the live nodes, relative to it.
     pub error: Option<f64>,
-    /// Cycles that were run.
+    /// The number of cycles that were run.
     pub cycles: u64,
-    /// Whether nobody passes it on any more, or all know it of a protocol that never ends; else the horizon ended it. Under
-    /// churn the horizon is the end.
+    /// Whether the run finished instead of being cut off by the horizon. It finishes when no node spreads the item, or, with a
+    /// protocol that never terminates, when all have it. With churn, reaching the horizon counts as finishing.
     pub over: bool,
 }
 
 impl Outcome {
-    /// How it stands.
+    /// Updates the residue, cycle count and error from the latest round.
     pub(super) fn see(&mut self, round: &Round) {
         self.residue = f64::from(round.susceptible) / f64::from(round.live());
         self.cycles = round.cycle;
         self.error = round.error;
     }
 
-    /// How late it is, where nothing but the ends of cycles is known.
+    /// Updates `t50` and `t99` from the latest round, at the resolution of one cycle.
     pub(super) fn time(&mut self, round: &Round) {
         let reaches = |percent: u64| u64::from(round.know()) * 100 >= u64::from(round.live()) * percent;
         self.t50 = self.t50.or_else(|| reaches(50).then_some(round.cycle as f64));
@@ -76,7 +75,7 @@ impl Outcome {
     }
 }
 
-/// What all nodes said, those that left as well.
+/// The send and repair counters summed over all nodes, including those that left.
 #[derive(Default)]
 pub(super) struct Sums {
     told: u64,
@@ -84,13 +83,14 @@ pub(super) struct Sums {
 }
 
 impl Sums {
-    /// Adds what a node said.
+    /// Adds the counters of one node.
     pub(super) fn add<S: Subject>(&mut self, subject: &S, protocol: &S::Protocol) {
         self.told += subject.told(protocol);
         self.found += subject.found(protocol);
     }
 
-    /// The figures of a whole run, of whose messages so many were heard and so many wasted, and so many were told to nobody.
+    /// Writes the per-node traffic metrics to `outcome`. `unsent` is the number of copies that the origin counted but did not
+    /// transmit because it crashed.
     pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, [heard, wasted]: [u64; 2], unsaid: u64) {
         let each = |count: u64| count as f64 / f64::from(experiment.nodes);
         (outcome.traffic, outcome.found) = (each(self.told - unsaid), each(self.found));

@@ -3,24 +3,25 @@ use bruit_proto::{PeerId, Rng};
 use std::collections::VecDeque;
 use std::str::FromStr;
 
-/// How many cycles it takes until nobody's table has a node that left.
+/// The number of cycles for which a node that left stays in the peer tables.
 const STALE: u32 = 10;
 
-/// Who is there while nodes come and go.
+/// Tracks which nodes are present under churn.
 ///
-/// A table of peers is a number of places. Whoever leaves is in all tables for [`STALE`] cycles more, and what is said to it is
-/// lost; then a node that knows nothing joins at its place. So at any time so many cycles' leavers are in each table, from the
-/// first cycle on. Nothing but the seed decides who leaves, so that it is the same for all subjects.
+/// A peer table has a fixed number of slots. A node that leaves keeps its slot in all tables for [`STALE`] more cycles, during
+/// which messages to it are lost. A new node without the item then takes the slot. Every table therefore always contains the
+/// departures of that many cycles, even in the first cycle. Departures depend only on the seed, so they are the same for all
+/// subjects.
 pub(super) struct Population {
     experiment: Experiment,
-    /// The places of those who have not left; some may have crashed.
+    /// The slots of the nodes that have not left. Some of them may have crashed.
     there: Vec<u32>,
-    /// The places of those who have, the longest gone first.
+    /// The slots of the nodes that have left, oldest departure first.
     gone: VecDeque<u32>,
     dice: Rng,
 }
 
-/// The share of nodes that leave in each cycle, and of those that join, in parts per million; written in percent, at most 10 %.
+/// The fraction of nodes that are replaced in each cycle, in parts per million. Written as a percentage of at most 10.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Churn(pub u32);
 
@@ -30,18 +31,18 @@ impl FromStr for Churn {
     fn from_str(text: &str) -> Result<Churn, String> {
         match text.parse() {
             Ok(Share(ppm)) if ppm <= 100_000 => Ok(Churn(ppm)),
-            _ => Err("give the percentage of nodes that leave in each cycle, from 0 to 10".into()),
+            _ => Err("expected the percentage of nodes that leave per cycle, between 0 and 10".into()),
         }
     }
 }
 
 impl Experiment {
-    /// Entries in a table of peers, and the owner's own: nodes, and nodes that are gone.
+    /// Returns the number of node slots: the nodes that are present, plus departed nodes that are still in the peer tables.
     pub fn places(&self) -> u32 {
         self.nodes + self.turnover(u64::from(STALE)) as u32
     }
 
-    /// How many have left at the end of so many cycles.
+    /// Returns the total number of departures after `cycles` cycles.
     fn turnover(&self, cycles: u64) -> u64 {
         (u128::from(cycles) * u128::from(self.nodes) * u128::from(self.churn_ppm)).div_ceil(1_000_000) as u64
     }
@@ -53,12 +54,12 @@ impl Population {
         Population { experiment: *experiment, there, gone, dice: Rng::named(experiment.seed, PeerId::NONE, "churn") }
     }
 
-    /// The places where there is nobody.
+    /// Returns the slots of the nodes that have left.
     pub(super) fn gone(&self) -> impl Iterator<Item = u32> {
         self.gone.iter().copied()
     }
 
-    /// After a cycle nodes leave, and as many join elsewhere: who leaves, and where one joins.
+    /// Applies the churn at the end of `cycle`. Returns pairs of the slot that a node leaves and the slot that a new node takes.
     pub(super) fn turn_over(&mut self, cycle: u64) -> Vec<(u32, u32)> {
         let experiment = self.experiment;
         let leavers = experiment.turnover(cycle) - experiment.turnover(cycle.saturating_sub(1));
@@ -72,7 +73,7 @@ impl Population {
         (0..leavers).map_while(one).collect()
     }
 
-    /// Who crashes after a cycle.
+    /// Returns the nodes that crash at the end of `cycle`.
     pub(super) fn crashed(&self, cycle: u64) -> Vec<u32> {
         let Some(Crash::Nodes { ppm, after }) = self.experiment.crash else { return Vec::new() };
         if after != cycle {
@@ -95,7 +96,7 @@ mod tests {
 
     #[test]
     fn as_many_join_as_leave_and_who_left_is_in_the_tables_for_some_cycles() {
-        // 300 nodes at 0.5 %: three in two cycles.
+        // 0.5% of 300 nodes is three departures every two cycles.
         let experiment = Experiment { churn_ppm: 5_000, ..QUIET };
         assert_eq!(experiment.places(), 315);
         let (mut population, mut left) = (Population::new(&experiment), BTreeMap::new());
@@ -104,8 +105,8 @@ mod tests {
             for (leaves, joins) in population.turn_over(cycle) {
                 all += 1;
                 let since = left.remove(&joins).unwrap_or(0);
-                assert!(cycle - since >= u64::from(STALE) || since == 0, "{joins} left in {since} and one joined in {cycle}");
-                assert_eq!(left.insert(leaves, cycle), None, "who is gone cannot leave");
+                assert!(cycle - since >= u64::from(STALE) || since == 0, "slot {joins} was vacated in {since} and reused in {cycle}");
+                assert_eq!(left.insert(leaves, cycle), None, "a node left twice");
             }
             let there: std::collections::BTreeSet<u32> = population.there.iter().copied().collect();
             assert_eq!((there.len(), population.gone.len()), (300, 15));

@@ -2,36 +2,36 @@ use super::delays::Delays;
 use super::timed::{CRASHED, Change, Course, Packet};
 use super::{Round, State};
 
-/// Packets of one cycle that are told at least, if there are as many; at most twice as many.
+/// The packet sample size per cycle. The recorder keeps at least this many packets, if there are that many, and at most twice it.
 pub(super) const PACKETS: usize = 2_000;
-/// The basis and the prime of FNV-1a.
+/// The offset basis and the prime of FNV-1a.
 pub(super) const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);
 
-/// What happened since the last cycle ended, and what every node is.
+/// Records the state of every node, and the changes and packets of the current cycle.
 pub(super) struct Recorder {
-    /// Of each node, as in the hash.
+    /// The current state of each node, encoded as in [`Change::now`].
     now: Vec<u8>,
     hash: u64,
     changes: Vec<Change>,
-    /// When the last change was, in microseconds.
+    /// The time of the last state change, in microseconds.
     pub(super) changed_us: u64,
     pub(super) delays: Delays,
     packets: Vec<Packet>,
     one_in: u64,
     sent: u64,
-    /// Messages heard.
+    /// The number of messages received in the current cycle.
     pub(super) heard: u64,
 }
 
 impl Recorder {
-    /// Nobody knows the item.
+    /// Creates a recorder in which all nodes are susceptible.
     pub(super) fn new(nodes: u32) -> Recorder {
         let now = vec![State::Susceptible as u8; nodes as usize];
         let (changes, packets, delays) = (Vec::new(), Vec::new(), Delays::new(nodes));
         Recorder { now, hash: FNV.0, changes, changed_us: 0, delays, packets, one_in: 1, sent: 0, heard: 0 }
     }
 
-    /// A node is this from now on, by whose message if by one.
+    /// Records the state of a node. `from` is the sender of the message that caused the change, if any.
     pub(super) fn turn_into(&mut self, at_us: u64, node: u32, now: u8, from: Option<u32>) {
         if std::mem::replace(&mut self.now[node as usize], now) != now {
             self.changed_us = self.changed_us.max(at_us);
@@ -39,7 +39,7 @@ impl Recorder {
         }
     }
 
-    /// A packet leaves.
+    /// Records a sent packet, subject to sampling.
     pub(super) fn packet(&mut self, packet: Packet) {
         self.sent += 1;
         if !self.sent.is_multiple_of(self.one_in) {
@@ -47,7 +47,7 @@ impl Recorder {
         }
         self.packets.push(packet);
         if self.packets.len() == 2 * PACKETS {
-            // Every second is kept, those whose number the new step divides.
+            // Halve the sampling rate. Keep every second packet, which leaves the multiples of the new interval.
             let mut number = 0;
             self.packets.retain(|_| {
                 number += 1;
@@ -57,7 +57,7 @@ impl Recorder {
         }
     }
 
-    /// The cycle is over.
+    /// Ends the current cycle and returns its trace.
     pub(super) fn close(&mut self, cycle: u64) -> Course {
         self.hash = self.now.iter().fold(self.hash, |hash, now| (hash ^ u64::from(*now)).wrapping_mul(FNV.1));
         let count = |state: State| self.now.iter().filter(|now| **now == state as u8).count() as u32;
@@ -72,7 +72,7 @@ impl Recorder {
         Course { round, hash: self.hash, changes, one_in: std::mem::replace(&mut self.one_in, 1), packets }
     }
 
-    /// A node's process ends.
+    /// Records that a node crashed or left.
     pub(super) fn crash(&mut self, at_us: u64, node: u32) {
         self.turn_into(at_us, node, CRASHED, None);
     }

@@ -6,18 +6,20 @@ use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
-/// Rumor mongering of one item. Settings: `exchange` (push, pull, push-pull, push-then-pull with `copies` and `hops`),
-/// `stop` (counter, coin, linked), `k`, `feedback`, `reset`, `contacts`, `connections`, `hunt`, `minimize`. Or instead of
-/// these `miss`: how likely a node may be missed; the rest follows from it, the nodes and the loss. With either `rumor-every`:
-/// cycles of the experiment from one of the rumor to its next.
+/// Rumor mongering of one item.
+///
+/// The settings are `exchange` (push, pull, push-pull, or push-then-pull with `copies` and `hops`), `stop` (counter, coin or
+/// linked), `k`, `feedback`, `reset`, `contacts`, `connections`, `hunt` and `minimize`. Alternatively, `miss` gives the target
+/// probability of missing a node, and the other settings are derived from it, the node count and the loss. In both cases,
+/// `rumor-every` is the number of experiment cycles per rumor cycle.
 #[derive(Clone, Debug)]
 pub struct Mongering(Arc<Config>);
 
 impl Mongering {
-    /// Reads the settings; what is not set is as [`Config::default`] has it, and a cycle of the rumor one of the experiment.
+    /// Parses the settings, with defaults from [`Config::default`]. By default a rumor cycle lasts one experiment cycle.
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read, does not belong to the others or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Mongering, String> {
         let every = setup.period("rumor-every")?.unwrap_or(CYCLE);
         if let Some(miss) = setup.take("miss")? {
@@ -45,24 +47,24 @@ impl Mongering {
         Ok(Mongering(Arc::new(config)))
     }
 
-    /// A node with what it has.
+    /// Creates the protocol instance of a node that stores `set`.
     pub(super) fn rumor<S: Set>(&self, set: S) -> Rumor<S> {
-        Rumor::new(Arc::clone(&self.0), set).expect("checked settings")
+        Rumor::new(Arc::clone(&self.0), set).expect("the settings were validated")
     }
 }
 
-/// What belongs to another exchange is left, and so found to be no setting of this one.
+/// Removes and parses the exchange settings. Those of other exchanges stay in `setup`, so that [`Setup::finish`] rejects them.
 fn exchange(setup: &mut Setup) -> Result<Exchange, String> {
     Ok(match setup.take::<String>("exchange")?.as_deref() {
         None | Some("push") => Exchange::Push,
         Some("pull") => Exchange::Pull,
         Some("push-pull") => Exchange::PushPull,
         Some("push-then-pull") => {
-            let missing = |what| format!("push-then-pull needs {what}");
+            let missing = |key| format!("push-then-pull requires the setting {key}");
             let copies = setup.take("copies")?.ok_or_else(|| missing("copies"))?;
             Exchange::PushThenPull { copies, hops: setup.take("hops")?.ok_or_else(|| missing("hops"))? }
         }
-        Some(other) => return Err(format!("exchange is push, pull, push-pull or push-then-pull, not {other}")),
+        Some(other) => return Err(format!("invalid exchange {other:?}: expected push, pull, push-pull or push-then-pull")),
     })
 }
 
@@ -76,7 +78,7 @@ fn stop(setup: &mut Setup) -> Result<Stop, String> {
     match rule.as_deref() {
         None | Some("counter") => Ok(Stop::Counter { feedback, k }),
         Some("coin") => Ok(Stop::Coin { feedback, k }),
-        Some(other) => Err(format!("stop is counter, coin or linked, not {other}")),
+        Some(other) => Err(format!("invalid stop {other:?}: expected counter, coin or linked")),
     }
 }
 

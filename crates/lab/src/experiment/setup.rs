@@ -5,24 +5,24 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A subject and its settings as they are written: `rumor:exchange=pull,k=2`. Keys come in their order, each once.
+/// The text form of a subject and its settings, such as `rumor:exchange=pull,k=2`. Keys are unique and sorted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// Which subject.
+    /// The name of the subject.
     pub name: String,
     settings: BTreeMap<String, String>,
 }
 
 impl Setup {
-    /// A subject with its usual settings.
+    /// Creates a setup with default settings.
     pub fn new(name: &str) -> Setup {
         Setup { name: name.to_owned(), settings: BTreeMap::new() }
     }
 
-    /// Sets one.
+    /// Adds a setting.
     ///
     /// # Errors
-    /// If it is set already.
+    /// Returns an error if `key` is already set.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         match self.settings.insert(key.to_owned(), value.to_owned()) {
             None => Ok(()),
@@ -30,12 +30,12 @@ impl Setup {
         }
     }
 
-    /// Keys and values.
+    /// Returns the keys and values of the settings.
     pub fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// In the words of the [catalog](super::CATALOG): `push:k=2` for `rumor:exchange=push,k=2`.
+    /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for `rumor:exchange=push,k=2`.
     pub fn spelled(&self) -> String {
         let (name, said) = catalog::spell(&self.name, |key| self.settings.get(key).map(String::as_str));
         let rest = self.settings.iter().filter(|(key, _)| said != Some(key.as_str()));
@@ -43,31 +43,31 @@ impl Setup {
         if rest.is_empty() { name.to_owned() } else { format!("{name}:{}", rest.join(",")) }
     }
 
-    /// Takes a setting out, read as what it is.
+    /// Removes and parses a setting.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// Returns an error if the value is malformed.
     pub(super) fn take<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, String> {
         let Some(text) = self.settings.remove(key) else { return Ok(None) };
-        text.parse().map(Some).map_err(|_| format!("{key} cannot be {text}"))
+        text.parse().map(Some).map_err(|_| format!("invalid value {text:?} for {key}"))
     }
 
-    /// Takes a setting out that is a period in cycles; none if it is not set, or set to `none`.
+    /// Removes and parses a setting that is a period in cycles. Returns `None` if it is absent or `none`.
     ///
     /// # Errors
-    /// If it cannot be read or is out of its bounds.
+    /// Returns an error if the value is malformed or out of range.
     pub(super) fn period(&mut self, key: &str) -> Result<Option<Duration>, String> {
         const MOST: u32 = 1_000_000;
-        let wrong = || format!("{key} is from 1 to {MOST} cycles, or none");
+        let wrong = || format!("{key} must be between 1 and {MOST} cycles, or none");
         let text: Option<String> = self.take(key)?.filter(|text| text != "none");
         let cycles = |text: String| text.parse().ok().filter(|cycles| (1..=MOST).contains(cycles)).ok_or_else(wrong);
         Ok(text.map(cycles).transpose()?.map(|cycles| CYCLE * cycles))
     }
 
-    /// All must have been taken.
+    /// Checks that every setting has been consumed.
     ///
     /// # Errors
-    /// Names the first that was not.
+    /// Returns an error that names the first remaining setting.
     pub(super) fn finish(self) -> Result<(), String> {
         match self.settings.keys().next() {
             None => Ok(()),
@@ -84,7 +84,7 @@ impl FromStr for Setup {
         let (name, of_name) = catalog::resolve(name);
         let mut setup = Setup::new(name);
         for setting in of_name.split(',').chain(settings.split(',')).filter(|setting| !setting.is_empty()) {
-            let (key, value) = setting.split_once('=').ok_or_else(|| format!("{setting}: give key=value"))?;
+            let (key, value) = setting.split_once('=').ok_or_else(|| format!("invalid setting {setting:?}: expected key=value"))?;
             setup.set(key, value)?;
         }
         Ok(setup)

@@ -1,7 +1,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A share in parts per million; written in percent, `20%` or `0.5`.
+/// A fraction in parts per million. Written as a percentage with an optional percent sign: `20%` or `0.5`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share(pub u32);
 
@@ -10,9 +10,9 @@ impl FromStr for Share {
 
     fn from_str(text: &str) -> Result<Share, String> {
         match text.trim_end_matches('%').parse::<f64>() {
-            // Whether it is a number is part of the question.
+            // The range check also rejects NaN.
             Ok(percent) if (0.0..=100.0).contains(&percent) => Ok(Share((percent * 10_000.0).round() as u32)),
-            _ => Err("give a percentage between 0 and 100".into()),
+            _ => Err("expected a percentage between 0 and 100".into()),
         }
     }
 }

@@ -2,70 +2,71 @@ use super::Experiment;
 use bruit_proto::{Context, PeerId, Peers, Protocol};
 use bruit_sim::cycles::Overlay;
 
-/// What a node is in an epidemic.
+/// The state of a node in an epidemic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// It does not know the item.
+    /// The node does not have the item.
     Susceptible,
-    /// It knows it and passes it on.
+    /// The node has the item and spreads it.
     Infective,
-    /// It knows it and passes it on no more.
+    /// The node has the item and no longer spreads it.
     Removed,
 }
 
-/// A node of a protocol that averages.
+/// The state of a node in an averaging protocol.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Estimate {
-    /// What it adds to the sum.
+    /// The node's own input value.
     pub value: f64,
-    /// What it takes for the average.
+    /// The node's estimate of the average.
     pub average: f64,
-    /// It knows the average while it is off by no more than this share of it.
+    /// The relative tolerance within which the estimate counts as correct.
     pub within: f64,
 }
 
-/// A protocol with its settings, as an experiment runs it.
+/// A protocol with its settings, adapted to run in an experiment.
 pub trait Subject {
-    /// What each node runs.
+    /// The protocol that each node runs.
     type Protocol: Protocol;
-    /// Whom its nodes see.
+    /// The topology that determines the peers of each node.
     type Overlay: Overlay;
 
-    /// Whether it never ends: then an experiment ends when all live nodes know the item, or none.
+    /// Whether the protocol never terminates. If so, the experiment ends when all live nodes have the item, or none has.
     const ENDLESS: bool = false;
-    /// Whether a message takes a cycle; else a contact and its answers fit in one.
+    /// Whether each message takes one cycle. Otherwise a contact and its replies complete within a cycle.
     const HOP_BY_HOP: bool = false;
-    /// Whether nodes act one after the other in a cycle, so that contacts do not overlap; else all at once.
+    /// Whether nodes take turns within a cycle, so that contacts do not overlap. Otherwise all act simultaneously.
     const IN_TURN: bool = false;
 
-    /// Whom each node of an experiment sees.
+    /// Creates the topology for `experiment`.
     fn overlay(&self, experiment: &Experiment) -> Self::Overlay;
-    /// A node.
+    /// Creates the protocol instance of node `me`.
     fn node(&self, me: PeerId) -> Self::Protocol;
-    /// The item enters at a node.
+    /// Injects the item at the origin.
     fn begin(&self, protocol: &mut Self::Protocol, cx: &mut Context<'_, Self::Protocol>);
-    /// What a node is; of one that [estimates](Subject::estimate), if it knows the average.
+    /// Returns the epidemic state of a node. For a protocol that [estimates](Subject::estimate), this applies only while the
+    /// estimate is within the tolerance.
     fn state(&self, protocol: &Self::Protocol) -> State;
-    /// What a node makes of the average, if that is the item: the average of the values of all live nodes.
+    /// Returns the estimate of a node, if the item is the average of the values of all live nodes.
     fn estimate(&self, _: &Self::Protocol) -> Option<Estimate> {
         None
     }
-    /// Whether it does nothing more about the item of its own accord: as a rule, if it is not infective.
+    /// Returns whether a node has no spontaneous activity left for the item. By default, this is true unless it is infective.
     fn is_quiet(&self, protocol: &Self::Protocol) -> bool {
         self.state(protocol) != State::Infective
     }
-    /// How often a node told the item so far, useful or not.
+    /// Returns the number of copies of the item that a node has sent, including redundant ones.
     fn told(&self, protocol: &Self::Protocol) -> u64;
-    /// To how many the node `me` sends the item if it enters there, if it does so in a loop: what a crash of the
-    /// [root](Crash::Root) is a share of. By its table of peers.
+    /// Returns the number of sends in the send loop of origin `me`, given its peers, or `None` if the protocol has no such loop.
+    /// A [root crash](super::Crash::Root) occurs after a fraction of these sends.
     fn sends(&self, _me: PeerId, _peers: &dyn Peers) -> Option<u32> {
         None
     }
-    /// Whether a message is a send of that loop.
+    /// Returns whether a message belongs to the send loop of the origin.
     fn is_send(_: &<Self::Protocol as Protocol>::Message) -> bool {
         false
     }
-    /// How often a node got the item by anti-entropy behind what should have told it.
+    /// Returns how often a node received the item from backup anti-entropy instead of the primary protocol.
     fn found(&self, _: &Self::Protocol) -> u64 {
         0
     }

@@ -1,12 +1,12 @@
-//! An experiment in timed events: packets take their time, and everything that happens is told.
+//! Timed simulation of an experiment: packets have a latency, and state changes and packets are recorded.
 //!
-//! A cycle is a second of virtual time: a crash after cycle 5 comes at five seconds, a cut in the cycles 3 to 7 lasts from
-//! two seconds to seven. All nodes start at time zero, and the item enters then. It is over at the end of a cycle when
-//! nobody passes the item on and no packet can be under way that was sent by somebody who did.
+//! A cycle is one second of virtual time. A crash after cycle 5 occurs at five seconds, and a partition in cycles 3 to 7 lasts
+//! from two seconds to seven. All nodes start at time zero, when the item is injected. The run finishes at the end of the first
+//! cycle in which no node spreads the item and no packet from an infective node can still be in flight.
 //!
-//! The hash of a run is FNV-1a with 64 bits (Fowler, Noll, Vo 1991) over one byte for each node, in their order, at time
-//! zero and then at the end of each cycle: 0 susceptible, 1 infective, 2 removed, 3 crashed. Under churn there are
-//! more [places](Experiment::places) than nodes, and where there is nobody is a 3, too.
+//! The hash of a run is 64-bit FNV-1a (Fowler, Noll, Vo 1991) over one byte per node, in node order, at time zero and at the
+//! end of each cycle: 0 for susceptible, 1 for infective, 2 for removed and 3 for crashed. With churn there are more
+//! [slots](Experiment::places) than nodes, and a vacant slot is also hashed as 3.
 
 use super::population::Population;
 use super::recorder::Recorder;
@@ -16,58 +16,58 @@ use bruit_proto::{PeerId, Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{CrashMidSend, Solo, Witness};
 
-/// The byte of a place whose node crashed or left.
+/// The state code of a slot whose node has crashed or left.
 pub const CRASHED: u8 = 3;
 
-/// A node became something else.
+/// A state change of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// When, in microseconds.
+    /// The time of the change, in microseconds.
     pub at_us: u64,
-    /// Which node.
+    /// The node that changed.
     pub node: u32,
-    /// What it is now, as in the hash.
+    /// The new state: 0 for susceptible, 1 for infective, 2 for removed, or [`CRASHED`].
     pub now: u8,
-    /// Whose message did it, if one did.
+    /// The sender of the message that caused the change, if any.
     pub from: Option<u32>,
 }
 
-/// A packet on its way.
+/// A recorded packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// When it was sent, in microseconds.
+    /// The send time, in microseconds.
     pub sent_us: u64,
-    /// When it arrives; never if it is lost.
+    /// The arrival time in microseconds, or `None` if the packet is lost.
     pub arrives_us: Option<u64>,
-    /// From which node.
+    /// The sending node.
     pub from: u32,
-    /// To which.
+    /// The receiving node.
     pub to: u32,
 }
 
-/// All that happened in a cycle; cycle 0 is what happens at time zero.
+/// The record of one cycle. Cycle 0 covers time zero.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// How it stands at the end.
+    /// The node counts at the end of the cycle.
     pub round: Round,
     /// The hash of the run so far.
     pub hash: u64,
-    /// By time.
+    /// The state changes, in order of time.
     pub changes: Vec<Change>,
-    /// Each of so many packets is told.
+    /// The sampling interval: one in this many packets was recorded.
     pub one_in: u64,
-    /// Those, by time.
+    /// The sampled packets, in order of send time.
     pub packets: Vec<Packet>,
 }
 
-/// Runs a subject; `each` hears of each cycle, and ends the run by saying no.
+/// Runs a subject as a timed simulation. Calls `on_cycle` after each cycle, and stops if it returns `false`.
 ///
 /// # Panics
-/// If there are fewer than two nodes.
+/// Panics if there are fewer than two nodes.
 pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
     let links = experiment.latency.unwrap_or_default().links(experiment.loss_ppm);
     let longest = links.longest().as_micros() as u64;
-    assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
+    assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let (n, overlay) = (experiment.places(), subject.overlay(experiment));
     let mut watcher = Watcher { subject, truth: Truth::default(), record: Recorder::new(n), wasted: 0 };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
@@ -78,7 +78,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
         solo.set_up(place, false);
         watcher.record.crash(0, place);
     }
-    mid_send.into_iter().for_each(|mid_send| solo.arm(mid_send));
+    if let Some(mid_send) = mid_send { solo.arm(mid_send); }
     solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     let (mut outcome, mut heard, mut sums) = (Outcome::default(), 0, Sums::default());
     for cycle in 0.. {
@@ -113,22 +113,22 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut
     outcome
 }
 
-/// Who is switched on.
+/// Returns the running nodes with their indices.
 fn live<P: Protocol, O: Overlay>(solo: &Solo<P, O>) -> impl Iterator<Item = (u32, &P)> {
     (0..).zip(solo.protocols()).filter(|(i, _)| solo.is_up(*i))
 }
 
-/// Sees what a subject's nodes turn into.
+/// Records the state changes and packets of the nodes of a subject.
 struct Watcher<'a, S> {
     subject: &'a S,
     truth: Truth,
     record: Recorder,
-    /// Messages to nodes that were off.
+    /// The number of messages sent to nodes that were down.
     wasted: u64,
 }
 
 impl<S: Subject> Watcher<'_, S> {
-    /// Holds all estimates against the average of those who are there now.
+    /// Recomputes the true average over the live nodes and re-evaluates every estimate against it.
     fn judge(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
         self.truth = Truth::among(self.subject, live(solo).map(|(_, protocol)| protocol));
         if self.truth.is_some() {

@@ -7,24 +7,26 @@ use bruit_proto::{Context, PeerId, Peers};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
-/// Cycles between acknowledgements, unless said otherwise: a round trip takes two.
+/// The default number of cycles between acknowledgements. A round trip takes two.
 const EVERY: u32 = 4;
-/// Cycles until the first session message, unless said otherwise.
+/// The default number of cycles until the first session message.
 const SESSION: u32 = 8;
-/// How many follow, each after twice as long, unless said otherwise: the last 248 cycles after the item.
+/// The default number of further session messages. The interval doubles each time, so the last is 248 cycles after the item.
 const SESSIONS: u32 = 5;
 
-/// Multicast of one item along the tree that each node computes below its origin, hop by hop. Settings: `fan-out`, `burst`
-/// (sends of a node in a cycle), `repair` (ack with `every`; nak with `session` and `sessions`, none), times in cycles.
-/// Nobody says that a node is down, so its subtree stays below it.
+/// Multicast of one item along a tree that is rooted at the origin and that each node computes locally. A hop takes one cycle.
+/// There is no failure detector, so the tree is not rebuilt around a crashed node.
+///
+/// The settings are `fan-out`, `burst` (sends per node per cycle) and `repair`: none, ack with `every`, or nak with `session`
+/// and `sessions`. Times are in cycles.
 #[derive(Clone, Debug)]
 pub struct SpanningTree(Arc<Config>);
 
 impl SpanningTree {
-    /// Reads the settings; what is not set is as [`Config::new`] has it.
+    /// Parses the settings, with defaults from [`Config::new`].
     ///
     /// # Errors
-    /// Names the setting that is unknown, cannot be read, does not belong to the others or is out of its bounds.
+    /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
     pub fn new(mut setup: Setup) -> Result<SpanningTree, String> {
         let config = Config::new(Build::Computed(Root::Origin));
         let fan_out = setup.take("fan-out")?.unwrap_or(config.fan_out);
@@ -43,7 +45,7 @@ fn repair(setup: &mut Setup) -> Result<Repair, String> {
         None | Some("none") => Repair::None,
         Some("ack") => Repair::ACK,
         Some("nak") => Repair::NAK,
-        Some(other) => return Err(format!("repair is ack, nak or none, not {other}")),
+        Some(other) => return Err(format!("invalid repair {other:?}: expected ack, nak or none")),
     };
     match &mut repair {
         Repair::None => {}
@@ -65,7 +67,7 @@ impl Subject for SpanningTree {
         Complete(experiment.places())
     }
     fn node(&self, me: PeerId) -> Tree<One> {
-        Tree::new(me, Arc::clone(&self.0), One::default()).expect("checked settings")
+        Tree::new(me, Arc::clone(&self.0), One::default()).expect("the settings were validated")
     }
     fn begin(&self, tree: &mut Tree<One>, cx: &mut Context<'_, Tree<One>>) {
         tree.publish(cx, ());

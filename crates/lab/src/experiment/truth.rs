@@ -1,11 +1,11 @@
 use super::{Estimate, State, Subject};
 
-/// The average of the live nodes' values, against which estimates are held; none where the item is no average.
+/// The true average of the values of the live nodes, or `None` if the subject does not compute an average.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Truth(Option<f64>);
 
 impl Truth {
-    /// Among these nodes.
+    /// Computes the average over the nodes in `live`.
     pub(super) fn among<'p, S: Subject>(subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> Truth
     where
         S::Protocol: 'p,
@@ -13,12 +13,12 @@ impl Truth {
         Truth(mean(live.map_while(|protocol| Some(subject.estimate(protocol)?.value))))
     }
 
-    /// Whether the item is an average.
+    /// Returns whether the item is an average.
     pub(super) fn is_some(self) -> bool {
         self.0.is_some()
     }
 
-    /// What a node is: who is off does not know the item.
+    /// Returns the epidemic state of a node. A node whose estimate is outside the tolerance is susceptible.
     pub(super) fn state<S: Subject>(self, subject: &S, protocol: &S::Protocol) -> State {
         let is_off = |average: f64| {
             let off = subject
@@ -29,7 +29,7 @@ impl Truth {
         if self.0.is_some_and(is_off) { State::Susceptible } else { subject.state(protocol) }
     }
 
-    /// How far these nodes' estimates are off, as a share of the average: the root of the mean square.
+    /// Returns the root mean square error of the estimates of the nodes in `live`, relative to the average.
     pub(super) fn error<'p, S: Subject>(self, subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> Option<f64>
     where
         S::Protocol: 'p,
@@ -40,7 +40,7 @@ impl Truth {
     }
 }
 
-/// None of nothing.
+/// Returns the arithmetic mean, or `None` if there are no numbers.
 fn mean(numbers: impl Iterator<Item = f64>) -> Option<f64> {
     let (sum, count) = numbers.fold((0.0, 0_u32), |(sum, count), number| (sum + number, count + 1));
     (count > 0).then(|| sum / f64::from(count))

@@ -1,5 +1,5 @@
-//! Experiments with whole nodes: what the library's nodes run, in the simulated [`World`], which know each other before the
-//! item enters.
+//! Experiments with full-stack nodes, which run the same protocols as the library in a simulated [`World`]. The cluster forms
+//! before the item is injected.
 
 use super::item::{Entered, Item};
 use super::population::Population;
@@ -18,46 +18,51 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most nodes: each holds a view of all.
+/// The maximum cluster size. It is limited because every node stores the full member list.
 const NODES: u32 = 2_000;
-/// Until all know all, at most.
+/// The time limit for the cluster to form.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// A cluster that has just formed finds its rhythm.
+/// The time that a newly formed cluster is given to reach a steady state.
 const SETTLE: Duration = Duration::from_secs(10);
-/// Events that a tree of neighbours has carried before, about.
+/// The approximate number of events sent beforehand to build the Plumtree.
 const EARLIER: u32 = 10;
-/// How often nodes are looked at when they tell nothing: to this grain a node's falling silent is known.
+/// The polling interval while nodes emit no events. It is the resolution of the time at which a node stops being infective.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Whole nodes. What enters is a change of a node's tags (`membership`), an event (`events`) or a value (`endpoint-state`);
-/// the rest of a node lives beside it: failure detection, digests and repair.
+/// An experiment with full-stack nodes. The item is a tag change (`membership`), an event (`events`) or a state value
+/// (`endpoint-state`). Failure detection, digests and repair run alongside.
 ///
-/// Settings: of `membership` `gossip` (whether news travels in packets of its own, or on pings and acks alone); of `events`
-/// `spread` (backlog, rumor, mail, tree; or plumtree, among nodes that know their neighbours alone); of `endpoint-state` `spread`
-/// (whether a change leaves at once, or by the exchange alone) and `live` (peers of a round). It is over when all know the item and, but for `endpoint-state`, whose exchange never
-/// ends, nobody tells it any more. Traffic are copies of the item that came by datagram, messages all that came so, wasted the
-/// datagrams to nodes that were gone; each of the time since the item entered.
+/// The settings are:
+///
+/// * For `membership`: `gossip` selects whether updates are sent in dedicated packets or only piggybacked on pings and acks.
+/// * For `events`: `spread` is backlog, rumor, mail, tree, or plumtree, which uses partial membership.
+/// * For `endpoint-state`: `spread` selects whether a change is pushed immediately or only spread by the periodic exchange, and
+///   `live` is the number of peers per round.
+///
+/// The run finishes when all nodes have the item and none still spreads it. For `endpoint-state`, whose exchange never stops,
+/// only the first condition applies. Traffic counts the copies of the item received in datagrams, messages counts all messages
+/// received in datagrams, and wasted counts the datagrams sent to nodes that were down. All three start at the injection.
 #[derive(Clone, Debug)]
 pub struct Whole {
     item: Item,
     core: CoreConfig,
-    /// Whom nodes know.
+    /// Full or partial membership.
     membership: Membership,
     state: Option<Arc<state::Config>>,
 }
 
 impl Whole {
-    /// What can enter.
+    /// The names of the full-stack subjects.
     pub const NAMES: [&str; 3] = ["membership", "events", "endpoint-state"];
 
-    /// Reads the settings; what is not set is as the defaults of the library have it.
+    /// Parses the settings, with the defaults of the library.
     ///
     /// # Errors
-    /// Names the setting that is unknown or cannot be read, or says that there are too many nodes.
+    /// Returns an error if a setting is unknown or malformed, or if there are too many nodes.
     pub(super) fn new(mut setup: Setup, experiment: &Experiment) -> Result<Whole, String> {
         if experiment.places() > NODES {
             let name = &setup.name;
-            return Err(format!("{name} runs in whole nodes, each of which knows all others: give at most {NODES} nodes"));
+            return Err(format!("too many nodes for {name}, in which each node tracks all others: use at most {NODES}"));
         }
         let (mut core, mut membership, mut state) = (CoreConfig::default(), Membership::Full, None);
         let item = match setup.name.as_str() {
@@ -86,18 +91,18 @@ impl Whole {
         Ok(Whole { item, core, membership, state })
     }
 
-    /// Runs it; `each` hears of each cycle, which is a second, and ends the run by saying no. Without a latency nodes are in one
-    /// data centre.
+    /// Runs the experiment. Calls `on_cycle` after each cycle of one second, and stops if it returns `false`. The default latency
+    /// is that of a single data centre.
     ///
     /// # Panics
-    /// If there are fewer than two nodes.
+    /// Panics if there are fewer than two nodes.
     pub(super) fn watch(&self, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
-        assert!(experiment.nodes >= 2, "an epidemic needs two nodes");
+        assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
         Run::begin(self, experiment).live(each)
     }
 
-    /// Nodes that know each other, over links that lose nothing yet. They meet in one data centre: some latencies are too long
-    /// for any cluster to form.
+    /// Returns a converged cluster whose links have no loss yet. It is formed with data centre latency, because some of the
+    /// accepted latencies are too high for a cluster to form.
     fn formed(&self, experiment: &Experiment) -> World<Full> {
         let (n, seed, near) = (experiment.places(), experiment.seed, Links::default());
         let mut world = match &self.state {
@@ -108,7 +113,7 @@ impl Whole {
         world.set_links(Links { loss_ppm: 0, ..links(experiment) });
         world.run(SETTLE);
         if self.membership == Membership::Partial {
-            // Its tree is made by what goes along it.
+            // Plumtree builds its tree from earlier broadcasts, so send some.
             for node in (0..experiment.nodes).step_by((experiment.nodes / EARLIER).max(1) as usize) {
                 Item::Event.enter(&mut world, node);
                 world.run(CYCLE);
@@ -130,35 +135,35 @@ fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
         Some("rumor") => Spread::rumor(every),
         Some("mail") => Spread::mail(every),
         Some("tree") => Spread::tree(every),
-        Some(other) => return Err(format!("spread is backlog, rumor, mail, tree or plumtree, not {other}")),
+        Some(other) => return Err(format!("invalid spread {other:?}: expected backlog, rumor, mail, tree or plumtree")),
     })
 }
 
-/// Cuts the halves off from each other.
+/// Partitions the lower half of the nodes from the upper half.
 fn divide(world: &mut World<Full>) {
     world.partition(&(0..world.len() / 2).collect::<Vec<_>>());
 }
 
-/// What was seen since nodes were looked at last.
+/// The observations that the network taps and the polling loop share.
 struct Observed {
     record: Recorder,
     messages: u64,
     copies: u64,
-    /// Who brought each node a copy last.
+    /// For each node, the sender of the last copy of the item that it received.
     from: Vec<Option<u32>>,
 }
 
-/// An experiment under way.
+/// A running experiment.
 struct Run<'a> {
     experiment: &'a Experiment,
     endless: bool,
     world: World<Full>,
     population: Population,
     entered: Entered,
-    /// When it did.
+    /// The time of the injection.
     start: Duration,
     seen: Rc<RefCell<Observed>>,
-    /// Datagrams that nobody heard before.
+    /// The number of datagrams sent to stopped nodes before the injection.
     unheard: u64,
 }
 
@@ -209,7 +214,7 @@ impl<'a> Run<'a> {
         outcome
     }
 
-    /// Whether all know it and nobody tells it, or nobody knows it and none will; newcomers come for ever.
+    /// Returns whether the item has reached all nodes and stopped spreading, or is lost. With churn, only the horizon ends the run.
     fn is_over(&self, round: &Round) -> bool {
         if self.experiment.churn_ppm > 0 {
             return round.cycle >= self.experiment.horizon;
@@ -219,7 +224,7 @@ impl<'a> Run<'a> {
         lost || round.susceptible == 0 && (self.endless || round.infective == 0)
     }
 
-    /// Lets a cycle pass.
+    /// Runs until the end of `cycle`.
     fn pass(&mut self, cycle: u64) {
         let end = self.start + CYCLE * cycle as u32;
         while self.world.now() < end {
@@ -230,7 +235,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sees what nodes have turned into.
+    /// Records the current state of every node.
     fn look(&mut self) {
         let at_us = (self.world.now() - self.start).as_micros() as u64;
         let seen = &mut *self.seen.borrow_mut();
@@ -251,13 +256,13 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Nodes leave without a word, and as many join through one that is there.
+    /// Applies churn: kills some nodes, and joins as many new ones through a running node.
     fn turn_over(&mut self, cycle: u64) {
         for (leaves, joins) in self.population.turn_over(cycle) {
             self.world.kill(leaves);
             self.world.start(joins);
             let there = (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
-            there.into_iter().for_each(|there| cluster::join(&mut self.world, joins, &[there]));
+            if let Some(there) = there { cluster::join(&mut self.world, joins, &[there]); }
         }
     }
 }

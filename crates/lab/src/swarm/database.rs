@@ -1,11 +1,11 @@
-//! What users do to the database, and what its disks do to it.
+//! Generates the workload and the disk faults for the key-value store.
 
 use super::{BEGIN, DOINGS, FAULTS, Swarm};
 use crate::case::Act;
 
 impl Swarm {
-    /// Puts, deletes, batches, values with an end, conditional writes, some larger than a packet, some that wait for others' disks.
-    /// Of few keys, so that most are written again and again.
+    /// Adds puts, deletes, batches, TTLs and conditional writes. Some exceed a packet, and some wait for other nodes to persist
+    /// them. There are few keys, so most are overwritten repeatedly.
     pub(super) fn database(&mut self) {
         let keys = 1 + self.dice.below(40);
         for _ in 0..10 + self.dice.below(80) {
@@ -39,7 +39,7 @@ impl Swarm {
         }
     }
 
-    /// Disks that are full for a while, and bits that flip on them.
+    /// Adds temporarily full disks and bit flips.
     fn disks(&mut self) {
         for _ in 0..1 + self.dice.below(4) {
             let (at, node, span) = (self.moment(), self.node(), self.skewed(100, 60_000));
@@ -52,8 +52,8 @@ impl Swarm {
         }
     }
 
-    /// Processes that end on the heels of a write, whose next ones write at once, on hosts whose clock is behind: the stamps of the
-    /// first were heard of by others, maybe, and not by the disk.
+    /// Sets the clock of a host back, kills its process right after a write, and makes the next process write immediately. The
+    /// version of the first write may have reached other nodes but not the local disk.
     fn heels(&mut self) {
         for _ in 0..1 + self.dice.below(6) {
             let (at, node, key) = (self.between(BEGIN + 5_000, FAULTS - 1_000), self.node(), self.dice.below(40));

@@ -1,11 +1,11 @@
 use std::str::FromStr;
 
-/// A list of values of a setting, of the set-up or of the world: `loss=0,5,10`, or `k=1..5`, both ends included.
+/// The values of one protocol setting or experiment option: `loss=0,5,10`, or an inclusive range such as `k=1..5`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Axis {
-    /// Which setting.
+    /// The name of the setting.
     pub key: String,
-    /// Its values, in order; at least one.
+    /// The values, in order. There is at least one.
     pub values: Vec<String>,
 }
 
@@ -13,7 +13,7 @@ impl FromStr for Axis {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Axis, String> {
-        let wrong = || format!("{text}: give a setting and its values, as k=1,2 or k=1..5");
+        let wrong = || format!("invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5");
         let (key, values) = text.split_once('=').ok_or_else(wrong)?;
         let mut list = Vec::new();
         for value in values.split(',') {
@@ -32,7 +32,7 @@ impl FromStr for Axis {
     }
 }
 
-/// The ends of a range of values. A cut or a latency is written as one, and is a single value.
+/// Parses an inclusive range. Returns `None` for `cut` and `latency`, whose individual values use the same syntax.
 fn range(key: &str, value: &str) -> Option<(u64, u64)> {
     let (from, to) = value.split_once("..").filter(|_| !["cut", "latency"].contains(&key))?;
     Some((from.parse().ok()?, to.parse().ok()?))

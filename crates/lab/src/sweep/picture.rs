@@ -3,32 +3,34 @@ use crate::plot::{Axis, Curve, Picture, Plot, Point, Style};
 use bruit_sim::sort_by_key;
 use std::collections::BTreeSet;
 
-/// From so great a factor on an axis goes by factors.
+/// The ratio of largest to smallest value from which an axis is logarithmic.
 const WIDE: f64 = 50.0;
 
-/// Which figures are drawn, and how their axes are called.
+/// The metrics to plot, with their axis labels.
 const DRAWN: [(&str, &str); 4] = [
     ("residue", "residue"),
     ("traffic", "traffic, per node"),
     ("t99", "t99, in cycles"),
-    ("error", "error, as a share of the average"),
+    ("error", "error, relative to the average"),
 ];
 
-/// A sweep's residue, traffic and t99, and the error of averages, over the setting whose values are numbers and of which there are most; or over `x`. A
-/// curve for each combination of the others that differ; bars are of a standard error to each side.
+/// Plots the residue, traffic and t99 of a sweep, and the error if it computes averages.
+///
+/// The x axis is the setting `x`, or by default the numeric setting with the most distinct values. Each combination of the other
+/// varied settings gets a curve. Error bars extend one standard error to each side.
 ///
 /// # Errors
-/// If there is no such setting.
+/// Returns an error if `x` is not a varied numeric setting, or if the sweep has none.
 pub fn picture(cells: &[Summary], x: Option<&str>, command: &str) -> Result<Picture, String> {
     let varied = varied(cells);
     let numeric = |key: &&String| varied_numbers(cells, key).is_some();
     let key = match x {
-        Some(x) => varied.iter().filter(numeric).find(|key| *key == x).ok_or_else(|| format!("no numbers differ in {x}"))?,
+        Some(x) => varied.iter().filter(numeric).find(|key| *key == x).ok_or_else(|| format!("cannot plot over {x}: it is not a varied numeric setting"))?,
         None => {
             let count = |key: &&String| values(cells, key).len();
-            // Of equals the first.
+            // Iterate in reverse so that the first setting wins a tie.
             let most = varied.iter().rev().filter(numeric).max_by_key(count);
-            most.ok_or("nothing to draw: no setting differs in numbers")?
+            most.ok_or("nothing to plot: the sweep varies no numeric setting")?
         }
     };
     let others: Vec<&String> = varied.iter().filter(|other| *other != key).collect();
@@ -45,7 +47,7 @@ pub fn picture(cells: &[Summary], x: Option<&str>, command: &str) -> Result<Pict
     })
 }
 
-/// What the points stand on. A run in which 99 % were never reached has no t99, so fewer may stand behind that.
+/// Returns the caption that states the sample size. It may be smaller for t99, which a run that never reached 99% lacks.
 fn source(cells: &[Summary]) -> String {
     let runs = cells.iter().map(|cell| cell.runs).min().unwrap_or(0);
     let fewer = |name: &str| {
@@ -53,12 +55,12 @@ fn source(cells: &[Summary]) -> String {
         drawn.map(|(_, figure)| figure.runs).min().filter(|least| *least < runs)
     };
     let exceptions = DRAWN.iter().filter_map(|(name, _)| {
-        Some(format!(" {name} is the mean of the runs that have one: {} at the fewest point.", fewer(name)?))
+        Some(format!(" {name} is the mean of the runs that have one: at least {} per point.", fewer(name)?))
     });
     format!("Means of {runs} runs each, and their standard errors.{}", exceptions.collect::<String>())
 }
 
-/// Settings that differ, in the order in which cells name them: those of set-ups, then the world's.
+/// Returns the settings that differ between cells, in order of appearance: protocol settings first, then experiment options.
 fn varied(cells: &[Summary]) -> Vec<String> {
     let mut keys: Vec<String> = Vec::new();
     for (key, _) in cells.iter().flat_map(Summary::settings) {
@@ -66,7 +68,7 @@ fn varied(cells: &[Summary]) -> Vec<String> {
             keys.push(key);
         }
     }
-    // A setting that the first cell leaves as it is comes late.
+    // A protocol setting that the first cell does not set was found after the experiment options, so move it forward.
     sort_by_key(&mut keys, |key| Summary::WORLD.contains(&key.as_str()));
     keys
 }
@@ -75,7 +77,7 @@ fn values(cells: &[Summary], key: &str) -> BTreeSet<Option<String>> {
     cells.iter().map(|cell| cell.setting(key)).collect()
 }
 
-/// The value of a setting in each cell, if all are numbers.
+/// Returns the value of a setting in each cell, or `None` unless all are numbers.
 fn varied_numbers(cells: &[Summary], key: &str) -> Option<Vec<f64>> {
     cells.iter().map(|cell| cell.setting(key)?.trim_end_matches('%').parse().ok()).collect()
 }

@@ -1,4 +1,4 @@
-//! What the runs of each cell have in common: means, and how sure they are.
+//! Summarises the runs of each cell of a sweep as means and standard errors.
 
 use super::{Row, Sweep};
 use crate::paper::Mean;
@@ -6,17 +6,17 @@ use bruit_sim::sort_by_key;
 use serde::Serialize;
 use std::collections::BTreeSet;
 
-/// How many numbers a message names.
+/// The maximum number of runs that an error message lists.
 const NAMED: usize = 8;
 
-/// The mean of a figure over runs.
+/// The mean of one metric over several runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Figure {
-    /// None if no run has it.
+    /// The mean, or `None` if no run has the metric.
     pub mean: Option<f64>,
-    /// The standard error of the mean; none of a single run.
+    /// The standard error of the mean, or `None` with fewer than two runs.
     pub error: Option<f64>,
-    /// How many runs have it: where an item never reached 99 % there is no t99.
+    /// The number of runs that have the metric. For example, a run that never reached 99% of the nodes has no t99.
     pub runs: u64,
 }
 
@@ -24,7 +24,7 @@ impl Figure {
     fn of(values: impl Iterator<Item = f64>) -> Figure {
         let (mut mean, mut first, mut runs) = (Mean::default(), None, 0);
         for value in values {
-            // Of what hardly differs squares would: so what is added up is the distance from the first.
+            // Accumulate offsets from the first value, so that rounding in the sum of squares does not swamp a small variance.
             mean.add(value - *first.get_or_insert(value));
             runs += 1;
         }
@@ -32,53 +32,53 @@ impl Figure {
     }
 }
 
-/// The runs of one cell.
+/// The summary of all runs of one cell.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Summary {
-    /// What was run.
+    /// The protocol and its settings.
     pub setup: String,
-    /// Among so many nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Messages lost, in percent.
+    /// The message loss, in percent.
     pub loss: f64,
-    /// The share of nodes that crashed, and after which cycle.
+    /// The injected crash, such as `20%@5`.
     pub crash: Option<String>,
-    /// Nodes that left and joined in each cycle, in percent.
+    /// The percentage of nodes replaced per cycle.
     pub churn: f64,
-    /// The cycles in which the halves were cut off from each other.
+    /// The cycles in which the halves were partitioned.
     pub cut: Option<String>,
-    /// How long packets were under way.
+    /// The packet latency.
     pub latency: Option<String>,
-    /// The most cycles.
+    /// The maximum number of cycles.
     pub horizon: u64,
-    /// How often.
+    /// The number of runs.
     pub runs: u64,
-    /// Runs that the horizon ended.
+    /// The number of runs that the horizon cut off.
     pub unfinished: u64,
-    /// The share of live nodes that were never reached.
+    /// The fraction of live nodes that the item never reached.
     pub residue: Figure,
-    /// How often the item was told, per node.
+    /// Copies of the item sent per node.
     pub traffic: Figure,
-    /// Messages per node.
+    /// Messages received per node.
     pub messages: Figure,
     /// Messages to nodes that had crashed or left, per node.
     pub wasted: Figure,
-    /// How many anti-entropy served behind a rumor or mail, per node.
+    /// Deliveries by backup anti-entropy, per node.
     pub found: Figure,
-    /// The cycle in which half of the nodes knew it.
+    /// The time until half of the nodes had the item, in cycles.
     pub t50: Figure,
-    /// The cycle in which 99 % of the nodes knew it.
+    /// The time until 99% of the nodes had the item, in cycles.
     pub t99: Figure,
-    /// The cycle of the last arrival.
+    /// The time of the last arrival, in cycles.
     pub last: Figure,
-    /// How far estimates of an average were off in the end, as a share of it.
+    /// The relative error of the final estimates of an average.
     pub error: Figure,
-    /// Cycles that were run.
+    /// The number of cycles that were run.
     pub cycles: Figure,
 }
 
 impl Summary {
-    /// The world's options that make a cell.
+    /// The experiment options that identify a cell.
     pub(super) const WORLD: [&str; 7] = ["nodes", "loss", "churn", "crash", "cut", "latency", "horizon"];
 
     fn of(rows: &[Row]) -> Summary {
@@ -108,7 +108,7 @@ impl Summary {
         }
     }
 
-    /// Its figures and their names.
+    /// Returns all metrics with their names.
     pub fn figures(&self) -> [(&'static str, Figure); 10] {
         let Summary { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, .. } = *self;
         [
@@ -125,7 +125,7 @@ impl Summary {
         ]
     }
 
-    /// What makes its cell, as the command line names it: the set-up's protocol and settings, and the world's options.
+    /// Returns the protocol, its settings and the experiment options of the cell, under their command-line names.
     pub fn settings(&self) -> Vec<(String, String)> {
         let (name, settings) = self.setup.split_once(':').unwrap_or((&self.setup, ""));
         let mut all = vec![("protocol".to_owned(), name.to_owned())];
@@ -145,32 +145,32 @@ impl Summary {
         all
     }
 
-    /// Crash, cut and latency; `none` where there is none.
+    /// Returns the crash, cut and latency options as text, with `none` for those that are unset.
     pub fn faults(&self) -> [String; 3] {
         [&self.crash, &self.cut, &self.latency].map(|fault| fault.clone().unwrap_or_else(|| "none".to_owned()))
     }
 
-    /// The value of such a setting.
+    /// Returns the value of one of the [`settings`](Self::settings).
     pub(super) fn setting(&self, key: &str) -> Option<String> {
         self.settings().into_iter().find(|(other, _)| other == key).map(|(_, value)| value)
     }
 }
 
-/// The cells of a sweep from all of its rows, in whatever order they come.
+/// Summarises each cell of a sweep from all of its rows, which may be in any order.
 ///
 /// # Errors
-/// Says what rows are of another sweep, there twice or missing.
+/// Returns an error if rows are missing, duplicated or from different sweeps.
 pub fn report(mut rows: Vec<Row>) -> Result<Vec<Summary>, String> {
     sort_by_key(&mut rows, |row| row.run);
-    let Some(first) = rows.first() else { return Err("there is no run in it".into()) };
+    let Some(first) = rows.first() else { return Err("the input contains no runs".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
-        return Err(format!("rows of two sweeps: one has\n  {}\nand another\n  {}", first.replay, other.replay));
+        return Err(format!("the rows belong to two different sweeps: one contains\n  {}\nand the other\n  {}", first.replay, other.replay));
     }
     if let Some(other) = rows.iter().find(|row| row.run >= row.of || row.of > Sweep::MOST) {
-        return Err(format!("there is no run {} of {}", other.run, other.of));
+        return Err(format!("run {} of {} is out of range", other.run, other.of));
     }
     let twice = rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
-    refuse(twice, first.of, "there twice")?;
+    refuse(twice, first.of, "duplicated")?;
     let there: BTreeSet<u64> = rows.iter().map(|row| row.run).collect();
     refuse((0..first.of).filter(|run| !there.contains(run)), first.of, "missing")?;
     let place = |row: &Row| {
@@ -180,7 +180,7 @@ pub fn report(mut rows: Vec<Row>) -> Result<Vec<Summary>, String> {
     Ok(rows.chunk_by(|one, next| place(one) == place(next)).map(Summary::of).collect())
 }
 
-/// Nothing, or that these are so.
+/// Returns an error that lists `runs` and their `problem`, unless there are none.
 fn refuse(mut runs: impl Iterator<Item = u64>, of: u64, what: &str) -> Result<(), String> {
     let named: Vec<String> = runs.by_ref().take(NAMED).map(|run| run.to_string()).collect();
     let more = runs.count();

@@ -2,56 +2,56 @@ use super::{Cell, Sweep};
 use crate::experiment::{Experiment, Outcome, Setup};
 use serde::{Deserialize, Serialize};
 
-/// One run, as a line of a file.
+/// The parameters and results of one run, stored as one line of an output file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Row {
-    /// The name of its sweep.
+    /// The name of the sweep.
     pub sweep: String,
-    /// Its number in there, from 0.
+    /// The number of the run within the sweep, counted from 0.
     pub run: u64,
-    /// How many there are.
+    /// The total number of runs in the sweep.
     pub of: u64,
-    /// What was run.
+    /// The protocol and its settings.
     pub setup: String,
-    /// Among so many nodes.
+    /// The number of nodes.
     pub nodes: u32,
-    /// Messages lost, in percent.
+    /// The message loss, in percent.
     pub loss: f64,
-    /// The share of nodes that crashed, and after which cycle.
+    /// The injected crash, such as `20%@5`.
     pub crash: Option<String>,
-    /// Nodes that left and joined in each cycle, in percent.
+    /// The percentage of nodes replaced per cycle.
     pub churn: f64,
-    /// The cycles in which the halves were cut off from each other.
+    /// The cycles in which the halves were partitioned.
     pub cut: Option<String>,
-    /// How long packets were under way.
+    /// The packet latency.
     pub latency: Option<String>,
-    /// The most cycles.
+    /// The maximum number of cycles.
     pub horizon: u64,
-    /// Seed of all dice.
+    /// The seed of the run.
     pub seed: u64,
-    /// See [`Outcome::residue`].
+    /// The fraction of live nodes that the item never reached.
     pub residue: f64,
-    /// See [`Outcome::traffic`].
+    /// Copies of the item sent per node.
     pub traffic: f64,
-    /// See [`Outcome::messages`].
+    /// Messages received per node.
     pub messages: f64,
-    /// See [`Outcome::wasted`].
+    /// Messages sent to nodes that had crashed or left, per node.
     pub wasted: f64,
-    /// See [`Outcome::found`].
+    /// Deliveries by backup anti-entropy, per node.
     pub found: f64,
-    /// See [`Outcome::t50`].
+    /// The time until half of the live nodes had the item, in cycles.
     pub t50: Option<f64>,
-    /// See [`Outcome::t99`].
+    /// The time until 99% of the live nodes had the item, in cycles.
     pub t99: Option<f64>,
-    /// See [`Outcome::last`].
+    /// The time of the last arrival, in cycles.
     pub last: f64,
-    /// See [`Outcome::error`].
+    /// The relative error of the final estimates, if the item is an average.
     pub error: Option<f64>,
-    /// See [`Outcome::cycles`].
+    /// The number of cycles that were run.
     pub cycles: u64,
-    /// See [`Outcome::over`].
+    /// Whether the run finished instead of being cut off by the horizon, as defined by [`Outcome::over`].
     pub over: bool,
-    /// The command that runs it again.
+    /// The command that reproduces the run.
     pub replay: String,
 }
 
@@ -87,10 +87,10 @@ impl Row {
         }
     }
 
-    /// What was run, with its seed.
+    /// Reconstructs the cell of this run, including its seed.
     ///
     /// # Errors
-    /// Names what cannot be read.
+    /// Returns an error if a field cannot be parsed.
     pub fn cell(&self) -> Result<Cell, String> {
         let setup: Setup = self.setup.parse()?;
         let (seed, horizon) = (self.seed, self.horizon);
@@ -111,7 +111,7 @@ impl Row {
         Ok(Cell { setup, experiment })
     }
 
-    /// How it went.
+    /// Returns the results of the run.
     pub fn outcome(&self) -> Outcome {
         let Row { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over, .. } = *self;
         Outcome { residue, traffic, messages, wasted, found, t50, t99, last, error, cycles, over }

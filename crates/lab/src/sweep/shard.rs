@@ -1,16 +1,16 @@
 use std::str::FromStr;
 
-/// A share of a sweep: `0/4` is the first of four.
+/// A subset of the runs of a sweep. `0/4` is the first of four shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
-    /// Which, from 0.
+    /// The index of the shard, counted from 0.
     pub index: u64,
-    /// Of how many.
+    /// The total number of shards.
     pub of: u64,
 }
 
 impl Default for Shard {
-    /// All of it.
+    /// Returns the shard that contains all runs.
     fn default() -> Shard {
         Shard { index: 0, of: 1 }
     }
@@ -23,7 +23,7 @@ impl FromStr for Shard {
         let parts = text.split_once('/').and_then(|(index, of)| Some((index.parse().ok()?, of.parse().ok()?)));
         match parts {
             Some((index, of)) if index < of => Ok(Shard { index, of }),
-            _ => Err("give which shard, from 0, and of how many, as 0/4".into()),
+            _ => Err("expected a shard index (from 0) and the number of shards, such as 0/4".into()),
         }
     }
 }

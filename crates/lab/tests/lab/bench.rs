@@ -1,4 +1,4 @@
-//! Benchmarks in virtual time keep their bounds.
+//! The simulated benchmarks stay within their performance bounds.
 
 mod aggregate {
 
@@ -20,7 +20,7 @@ mod beside {
     use bruit_lab::bench::beside::*;
     use bruit_lab::bench::state::Options as StateOptions;
 
-    /// The bounds that the figures of 64 nodes must keep.
+    /// Checks the performance bounds for 64 nodes.
     #[test]
     fn state_beside_membership_adds_little_and_is_known_at_once() {
         let figures = measure(&StateOptions { alone: vec![1], ..StateOptions::default() }, &|_| {});
@@ -38,15 +38,15 @@ mod quiet {
 
     use std::time::Duration;
 
-    /// SWIM section 3.1, nothing being wrong: in each period a node wakes once, hears one ping and one ack. A probe that
-    /// was answered wakes nobody when its time is up.
+    /// In a healthy cluster, each node wakes once per period and receives one ping and one ack (SWIM section 3.1). The timeout of
+    /// an answered probe causes no wake-up.
     #[test]
     fn a_period_is_three_events() {
         let (nodes, periods) = (300, 20);
         let mut cluster = Cluster::new(nodes, 1);
         cluster.run(Duration::from_secs(2));
         let events = cluster.run(Duration::from_secs(periods));
-        // Of each node one message may be under way when the first second is over, or the last.
+        // Each node may have one message in flight at the start or the end of the measurement.
         assert!(events.abs_diff(3 * u64::from(nodes) * periods) < u64::from(nodes), "{events}");
         assert_eq!(cluster.suspicions(), 0);
     }
@@ -69,7 +69,7 @@ mod state {
 
     use bruit_lab::bench::state::*;
 
-    /// The bounds that the figures of 64 nodes must keep, by three trials of each setting.
+    /// Checks the performance bounds for 64 nodes, with three trials per setting.
     #[test]
     fn sixty_four_nodes_cost_little_and_agree_soon() {
         let figures = measure(&Options { trials: 3, ..Options::default() }, &|_| {});

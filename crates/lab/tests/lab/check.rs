@@ -1,4 +1,4 @@
-//! Cases are deterministic, replayable and keep the invariants.
+//! Cases are deterministic, replayable and satisfy the invariants.
 
 use bruit_lab::case::Case;
 use bruit_lab::case::{Act, Entry};
@@ -16,7 +16,7 @@ fn a_case_lives_the_same_life_each_time() {
     }
 }
 
-/// The last of twelve is a seed of none, and at first slower than what it is sent.
+/// Returns a case of twelve nodes in which the last, which is not a seed, takes `service_us` per event for a minute.
 fn with_a_slow_processor(service_us: u64) -> Case {
     let start = (0..12).map(|node| Entry { at_ms: u64::from(node), act: Act::Start { node, wipe: false, moved: false } });
     let slow = Entry { at_ms: 20_000, act: Act::Slow { node: 11, service_us, queue: 64, ms: 60_000 } };
@@ -46,7 +46,7 @@ fn the_mark_of_a_slow_processor_is_hit_by_one_that_falls_behind_alone() {
     assert_eq!([100_000, 5_000].map(mark), [true, false]);
 }
 
-/// What its socket kept says that the dead one lives, long after everybody has forgotten its death.
+/// The socket buffer of the paused node still holds packets that show the dead node as alive, long after its tombstone expired.
 #[test]
 fn who_wakes_slowly_brings_nobody_back() {
     let start = (0..6).map(|node| Entry { at_ms: u64::from(node), act: Act::Start { node, wipe: false, moved: false } });

@@ -2,8 +2,8 @@
 
 use bruit_lab::compare::*;
 
-/// Lifeguard's suspicion of so few nodes takes seconds; phi 8 takes 18.42 mean gaps of about a second, less the gap in which
-/// the crash fell.
+/// Lifeguard's suspicion timeout is a few seconds in a cluster this small. Reaching phi 8 takes 18.42 mean heartbeat gaps of about
+/// a second, minus the gap in which the crash occurred.
 #[test]
 fn both_detectors_see_the_crash_and_nobody_else_dies() {
     let compared = run(Options { nodes: 8, crash: 2, loss_ppm: 20_000, seed: 5 }).expect("they know each other");

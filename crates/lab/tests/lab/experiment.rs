@@ -60,7 +60,7 @@ fn nothing_passes_between_the_halves_while_they_are_cut() {
     assert!(healed[19].know() <= 150 && outcome.t99 > Some(20.0), "{outcome:?}");
 }
 
-/// `spread` is what `lab paper demers-antientropy` and `lab article` measure with.
+/// Cross-checks against `spread`, which `lab paper demers-antientropy` and `lab article` use for their measurements.
 #[test]
 fn anti_entropy_is_that_of_the_papers_and_ends_when_all_know() {
     for exchange in ["push", "pull", "push-pull"] {
@@ -68,7 +68,7 @@ fn anti_entropy_is_that_of_the_papers_and_ends_when_all_know() {
             let setup = format!("antientropy:exchange={exchange},compare={compare}");
             let (rounds, outcome) = rounds(&setup, &QUIET);
             assert!(outcome.over && outcome.residue == 0.0 && outcome.last == outcome.cycles as f64, "{setup}: {outcome:?}");
-            assert!(rounds.iter().all(|round| round.removed == 0 && round.messages >= 300), "{setup}: each asks in each cycle");
+            assert!(rounds.iter().all(|round| round.removed == 0 && round.messages >= 300), "{setup}: one exchange per node per cycle");
         }
     }
     let config = bruit_antientropy::Config { exchange: bruit_antientropy::Exchange::Pull, ..Default::default() };
@@ -77,7 +77,7 @@ fn anti_entropy_is_that_of_the_papers_and_ends_when_all_know() {
     assert_eq!(rounds("antientropy:exchange=pull", &QUIET).1.last, theirs.last as f64);
 }
 
-/// 299 peers at 8 a cycle, and to each one hop.
+/// The origin sends to 299 peers at 8 per cycle, and each message takes one hop.
 #[test]
 fn direct_mail_serves_whom_its_sender_knows_in_its_own_time() {
     let (_, all) = rounds("mail", &QUIET);
@@ -99,7 +99,7 @@ fn anti_entropy_serves_whom_a_rumor_or_mail_missed() {
         assert!((0.05..0.5).contains(&alone.residue) && alone.found == 0.0, "{alone:?}");
         assert!(backed.residue == 0.0 && backed.over && backed.found > 0.0 && backed.last > alone.last, "{backed:?}");
         let still = outcome("rumor:k=1,sync-every=10,redistribute=false");
-        assert!(still.residue == 0.0 && still.found > backed.found, "found again and again: {still:?}");
+        assert!(still.residue == 0.0 && still.found > backed.found, "anti-entropy must deliver more: {still:?}");
         let (mail, backed) = (outcome("mail:known=60%"), outcome("mail:known=60%,sync-every=10"));
         assert!(mail.residue > 0.3 && backed.residue == 0.0 && backed.found > mail.residue - 0.01, "{mail:?} {backed:?}");
         assert_eq!(outcome("rumor:k=1,sync-every=none"), alone);
@@ -114,10 +114,10 @@ fn a_rumor_takes_as_long_as_its_cycles() {
     let (each, third) = (rounds("rumor:k=2", &QUIET).1, rounds("rumor:k=2,rumor-every=3", &QUIET).1);
     assert_eq!((third.last, third.residue, third.traffic), (3.0 * each.last, each.residue, each.traffic));
     let rare = rounds("rumor:k=1,rumor-every=4,sync-every=2,redistribute=false", &QUIET).1;
-    assert!(rare.found > 0.5, "anti-entropy is there first: {rare:?}");
+    assert!(rare.found > 0.5, "anti-entropy is faster than the rumor: {rare:?}");
 }
 
-/// 299 others, of which 149 were sent the item: in bursts of eight as in one of all.
+/// The origin sends the item to 149 of its 299 peers, whether in bursts of eight or in a single burst.
 #[test]
 fn a_root_that_crashes_in_its_loop_leaves_some_with_and_some_without() {
     let crash = |text: &str| Some(text.parse().expect("a crash"));
@@ -129,13 +129,13 @@ fn a_root_that_crashes_in_its_loop_leaves_some_with_and_some_without() {
             assert_eq!((outcome.residue, outcome.traffic), (150.0 / 299.0, 149.0 / 300.0), "{setup} {latency:?}");
             assert!(outcome.over && rounds.last().is_some_and(|last| last.live() == 299 && last.infective == 0));
         }
-        // The first node, whose subtrees are large.
+        // Seed 300 makes node 0 the origin, whose subtrees are large.
         let (_, tree) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..half });
         assert!((0.1..0.7).contains(&tree.residue) && tree.over, "two of four children: {tree:?}");
         let (_, backed) = rounds("mail:sync-every=10", &half);
         assert!(backed.residue == 0.0 && backed.found > 0.4, "{backed:?}");
     }
-    // Whoever joins at the place of the root is none.
+    // A node that later joins in the slot of the root must not crash as well.
     let (lasting, outcome) = rounds("mail:sync-every=10", &Experiment { churn_ppm: 50_000, horizon: 200, ..half });
     assert!(lasting[150..].iter().all(|round| round.live() == 300) && outcome.residue < 0.6, "{outcome:?}");
     for (crash, residue) in [(crash("root@100%"), 0.0), (crash("root@0%"), 1.0)] {
@@ -145,7 +145,7 @@ fn a_root_that_crashes_in_its_loop_leaves_some_with_and_some_without() {
     }
     for setup in ["rumor", "antientropy", "rumor:sync-every=3", "push-sum"] {
         let refused = run(&setup.parse().expect("well formed"), &half, |_| panic!("nothing is run"));
-        assert!(refused.is_err_and(|why| why.contains("crash root@50%") && why.contains("mail and tree have")));
+        assert!(refused.is_err_and(|why| why.contains("crash root@50%") && why.contains("only mail and tree do")));
     }
 }
 
@@ -155,29 +155,29 @@ fn nodes_that_come_are_served_by_anti_entropy_and_those_that_went_cost_it_for_ev
         let churn = Experiment { churn_ppm: 10_000, horizon: 100, latency, ..QUIET };
         let run = |setup: &str, experiment: &Experiment| {
             let (rounds, outcome) = rounds(setup, experiment);
-            assert!(rounds.len() == 100 && outcome.over, "{setup}: it lasts to its horizon");
-            assert!(rounds.iter().all(|round| round.live() == 300), "{setup}: as many come as go");
+            assert!(rounds.len() == 100 && outcome.over, "{setup}: the run lasts until the horizon");
+            assert!(rounds.iter().all(|round| round.live() == 300), "{setup}: the cluster size is constant");
             outcome
         };
         let (told, asked) = (run("rumor", &churn), run("antientropy:exchange=pull", &churn));
-        assert!(told.residue > 0.5 && asked.residue < 0.1, "who came since hears no rumor: {told:?} {asked:?}");
-        // A node asks once a cycle, and of 330 entries 30 are of nodes that are gone.
+        assert!(told.residue > 0.5 && asked.residue < 0.1, "late joiners miss the rumor: {told:?} {asked:?}");
+        // Each node contacts one peer per cycle, and 30 of the 330 table entries are departed nodes.
         assert!((7.0..11.0).contains(&asked.wasted) && told.wasted < asked.wasted / 5.0, "{told:?} {asked:?}");
         let backed = run("rumor:sync-every=10", &churn);
         assert!(backed.residue < told.residue / 2.0 && backed.wasted < asked.wasted, "{backed:?}");
         let crash = Some("50%@100".parse().expect("a crash"));
         let (half, _) = rounds("rumor", &Experiment { crash, ..churn });
-        assert!((150..=153).contains(&half[99].live()), "of those who are there: {:?}", half[99]);
+        assert!((150..=153).contains(&half[99].live()), "half of the present nodes crash: {:?}", half[99]);
     }
 }
 
-/// 1 + 4 + 16 + 64 + 256 nodes are above 300: four hops, and one more where ids do not divide evenly.
+/// 1 + 4 + 16 + 64 + 256 exceeds 300 nodes, so the tree has four hops, plus one where the ids do not divide evenly.
 #[test]
 fn a_tree_is_as_deep_as_its_fan_out_says_and_repair_serves_whom_loss_cut_off() {
     let (_, first) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..QUIET });
     assert_eq!((first.residue, first.traffic, first.last, first.over), (0.0, 299.0 / 300.0, 5.0, true));
     let (_, quiet) = rounds("tree:fan-out=4", &QUIET);
-    assert!(quiet.residue == 0.0 && (4.0..=6.0).contains(&quiet.last), "an origin amid the ring of ids: {quiet:?}");
+    assert!(quiet.residue == 0.0 && (4.0..=6.0).contains(&quiet.last), "origin in the middle of the id range: {quiet:?}");
     let lossy = Experiment { loss_ppm: 100_000, ..QUIET };
     let (_, bare) = rounds("tree:fan-out=4", &lossy);
     assert!(bare.residue > 0.1 && bare.over, "{bare:?}");
@@ -202,39 +202,40 @@ fn set_ups_are_read_and_what_is_wrong_in_them_is_named() {
     assert_eq!(setup.to_string(), "rumor:exchange=pull,k=2");
     assert_eq!(setup.to_string().parse(), Ok(setup));
     assert_eq!("rumor:k=2,k=3".parse::<Setup>(), Err("k is set twice".into()));
-    assert_eq!("rumor:k".parse::<Setup>(), Err("k: give key=value".into()));
+    assert_eq!("rumor:k".parse::<Setup>(), Err("invalid setting \"k\": expected key=value".into()));
     for (wrong, why) in [
         (
             "humor",
-            "no protocol is called humor: there are push, pull, push-pull, gossip, anti-entropy, direct-mail, tree, flood, aggregate, push-sum, push-pull-averaging, flow-updating, membership, events, endpoint-state",
+            "unknown protocol \"humor\": expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree, flood, \
+             aggregate, push-sum, push-pull-averaging, flow-updating, membership, events, endpoint-state",
         ),
         ("rumor:x=1", "rumor has no setting x"),
-        ("rumor:k=x", "k cannot be x"),
+        ("rumor:k=x", "invalid value \"x\" for k"),
         ("rumor:k=0", "k must be from 1 to 1000"),
         ("rumor:copies=2", "rumor has no setting copies"),
         ("rumor:stop=linked,k=2", "rumor has no setting k"),
         ("rumor:miss=1e-3,k=2", "rumor has no setting k"),
         ("rumor:miss=2", "at least two nodes, a loss from 0 to 0.9, a miss from 1e-15 to 0.5"),
-        ("rumor:exchange=up", "exchange is push, pull, push-pull or push-then-pull, not up"),
-        ("antientropy:exchange=up", "exchange is push, pull or push-pull, not up"),
+        ("rumor:exchange=up", "invalid exchange \"up\": expected push, pull, push-pull or push-then-pull"),
+        ("antientropy:exchange=up", "invalid exchange \"up\": expected push, pull or push-pull"),
         ("antientropy:within=3", "antientropy has no setting within"),
-        ("antientropy:compare=all", "compare is full, recent, peel-back, merkle or sketch, not all"),
-        ("rumor:sync-every=0", "sync-every is from 1 to 1000000 cycles, or none"),
-        ("rumor:rumor-every=x", "rumor-every is from 1 to 1000000 cycles, or none"),
+        ("antientropy:compare=all", "invalid compare \"all\": expected full, recent, peel-back, merkle or sketch"),
+        ("rumor:sync-every=0", "sync-every must be between 1 and 1000000 cycles, or none"),
+        ("rumor:rumor-every=x", "rumor-every must be between 1 and 1000000 cycles, or none"),
         ("rumor:redistribute=true", "rumor has no setting redistribute"),
         ("mail:sync-every=2,redistribute=true", "mail has no setting redistribute"),
         ("tree:sync-every=2", "tree has no setting sync-every"),
-        ("mail:known=120%", "known cannot be 120%"),
+        ("mail:known=120%", "invalid value \"120%\" for known"),
         ("mail:burst=0", "a burst is from 1 to 5,000 sends"),
         ("tree:fan-out=1", "a node has from 2 to 1,024 children"),
-        ("tree:repair=glue", "repair is ack, nak or none, not glue"),
+        ("tree:repair=glue", "invalid repair \"glue\": expected ack, nak or none"),
         ("tree:every=2", "tree has no setting every"),
         ("tree:repair=ack,every=0", "acknowledgements must be apart"),
         ("push-sum:k=2", "push-sum has no setting k"),
         ("flow-updating:sync-every=2", "flow-updating has no setting sync-every"),
-        ("push-pull-averaging:accuracy=0", "an accuracy is from 0.0001% to 100%"),
+        ("push-pull-averaging:accuracy=0", "accuracy must be between 0.0001% and 100%"),
         ("membership:k=2", "membership has no setting k"),
-        ("events:spread=glue", "spread is backlog, rumor, mail, tree or plumtree, not glue"),
+        ("events:spread=glue", "invalid spread \"glue\": expected backlog, rumor, mail, tree or plumtree"),
         ("endpoint-state:live=4", "4 live peers a round; give 1, 2 or 3"),
     ] {
         let setup = wrong.parse().expect("well formed");
@@ -243,13 +244,13 @@ fn set_ups_are_read_and_what_is_wrong_in_them_is_named() {
     assert_eq!("root@2.5%".parse::<Crash>().map(|crash| crash.to_string()), Ok("root@2.5%".into()));
     assert_eq!(
         QUIET.clone().set("churn", "11"),
-        Err("give the percentage of nodes that leave in each cycle, from 0 to 10".into())
+        Err("expected the percentage of nodes that leave per cycle, between 0 and 10".into())
     );
     assert!(["20%", "x@1", "101%@1", "NaN@1", "root@5@", "root@101"].iter().all(|wrong| wrong.parse::<Crash>().is_err()));
     assert!(["3", "0..4", "4..4"].iter().all(|wrong| wrong.parse::<Halves>().is_err()));
 }
 
-/// Twenty-four nodes that know each other.
+/// A small cluster for the full-stack experiments.
 const FEW: Experiment = Experiment { nodes: 24, horizon: 60, ..QUIET };
 
 #[test]
@@ -266,7 +267,7 @@ fn whole_nodes_hear_of_a_change_an_event_and_a_value() {
         let (rounds, outcome) = rounds(setup, &FEW);
         assert!(outcome.over && outcome.residue == 0.0 && rounds.len() as u64 == outcome.cycles, "{setup}: {outcome:?}");
         let (half, last) = (outcome.t50.expect("half know it"), outcome.last);
-        assert!(half > 0.0 && half <= last && last < 1.0, "{setup}: news leaves at once: {outcome:?}");
+        assert!(half > 0.0 && half <= last && last < 1.0, "{setup}: the item is pushed immediately: {outcome:?}");
         assert!(outcome.traffic >= 23.0 / 24.0 && outcome.messages > outcome.traffic, "{setup}: {outcome:?}");
     }
 }
@@ -278,7 +279,7 @@ fn a_mail_is_told_once_to_each_and_a_rumor_oftener() {
     assert!(copies("events:spread=rumor") > 30.0);
 }
 
-/// Cassandra's exchange: a peer a second. SWIM's pings: one a second.
+/// Cassandra's exchange contacts one peer per second, and SWIM sends one ping per second.
 #[test]
 fn news_that_does_not_leave_at_once_takes_rounds() {
     for (slow, fast) in [("endpoint-state:spread=false", "endpoint-state"), ("membership:gossip=false", "membership")] {
@@ -298,7 +299,7 @@ fn whole_nodes_live_through_the_faults_of_an_experiment() {
     assert!(cut[4].know() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0, "{healed:?}");
 
     let (_, lost) = rounds("events:spread=rumor", &Experiment { crash: Some("99%@0".parse().expect("a crash")), ..FEW });
-    assert!(lost.over && lost.residue == 1.0 && lost.cycles == 1, "who knew it crashed before it told anybody: {lost:?}");
+    assert!(lost.over && lost.residue == 1.0 && lost.cycles == 1, "the origin crashed before it sent the item: {lost:?}");
 
     let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..FEW });
     assert!(churned.len() == 10 && churned.iter().all(|round| round.live() == 24), "{churned:?}");
@@ -310,7 +311,7 @@ fn a_latency_is_that_of_whole_nodes_too_and_a_seed_their_world() {
     let near = rounds("events", &FEW).1;
     assert!(rounds("events", &slow).1.last > near.last + 0.08);
     let far = Experiment { latency: Some("8s..10s".parse().expect("a latency")), ..FEW };
-    assert!(rounds("events", &far).1.last > 8.0, "who is this far is dead to all, and hears of it all the same");
+    assert!(rounds("events", &far).1.last > 8.0, "the event arrives although the latency makes peers appear dead");
     assert_eq!(rounds("events", &FEW).1, near);
     assert_ne!(rounds("events", &Experiment { seed: 8, ..FEW }).1, near);
 }
@@ -319,8 +320,8 @@ fn a_latency_is_that_of_whole_nodes_too_and_a_seed_their_world() {
 fn whole_nodes_are_bounded_and_have_no_loop_to_crash_in() {
     let wrong = |world: &Experiment| run(&Setup::new("events"), world, |_| panic!("nothing is run")).expect_err("it is refused");
     let many = wrong(&Experiment { nodes: 2_001, ..QUIET });
-    assert_eq!(many, "events runs in whole nodes, each of which knows all others: give at most 2000 nodes");
-    assert!(wrong(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..FEW }).contains("events has no loop"));
+    assert_eq!(many, "too many nodes for events, in which each node tracks all others: use at most 2000");
+    assert!(wrong(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..FEW }).contains("events has no send loop"));
 }
 
 mod adding {
@@ -341,7 +342,7 @@ mod adding {
         assert!(lossy.over && lossy.error < Some(0.01), "{lossy:?}");
     }
 
-    /// Nobody says that they are dead, but who is silent is passed over: the average is that of the rest.
+    /// There is no failure detector, but unresponsive nodes are skipped, so the result is the average of the survivors.
     #[test]
     fn who_crashed_is_in_no_sum() {
         let crash = Some("20%@5".parse().expect("a crash"));
@@ -364,7 +365,7 @@ mod averaging {
         (rounds, outcome.expect("a set-up in its bounds"))
     }
 
-    /// Of 300 values from 0 to 100 the estimates are off by 58 % at first, and by a constant share less after each cycle.
+    /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor per cycle.
     #[test]
     fn it_is_over_when_all_are_near_the_average() {
         for latency in [None, Some(Latency::default())] {
@@ -386,7 +387,7 @@ mod averaging {
         assert_eq!(ends.map(|outcome| outcome.over), [false, false, true], "{ends:?}");
     }
 
-    /// The average is that of the nodes that are left.
+    /// The target is the average over the surviving nodes.
     #[test]
     fn only_flows_forget_who_crashed() {
         let crash = Some("50%@5".parse().expect("a crash"));
@@ -428,7 +429,7 @@ mod flooding {
         run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
     }
 
-    /// The share r that is missed is exp(-f (1 - r)) with fan-out f, as each copy goes to a random node (Kermarrec, Massoulié,
+    /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a random node (Kermarrec, Massoulié,
     /// Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
     #[test]
     fn a_flood_misses_whom_nobody_picked() {
@@ -448,7 +449,7 @@ mod catalog {
     const EXPERIMENT: Experiment =
         Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
 
-    /// Of each setting a value, and what it needs beside it.
+    /// Returns an example value for a setting, together with the settings that it requires.
     fn example(key: &str, name: &str) -> &'static str {
         match (key, name) {
             ("exchange", _) => "exchange=push",
@@ -487,7 +488,7 @@ mod catalog {
             assert_eq!(read(entry.name.to_owned()), Ok(()));
             assert!(entry.alias.is_none_or(|alias| alias == entry.stands_for.0), "{}", entry.name);
             for setting in entry.settings {
-                // `push` and its like have said their exchange.
+                // Names such as `push` already imply the `exchange` setting.
                 let said = entry.stands_for.1.split('=').next().filter(|key| !key.is_empty());
                 let given: Vec<&str> = example(setting.key, entry.name)
                     .split(',')

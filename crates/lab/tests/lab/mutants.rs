@@ -1,4 +1,4 @@
-//! Planted faults are caught by the checkers.
+//! The invariant checks catch injected bugs.
 #![cfg(feature = "mutants")]
 
 use bruit_lab::case::Case;
@@ -6,7 +6,7 @@ use bruit_lab::case::{Act, Carry, Entry};
 use bruit_lab::check::verify;
 use bruit_lab::swarm;
 
-/// A node that is cut off was told an event and does not have it.
+/// An event is sent to a partitioned node, which never receives it.
 #[test]
 fn a_report_that_is_not_true_is_seen() {
     let start = (0..8).map(|node| Entry { at_ms: 10, act: Act::Start { node, wipe: false, moved: false } });

@@ -1,4 +1,4 @@
-//! Membership on a shared link that is too slow for what failures can cause. All times are virtual.
+//! Membership on a shared link that is too slow for the traffic that failures can trigger. All times are virtual.
 
 use bruit_lab::cluster::{agents, join};
 use bruit_proto::Change;
@@ -8,12 +8,12 @@ use bruit_swim::Status;
 use std::time::Duration;
 
 const NODES: u32 = 40;
-/// The cluster is idle this long after an overload has ended.
+/// The time after an overload by which the cluster must be idle again.
 const RECOVERY: Duration = Duration::from_secs(30);
 /// Forty idle agents need 63 kbit/s, headers included.
 const IDLE_KBIT: u64 = 80;
 
-/// A link whose queue holds one second of traffic.
+/// Returns a link whose queue holds one second of traffic.
 fn link(kbit: u32) -> Option<Bandwidth> {
     Some(Bandwidth { kbit, queue: kbit * 125 })
 }
@@ -95,7 +95,7 @@ fn the_cluster_recovers_from_a_starved_link() {
     assert_recovers(&mut world);
 }
 
-/// Their late acks look like slow round trips.
+/// The late acks of paused peers look like slow round trips.
 #[test]
 fn peers_that_were_paused_leave_no_slowdown_behind() {
     let mut world = agents(3, 6, Links::default());

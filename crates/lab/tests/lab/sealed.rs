@@ -1,4 +1,4 @@
-//! Sealed clusters: what was recorded is worth nothing, no nonce repeats, and one in the open is sealed node by node.
+//! Encrypted clusters: replayed packets have no effect, nonces never repeat, and encryption can be enabled node by node.
 
 use bruit_events::Filter;
 use bruit_lab::cluster::{cluster, full, join, name, seal};
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// From which host, to which, what.
+/// The captured packets: sending host, receiving host and bytes.
 type Heard = Rc<RefCell<Vec<(u32, u32, Vec<u8>)>>>;
 
 fn seconds(n: u64) -> Duration {
@@ -25,12 +25,12 @@ fn tapped(world: &mut World<Full>) -> Heard {
     heard
 }
 
-/// Hosts `0..n` run and know each other.
+/// Starts hosts `0..n` and waits for membership to converge.
 fn form(world: &mut World<Full>, n: u32) {
     (0..n).for_each(|i| world.start(i));
     (1..n).for_each(|i| join(world, i, &[0]));
     let formed = world.run_until(seconds(20), |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1));
-    assert!(formed.is_some(), "a sealed cluster forms");
+    assert!(formed.is_some(), "the cluster did not form");
 }
 
 fn say(world: &mut World<Full>, i: u32) {
@@ -41,7 +41,7 @@ fn delivered(world: &mut World<Full>) -> usize {
     world.told().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count()
 }
 
-/// No two sealed packets were sealed alike.
+/// Asserts that no two packets have the same session and counter, which make up the nonce.
 fn assert_no_pair_repeats(heard: &Heard) {
     let heard = heard.borrow();
     let pairs: BTreeSet<&[u8]> = heard.iter().map(|x| &x.2[1..15]).collect();
@@ -56,21 +56,21 @@ fn a_recorded_run_replayed_at_whoever_restarted_and_at_a_stranger_tells_them_not
     (0..5).for_each(|i| say(&mut world, i));
     world.run(seconds(5));
     assert_eq!(delivered(&mut world), 25);
-    assert!(heard.borrow().iter().all(|x| x.2[0] & 0x80 != 0), "a packet in the open");
+    assert!(heard.borrow().iter().all(|x| x.2[0] & 0x80 != 0), "found a plaintext packet");
     assert_no_pair_repeats(&heard);
 
     let recorded = heard.borrow().clone();
     replay(&mut world, &recorded, 0);
     world.run(seconds(5));
-    assert_eq!(world.told(), [], "an event ran again");
-    // The others go, so that nothing but the recording speaks to who restarts with an empty disk, and to a stranger.
+    assert_eq!(world.told(), [], "a replayed event was delivered again");
+    // Stop all nodes, so that the wiped node and the new node receive only the recording.
     (0..5).for_each(|i| world.kill(i));
     world.wipe(3);
     for i in [3, 5] {
         world.start(i);
         replay(&mut world, &recorded, i);
         world.run(seconds(5));
-        assert_eq!((world.told(), world.protocol(i).swim().len()), (vec![], 0), "somebody or something appeared");
+        assert_eq!((world.told(), world.protocol(i).swim().len()), (vec![], 0), "the replay produced an event or a member");
         let counters = world.node(i).counters();
         assert!(counters.rejections() >= recorded.len() as u64 / 2, "{counters:?}");
     }
@@ -140,7 +140,7 @@ fn a_flood_of_a_hundred_thousand_packets_at_a_member_of_a_sealed_cluster_costs_i
     let before = world.node(0).counters().clone();
     let mut dice = bruit_proto::Rng::seeded(1);
     for n in 0..100_000 {
-        // What was recorded, with one byte changed, so that sessions and key ids are right.
+        // Corrupt one byte of a recorded packet, so that the session and key id are usually valid.
         let (_, _, mut bytes) = recorded[n % recorded.len()].clone();
         let i = dice.below(bytes.len() as u32) as usize;
         bytes[i] ^= 1 + dice.below(255) as u8;

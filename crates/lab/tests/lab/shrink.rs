@@ -7,7 +7,7 @@ use bruit_lab::check::verify;
 use bruit_lab::shrink::*;
 use bruit_lab::swarm;
 
-/// What is left of some hundred lines is two nodes that start and an event between them, or little more.
+/// A script of several hundred actions shrinks to little more than two node starts and one event.
 #[test]
 fn a_failing_case_becomes_small_and_fails_alike() {
     let drawn = Case { mutant: "event delivered twice".into(), ..swarm::draw(1) };

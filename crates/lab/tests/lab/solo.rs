@@ -1,4 +1,4 @@
-//! The engine [`Solo`], tested with real protocols.
+//! Tests of the [`Solo`] engine with real protocols.
 
 use bruit_lab::epidemic::One;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
@@ -22,7 +22,7 @@ fn known(solo: &Solo<Rumor<One>, Complete>) -> usize {
     solo.protocols().filter(|rumor| bruit_kit::Set::has(rumor.set(), ())).count()
 }
 
-/// Time order, node order, the reverse of it, and two and three threads give the same state, on every kind of links.
+/// Time order, node order, reverse node order, and two or three threads all produce the same state, with every kind of link.
 #[test]
 fn the_order_inside_a_bucket_changes_nothing() {
     let plain = Links { loss_ppm: 10_000, ..Links::default() };
@@ -48,14 +48,14 @@ fn the_order_inside_a_bucket_changes_nothing() {
             (solo.state_hash(), solo.events(), known(&solo))
         };
         let seen = run(Order::Nodes, 1);
-        assert!(seen.2 > NODES as usize * 9 / 10, "{} know it", seen.2);
+        assert!(seen.2 > NODES as usize * 9 / 10, "{} nodes have the rumor", seen.2);
         for other in [run(Order::NodesReversed, 1), run(Order::Time, 1), run(Order::Nodes, 2), run(Order::Time, 3)] {
             assert_eq!(seen, other, "{links:?}");
         }
     }
 }
 
-/// Shards that one thread runs one after another are one world, too, and the tap hears all of it.
+/// Shards that run sequentially on one thread behave like a single shard, and the tap sees all of their messages.
 #[test]
 fn shards_are_one_world() {
     let run = |shards| {
@@ -80,7 +80,7 @@ fn the_hash_sees_one_node_and_one_seed() {
     assert_ne!(hash(true), hash(false));
 }
 
-/// A queue that is too short for an answer to many loses some of it.
+/// A short uplink queue drops some replies when a node answers many peers.
 #[test]
 fn a_narrow_way_out_is_felt() {
     let wide = Links::default();
@@ -94,20 +94,20 @@ fn a_narrow_way_out_is_felt() {
     assert!(narrow.0 < wide.0 && narrow.1 < wide.1, "{narrow:?} {wide:?}");
 }
 
-/// A node that is off hears nothing and does nothing, and does what was due when it is on again.
+/// A node that is down neither receives nor sends. Its overdue timers fire when it is up again.
 #[test]
 fn who_is_off_is_silent_and_goes_on_when_it_is_on_again() {
     let mut solo = epidemic(&Links::default(), 1);
     solo.set_up(0, false);
     solo.run(Duration::from_secs(5));
-    assert_eq!(known(&solo), 1, "it told nobody, though its timer was set");
+    assert_eq!(known(&solo), 1, "the origin must not send while it is down, although its timer is set");
     solo.set_up(0, true);
     solo.run(Duration::from_secs(60));
-    assert!(known(&solo) > NODES as usize * 9 / 10, "{} know it", known(&solo));
+    assert!(known(&solo) > NODES as usize * 9 / 10, "{} nodes have the rumor", known(&solo));
 }
 
-/// A slow process says and hears nothing in a block, and accuses the next member that it would have probed, unless it notices
-/// that it stood still.
+/// A stalled process neither sends nor receives. Afterwards it suspects the member that it was about to probe, unless it detects
+/// the stall.
 #[test]
 fn a_process_stands_at_what_it_sends_and_finds_its_deadlines_passed() {
     for noticed in [false, true] {
@@ -115,7 +115,7 @@ fn a_process_stands_at_what_it_sends_and_finds_its_deadlines_passed() {
         solo.run(Duration::from_secs(2));
         let second = Duration::from_secs(1);
         solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, noticed });
-        // What was under way arrives.
+        // Let the messages in flight arrive.
         solo.run(Duration::from_millis(3));
         let (heard, messages) = std::sync::mpsc::channel();
         solo.tap(move |from, to, _| {

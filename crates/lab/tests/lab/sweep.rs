@@ -72,17 +72,17 @@ fn a_report_is_of_each_run_once() {
     let quiet = cells[0].traffic;
     assert!((quiet.mean.expect("a mean") - mean).abs() < 1e-12 && quiet.runs == 4 && quiet.error > Some(0.0), "{quiet:?}");
     let lossy = cells[1].t99;
-    assert_eq!((lossy.mean, lossy.runs, cells[1].loss, cells[1].unfinished), (None, 0, 100.0, 0), "all is lost, and given up");
+    assert_eq!((lossy.mean, lossy.runs, cells[1].loss, cells[1].unfinished), (None, 0, 100.0, 0), "total loss ends the run");
     let same = report(rows.iter().map(|row| Row { traffic: 0.99, ..row.clone() }).collect()).expect("whole");
     assert_eq!((same[0].traffic.mean, same[0].traffic.error), (Some(0.99), Some(0.0)));
     let without = |gone: &[u64]| rows.iter().filter(|row| !gone.contains(&row.run)).cloned().collect::<Vec<_>>();
     assert_eq!(report(without(&[0, 3, 7])), Err("3 of 8 runs are missing: 0, 3, 7".into()));
-    assert_eq!(report([rows.clone(), without(&[1])].concat()), Err("7 of 8 runs are there twice: 0, 2, 3, 4, 5, 6, 7".into()));
-    assert_eq!(report(Vec::new()), Err("there is no run in it".into()));
+    assert_eq!(report([rows.clone(), without(&[1])].concat()), Err("7 of 8 runs are duplicated: 0, 2, 3, 4, 5, 6, 7".into()));
+    assert_eq!(report(Vec::new()), Err("the input contains no runs".into()));
     let other = Row { sweep: "another".into(), ..rows[0].clone() };
-    assert!(report([rows.clone(), vec![other]].concat()).is_err_and(|why| why.starts_with("rows of two sweeps")));
+    assert!(report([rows.clone(), vec![other]].concat()).is_err_and(|why| why.starts_with("the rows belong to two different sweeps")));
     let beyond = Row { run: 8, ..rows[0].clone() };
-    assert_eq!(report([rows, vec![beyond]].concat()), Err("there is no run 8 of 8".into()));
+    assert_eq!(report([rows, vec![beyond]].concat()), Err("run 8 of 8 is out of range".into()));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_picture_is_over_the_setting_with_the_most_numbers() {
     let curves: Vec<(&str, Vec<f64>)> =
         drawn.plots[0].curves.iter().map(|curve| (&curve.name[..], curve.points.iter().map(|point| point.x).collect())).collect();
     assert_eq!(curves, [("exchange=push", vec![1.0, 2.0, 3.0]), ("exchange=pull", vec![1.0, 2.0, 3.0])]);
-    assert_eq!(picture(&cells, Some("exchange"), "").err(), Some("no numbers differ in exchange".into()));
+    assert_eq!(picture(&cells, Some("exchange"), "").err(), Some("cannot plot over exchange: it is not a varied numeric setting".into()));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_picture_says_on_how_many_runs_its_points_stand() {
     let source = |rows: &[Row]| picture(&report(rows.to_vec()).expect("whole"), None, "").expect("nodes differ").source;
     assert_eq!(source(&rows), "Means of 4 runs each, and their standard errors.");
     rows[5].t99 = None;
-    let fewer = " t99 is the mean of the runs that have one: 3 at the fewest point.";
+    let fewer = " t99 is the mean of the runs that have one: at least 3 per point.";
     assert_eq!(source(&rows), format!("Means of 4 runs each, and their standard errors.{fewer}"));
 }
 
@@ -112,14 +112,14 @@ fn a_picture_says_on_how_many_runs_its_points_stand() {
 fn what_cannot_be_swept_is_named() {
     for (setups, axes, runs, why) in [
         (&["rumor", "mail"][..], &["k=1"][..], 1, "mail:k=1: mail has no setting k"),
-        (&["rumor"], &["nodes=1"], 1, "nodes cannot be 1"),
-        (&["rumor"], &["loss=0,0"], 1, "there twice: bruit lab run gossip --nodes 60 --loss 0% --horizon 1000 --seed 5"),
+        (&["rumor"], &["nodes=1"], 1, "invalid value \"1\" for nodes"),
+        (&["rumor"], &["loss=0,0"], 1, "duplicate cell: bruit lab run gossip --nodes 60 --loss 0% --horizon 1000 --seed 5"),
         (&["rumor:k=2"], &["k=1..2"], 1, "k is set twice"),
-        (&["rumor"], &["horizon=1..1000", "nodes=2..1000"], 2, "a sweep has from 1 to 1000000 runs"),
-        (&["rumor"], &[], 0, "a sweep has from 1 to 1000000 runs"),
-        (&["rumor"], &["k"], 1, "k: give a setting and its values, as k=1,2 or k=1..5"),
-        (&["rumor"], &["k=1,"], 1, "k=1,: give a setting and its values, as k=1,2 or k=1..5"),
-        (&["rumor"], &["k=5..1"], 1, "k=5..1: give a setting and its values, as k=1,2 or k=1..5"),
+        (&["rumor"], &["horizon=1..1000", "nodes=2..1000"], 2, "the total number of runs must be between 1 and 1000000"),
+        (&["rumor"], &[], 0, "the total number of runs must be between 1 and 1000000"),
+        (&["rumor"], &["k"], 1, "invalid axis \"k\": expected a setting and its values, such as k=1,2 or k=1..5"),
+        (&["rumor"], &["k=1,"], 1, "invalid axis \"k=1,\": expected a setting and its values, such as k=1,2 or k=1..5"),
+        (&["rumor"], &["k=5..1"], 1, "invalid axis \"k=5..1\": expected a setting and its values, such as k=1,2 or k=1..5"),
     ] {
         assert_eq!(sweep(setups, axes, runs).err(), Some(why.to_owned()));
     }

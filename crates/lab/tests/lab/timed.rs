@@ -1,4 +1,4 @@
-//! Experiments in timed events.
+//! Timed simulation of experiments.
 
 use crate::experiment::QUIET;
 use bruit_lab::experiment::timed::*;
@@ -21,7 +21,7 @@ fn courses(setup: &str, experiment: &Experiment, latency: &str) -> (Vec<Course>,
     (courses, outcome)
 }
 
-/// What every node is, found in the changes alone, and the hash over it.
+/// Reconstructs the node states and the hash after each cycle from the recorded changes alone.
 fn retold(courses: &[Course], nodes: u32) -> Vec<(Vec<u8>, u64)> {
     let (mut now, mut hash) = (vec![0; nodes as usize], FNV.0);
     let one = |course: &Course| {
@@ -47,7 +47,7 @@ fn the_changes_tell_all_that_the_hash_is_over() {
     assert!(outcome.over && outcome.cycles + 1 == courses.len() as u64);
 }
 
-/// FNV-1a of the bytes "foobar", as its authors give it.
+/// Uses the published FNV-1a test vector for "foobar".
 #[test]
 fn the_hash_is_the_one_that_is_named() {
     let hash = b"foobar".iter().fold(FNV.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(FNV.1));
@@ -70,7 +70,7 @@ fn the_same_run_twice_is_the_same_and_each_setting_makes_another() {
     assert!(others.iter().all(|other| *other != usual), "{usual} {others:?}");
 }
 
-/// Who hears of it later passes it on later.
+/// A node that receives the item later also forwards it later.
 #[test]
 fn latency_is_felt() {
     let half = |latency| courses("rumor:k=4", &QUIET, latency).1.t50.expect("they know");
@@ -78,7 +78,7 @@ fn latency_is_felt() {
     assert!(far > near * 1.25, "{near} {far}");
 }
 
-/// Messages that are under way when nobody is infective any more are waited for.
+/// The run waits for messages that are still in flight when the last node stops being infective.
 #[test]
 fn nothing_is_under_way_when_it_is_over() {
     let (courses, outcome) = courses("rumor:k=1,feedback=false,contacts=2", &QUIET, "2s..5s");
@@ -106,11 +106,11 @@ fn what_is_lost_or_cut_off_never_arrives_and_all_else_in_its_time() {
 #[test]
 fn of_many_packets_each_of_so_many_is_told() {
     let (courses, outcome) = courses("rumor:exchange=pull,k=2", &Experiment { nodes: 9_000, ..QUIET }, "20ms");
-    assert!(courses.iter().all(|course| course.packets.len() < 2 * PACKETS), "bounded");
+    assert!(courses.iter().all(|course| course.packets.len() < 2 * PACKETS), "the sample is bounded");
     let sent: u64 = courses.iter().map(|course| course.one_in * course.packets.len() as u64).sum();
     let heard = outcome.messages * 9_000.0;
     assert!((sent as f64 / heard - 1.0).abs() < 0.02, "{sent} {heard}");
-    assert!(courses.iter().any(|course| course.one_in > 1), "not all are told");
+    assert!(courses.iter().any(|course| course.one_in > 1), "some cycle is sampled");
 }
 
 #[test]

@@ -3,9 +3,9 @@ use bruit_proto::{Rng, mix};
 use bruit_sim::{Medium, Uplink};
 use std::time::Duration;
 
-/// Microseconds in a bucket, the shortest latency.
+/// The time span of a bucket in microseconds, equal to the minimum latency.
 const WIDTH: u64 = 1_000;
-/// Buckets: four seconds, longer than any latency that is drawn in practice; a longer one is lost.
+/// The number of buckets. They cover four seconds, more than any latency that occurs in practice. Later events are dropped.
 const BUCKETS: usize = 1 << 12;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -35,12 +35,12 @@ struct Node {
     useful: bool,
 }
 
-/// The yardstick: an array of nodes, an array of buckets and nothing between them.
+/// The baseline implementation: an array of nodes and an array of time buckets, without any abstraction.
 pub struct ByHand {
     seed: u64,
     nodes: Vec<Node>,
     buckets: Vec<Vec<Event>>,
-    /// Empty buckets with room, to be used again.
+    /// Empty buckets whose allocations can be reused.
     spare: Vec<Vec<Event>>,
     medium: Medium,
     now: u64,
@@ -48,7 +48,7 @@ pub struct ByHand {
 }
 
 impl ByHand {
-    /// So many nodes, the first of which has begun a rumor.
+    /// Creates `nodes` nodes and starts a rumor at the first.
     pub fn new(nodes: u32, seed: u64) -> ByHand {
         let (medium, nodes) = (Medium::new(links()), vec![Node::default(); nodes as usize]);
         let mut run =

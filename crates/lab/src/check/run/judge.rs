@@ -1,4 +1,4 @@
-//! What is seen of a run, held against its invariants.
+//! Checks node events, membership views and traffic against the invariants, during a run and at its end.
 
 use super::{ProcessState, Run};
 use crate::case::PACKETS_PER_S;
@@ -14,28 +14,29 @@ use bruit_stacks::{Event, FullEvent};
 use bruit_swim::Status;
 use std::time::Duration;
 
-/// How often what they hold is compared with what they held.
+/// The interval at which views are checked, in milliseconds.
 const LOOK: u64 = 200;
-/// How often their rates are weighed.
+/// The interval over which traffic rates are measured, in milliseconds.
 const WEIGH: u64 = 10_000;
-/// M9: so long after the faults end every living node is alive to all. Seeds are asked again each minute, which is how
-/// islands that never met find each other; then 30 seconds to spread, suspect and refute.
+/// M9: the time after the faults by which every live node must be alive in all views. Disconnected groups find each other when
+/// they retry the seeds, once a minute. The other 30 seconds allow for dissemination, suspicion and refutation.
 const ALIVE: Duration = Duration::from_secs(90);
-/// M3: probe laps are watched from this far into the calm: before, health may still be low and periods long.
+/// M3: probe coverage is checked from this far into the fault-free phase. Earlier, poor local health may lengthen the periods.
 const PROBED_FROM: Duration = Duration::from_secs(30);
-/// M3: a period of the default settings, and what a probe may be late by: its own period and the link.
+/// M3: the default protocol period.
 const PERIOD: Duration = Duration::from_secs(1);
+/// M3: how late a probe may be, allowing for its own period and the link latency.
 const PROBE_SLACK: Duration = Duration::from_secs(2);
-/// M4: a death told of a process younger than this may mean the one before it.
+/// M4: a death reported for a process younger than this may refer to its predecessor.
 const YOUNG: Duration = Duration::from_secs(30);
-/// M7: two that were told to stop within this were told in the same conflict.
+/// M7: two `NameTaken` events within this time belong to the same name conflict.
 const CONFLICT: Duration = Duration::from_secs(60);
-/// M8: the largest packet of the default settings.
+/// M8: the maximum packet size with the default settings, in bytes.
 const LARGEST: u64 = 1_200;
 const BYTES_PER_S: u64 = 100_000;
-/// The largest event of the default settings in a packet of its own: 512 bytes of payload, its header and the packet's.
+/// The size of a packet with one event of the default maximum size: 512 bytes of payload plus the event and packet headers.
 const EVENT: u64 = 640;
-/// M8: streams of one node: 256 each way.
+/// M8: the maximum number of streams of one node, 256 in each direction.
 const STREAMS: usize = 512;
 
 impl Run<'_> {
@@ -54,7 +55,7 @@ impl Run<'_> {
         self.sums.check().map_err(|(node, what)| self.violation(Invariant::A1, Some(node), what))
     }
 
-    /// D4. What an origin knows by now, held against what was heard by now.
+    /// Checks the current delivery report at the origin of an event against the deliveries so far (D4).
     fn is_true(&self, node: u32, id: EventId) -> Result<(), Violation> {
         if !self.world.is_up(node) {
             return Ok(());
@@ -91,7 +92,7 @@ impl Run<'_> {
             Event::Member { peer, change: Change::Down } if self.case.is_gentle() => {
                 let lives = |k: &&ProcessState| k.id == *peer && k.since + YOUNG <= told.at && !k.leaving;
                 if self.known.iter().flatten().any(|k| lives(&k)) && self.holders(*peer) == 1 {
-                    return Err(self.violation(Invariant::M4, Some(node), format!("{peer:?} lives and is declared dead")));
+                    return Err(self.violation(Invariant::M4, Some(node), format!("{peer:?} is alive but was declared dead")));
                 }
             }
             Event::NameTaken => self.taken(node)?,
@@ -104,7 +105,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Whether every member knows this host's process: on islands that have not met, each may have an incumbent.
+    /// Returns whether the process on `host` is in the view of every member. Otherwise, disconnected groups may each have a
+    /// different holder of its name.
     pub(super) fn is_known_to_all(&self, host: u32) -> bool {
         let Some(known) = self.known[host as usize].as_ref().filter(|k| k.member_since.is_some() && !k.leaving) else {
             return false;
@@ -117,7 +119,7 @@ impl Run<'_> {
         self.members().all(|(i, _)| knows(i))
     }
 
-    /// How many processes go by this name.
+    /// Returns the number of running processes with this node id.
     pub(super) fn holders(&self, id: PeerId) -> usize {
         self.known.iter().flatten().filter(|k| k.id == id).count()
     }
@@ -128,11 +130,11 @@ impl Run<'_> {
         self.world.kill(node);
         let now = self.world.now();
         if self.claims.iter().any(|c| c.1 == node) {
-            return Err(self.violation(Invariant::M7, Some(node), "was there first and is told to stop".into()));
+            return Err(self.violation(Invariant::M7, Some(node), "the original holder of the name had to stop".into()));
         }
         let before = self.told_taken.insert(known.id, now);
         if before.is_some_and(|at| at + CONFLICT > now) && self.holders(known.id) == 0 {
-            return Err(self.violation(Invariant::M7, Some(node), "both of one name are told to stop".into()));
+            return Err(self.violation(Invariant::M7, Some(node), "both processes with the same name had to stop".into()));
         }
         Ok(())
     }
@@ -172,7 +174,7 @@ impl Run<'_> {
         }
         let (told, held) = (self.told_up[i as usize].len(), swim.len() as usize);
         if told != held {
-            let what = format!("has told that {told} members are up, and holds {held}");
+            let what = format!("reported {told} members as up, but has {held} in its table");
             return Err(self.violation(Invariant::M10, Some(i), what));
         }
         if self.case.partial {
@@ -184,22 +186,22 @@ impl Run<'_> {
         self.watch(i)
     }
 
-    /// M3 and D3: what happens in the calm is known soon.
+    /// Checks that membership changes and events in the fault-free phase propagate within their deadlines (M3, D3).
     fn in_time(&mut self, now: Duration) -> Result<(), Violation> {
         let old = self.old_members();
         let views = old.iter().map(|(process, _)| (process.0, self.world.protocol(process.0).swim()));
         let found = if self.case.partial { Ok(()) } else { self.facts.look(now, views) };
         found.map_err(|(node, what)| self.violation(Invariant::M3, Some(node), what))?;
-        // Before they have found each other after the faults there is no 'all' to reach in time.
+        // The deadline for events only applies once membership has converged after the faults.
         let Some(agreed) = self.agreed_after else { return Ok(()) };
         let found = self.book.in_time(now, self.case.calm() + agreed, &old);
         found.map_err(|(node, what)| self.violation(Invariant::D3, Some(node), what))
     }
 
-    /// Members that were there when the faults ended, each with the moment since which it is one.
+    /// Returns the members that joined before the faults ended, with their join times.
     fn old_members(&self) -> Vec<(Process, Duration)> {
         let old = |m: &(u32, &ProcessState)| m.1.member_since.is_some_and(|since| since < self.case.calm());
-        // While two go by one name, what is for the one may come to the other.
+        // Messages for one of two processes with the same name may reach the other.
         let alone = |m: &(u32, &ProcessState)| self.holders(m.1.id) == 1;
         self.members()
             .filter(|m| old(m) && alone(m))
@@ -207,8 +209,8 @@ impl Run<'_> {
             .collect()
     }
 
-    /// M3: SWIM section 4.3, while the view stands: it decides who is whose next target. Where all is sealed the network sees
-    /// no ping.
+    /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The bound only applies while the view
+    /// is stable, because the view determines the probe order. Encrypted cases are skipped, because the tap cannot decode pings.
     fn all_probed(&self) -> Result<(), Violation> {
         let now = self.world.now();
         let members: Vec<u32> = self.members().filter(|m| m.1.since < self.case.calm()).map(|m| m.0).collect();
@@ -221,19 +223,20 @@ impl Run<'_> {
             let since = (self.case.calm() + PROBED_FROM).max(self.views[*i as usize].steady_since());
             let silent = |j: &&u32| *j != i && self.pings.last(*i, **j).max(since) + bound < now;
             if let Some(j) = members.iter().find(silent) {
-                let what = format!("has not probed node {j} for {bound:?}, twice as many periods as there are members");
+                let what = format!("has not probed node {j} for {bound:?}, which is two periods per member");
                 return Err(self.violation(Invariant::M3, Some(*i), what));
             }
         }
         Ok(())
     }
 
-    /// M8.
+    /// Checks the limits on packet size, traffic rate and open streams (M8).
     fn weigh(&mut self) -> Result<(), Violation> {
         let recent = self.world.now().saturating_sub(2 * Duration::from_millis(WEIGH));
         for i in 0..self.world.len() {
-            // Each event that was said is passed on, acknowledged and repaired; by mail one node does all of it, and once its
-            // processor is fast again, what it had put off. Those who were cut off lack all that was made meanwhile.
+            // Allow extra traffic for each recent event or write, which is relayed, acknowledged and repaired. With direct mail one
+            // node does all of that. The allowance extends back to the start of a recent slowdown or partition, because a slow node
+            // sends its backlog when it recovers, and partitioned nodes have missed everything since then.
             let late = [self.slow[i as usize], self.apart].into_iter().filter(|(_, until)| *until >= recent);
             let since = late.map(|(from, _)| from).fold(recent, Duration::min);
             let (changes, size) = self.users.data.since(since);
@@ -247,11 +250,11 @@ impl Run<'_> {
             let what = if total.largest > LARGEST {
                 format!("sent a packet of {} bytes", total.largest)
             } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
-                "said what no packet holds".into()
+                "dropped a message that was too large for a packet".into()
             } else if packets > PACKETS_PER_S + copies || bytes > BYTES_PER_S + copies * EVENT + values {
-                format!("sends {packets} packets and {bytes} bytes a second")
+                format!("sends {packets} packets and {bytes} bytes per second")
             } else if self.world.streams(i) > STREAMS {
-                format!("has {} streams", self.world.streams(i))
+                format!("has {} open streams", self.world.streams(i))
             } else {
                 continue;
             };
@@ -260,13 +263,13 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Hosts whose node is a member for good: it runs and does not leave.
+    /// Returns the hosts whose process is running and not leaving.
     pub(super) fn members(&self) -> impl Iterator<Item = (u32, &ProcessState)> {
         let hosts = self.known.iter().zip(0..);
         hosts.filter_map(|(known, i)| Some((i, known.as_ref().filter(|k| !k.leaving)?)))
     }
 
-    /// M9.
+    /// Checks that every live node is alive in all views (M9).
     fn all_alive(&self) -> Result<(), Violation> {
         let old = |k: &ProcessState| k.since < self.case.calm() && !self.case.partial;
         for (i, _) in self.members().filter(|m| old(m.1)) {
@@ -274,7 +277,7 @@ impl Run<'_> {
             for (j, known) in self.members().filter(|m| old(m.1)) {
                 let status = swim.member(known.id).map(|m| m.status);
                 if status != Some(Status::Alive) {
-                    let what = format!("node {j} lives and is held {status:?} {ALIVE:?} after the faults");
+                    let what = format!("node {j} is alive but listed as {status:?} {ALIVE:?} after the faults ended");
                     return Err(self.violation(Invariant::M9, Some(i), what));
                 }
             }
@@ -282,16 +285,16 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// M3, M5, M7, D3, H1, K1, K2 and R2.
+    /// Checks the invariants that apply at the end of the run.
     pub(crate) fn at_the_end(&mut self) -> Result<(), Violation> {
         self.all_probed()?;
-        // It is others who tell two that go by one name.
+        // A name conflict is reported by a third node, so it cannot be resolved if all members have the same name.
         let ids: Vec<PeerId> = self.members().map(|m| m.1.id).collect();
         if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) {
             return Ok(());
         }
         if let Some((node, known)) = self.members().find(|m| self.holders(m.1.id) > 1) {
-            return Err(self.violation(Invariant::M7, Some(node), format!("two processes go by {:?}", known.id)));
+            return Err(self.violation(Invariant::M7, Some(node), format!("two processes have the id {:?}", known.id)));
         }
         let agreement = if self.case.partial { Invariant::O1 } else { Invariant::M5 };
         self.agree().map_err(|(node, what)| self.violation(agreement, Some(node), what))?;
@@ -310,7 +313,7 @@ impl Run<'_> {
         self.book.all_reached(&members).map_err(|(node, what)| self.violation(Invariant::D3, Some(node), what))
     }
 
-    /// A2.
+    /// Checks that every member has the correct result of the standing query (A2).
     fn all_know_the_sum(&self) -> Result<(), Violation> {
         let all = || self.members().map(|(_, known)| known.id);
         for (i, _) in self.members().filter(|_| self.keeps) {
@@ -318,14 +321,14 @@ impl Run<'_> {
             let found = aggregate.and_then(|aggregate| aggregate.found().next().map(|found| found.1.clone()));
             if !found.as_ref().is_some_and(|totals| sums::is_of_all(totals, all())) {
                 let (sum, count) = (all().map(sums::number).sum::<f64>(), all().count());
-                let what = format!("knows {:?}, where {count} make {sum}", found.map(|f| (f.count, f.sum, f.missing.len())));
+                let what = format!("has the result {:?}, but {count} members sum to {sum}", found.map(|f| (f.count, f.sum, f.missing.len())));
                 return Err(self.violation(Invariant::A2, Some(i), what));
             }
         }
         Ok(())
     }
 
-    /// Whether every view is the truth; whose is not.
+    /// Checks that membership has converged (M5, or O1 with partial membership). The error names a node whose view is wrong.
     fn agree(&self) -> Result<(), (u32, String)> {
         if self.case.partial {
             return self.is_one_island();

@@ -1,11 +1,11 @@
-//! What must hold of nodes that know their neighbours alone: O1.
+//! The invariant of partial membership: O1.
 
 use super::Run;
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 
 impl Run<'_> {
-    /// O1.
+    /// Checks that all neighbour links are symmetric and that the overlay is connected (O1).
     pub(super) fn is_one_island(&self) -> Result<(), (u32, String)> {
         let near = |i: u32| -> Vec<PeerId> {
             let view = self.world.protocol(i).core().view();
@@ -14,7 +14,7 @@ impl Run<'_> {
         let all: BTreeMap<PeerId, (u32, Vec<PeerId>)> = self.members().map(|(i, known)| (known.id, (i, near(i)))).collect();
         for (id, (node, near)) in &all {
             if let Some(peer) = near.iter().find(|peer| all.get(peer).is_none_or(|(_, theirs)| !theirs.contains(id))) {
-                return Err((*node, format!("takes {peer:?} for its neighbour, which does not know of it")));
+                return Err((*node, format!("lists {peer:?} as a neighbour, but the link is not mutual")));
             }
         }
         let Some(first) = all.keys().next() else { return Ok(()) };
@@ -26,7 +26,7 @@ impl Run<'_> {
         }
         match all.iter().find(|(id, _)| !met.contains(id)) {
             Some((_, (node, _))) => {
-                Err((*node, format!("is on another island than node {}, of {} nodes", all[first].0, met.len())))
+                Err((*node, format!("is disconnected from node {}, whose component has {} nodes", all[first].0, met.len())))
             }
             None => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! What must hold across restarts: D5 and S1.
+//! The invariants that apply across restarts: D5 and S1.
 
 use super::Run;
 use crate::case::{Act, Case};
@@ -7,26 +7,26 @@ use bruit_events::EventId;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// What the processes on one host have done since its disk last lost data.
+/// The delivery record of all processes on one host since its disk last lost data.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskRecord {
-    /// When the first of them became a member.
+    /// The time at which the first of these processes joined the cluster.
     member_since: Option<Duration>,
     delivered: BTreeSet<EventId>,
     /// Deliveries since the last power cut, which must not be repeated.
     protected: BTreeSet<EventId>,
-    /// Events that the processes which have ended counted as missed.
+    /// The number of events that terminated processes counted as missed.
     missed: u64,
 }
 
-/// Whether the nodes of a case run endpoint state.
+/// Returns whether the nodes of a case run endpoint state.
 pub(super) fn has_state(case: &Case) -> bool {
     let has_duplicate_names = case.script.iter().any(|entry| matches!(entry.act, Act::Claim { .. }));
     case.ring.is_some() || !(case.kv || case.partial || has_duplicate_names)
 }
 
 impl Run<'_> {
-    /// Whether the disk of a host is never full or damaged, and its name is never in use twice.
+    /// Returns whether the disk of a host is never full or damaged, and its name is never duplicated.
     fn is_reliable(&self, host: u32) -> bool {
         self.case.script.iter().all(|entry| match entry.act {
             Act::Disk { node, .. } | Act::Flip { node, .. } => node != host,
@@ -35,7 +35,7 @@ impl Run<'_> {
         })
     }
 
-    /// Each process publishes a key that no other process of its host has.
+    /// Makes a new process publish a key that no other process on its host uses, so that S1 detects stale state.
     pub(super) fn on_process_start(&mut self, node: u32, wiped: bool) {
         if wiped {
             self.disks[node as usize] = DiskRecord::default();
@@ -58,17 +58,17 @@ impl Run<'_> {
         self.disks[node as usize].protected.clear();
     }
 
-    /// D5: no repetition.
+    /// Checks that a restarted node does not deliver an event again (D5).
     pub(super) fn check_delivered_once(&mut self, node: u32, id: EventId) -> Result<(), Violation> {
         let disk = &mut self.disks[node as usize];
         disk.delivered.insert(id);
         if disk.protected.insert(id) || !self.is_reliable(node) {
             return Ok(());
         }
-        Err(self.violation(Invariant::D5, Some(node), format!("{id:?} is delivered again after a restart")))
+        Err(self.violation(Invariant::D5, Some(node), format!("{id:?} was delivered again after a restart")))
     }
 
-    /// D5: no silent loss at a node that has restarted.
+    /// Checks that a restarted node counts every undelivered event as missed (D5).
     pub(super) fn check_losses_counted(&self) -> Result<(), Violation> {
         let live: Vec<_> = self.members().filter_map(|(node, known)| Some((self.process(node), known.member_since?))).collect();
         for node in live.iter().map(|member| member.0.0).filter(|node| self.is_reliable(*node)) {
@@ -77,19 +77,19 @@ impl Run<'_> {
             let lost = self.book.detectable_losses(since, &disk.delivered, &live);
             let missed = disk.missed + self.world.protocol(node).events().missed();
             if missed < lost {
-                let what = format!("has not delivered {lost} events across restarts, and counts {missed} as missed");
+                let what = format!("did not deliver {lost} events across restarts, but counts only {missed} as missed");
                 return Err(self.violation(Invariant::D5, Some(node), what));
             }
         }
         Ok(())
     }
 
-    /// S1.
+    /// Checks that every member has the endpoint state that each owner publishes (S1).
     pub(super) fn check_state_converged(&self) -> Result<(), Violation> {
         for (owner, process) in self.members() {
             let copy_at = |node: u32| self.world.protocol(node).state().map(|state| state.endpoint(process.id));
             if let Some((node, _)) = self.members().find(|(node, _)| copy_at(*node) != copy_at(owner)) {
-                return Err(self.violation(Invariant::S1, Some(node), format!("has other state than node {owner} publishes")));
+                return Err(self.violation(Invariant::S1, Some(node), format!("has different state than node {owner} publishes")));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Nodes that share the ring: R1 to R4.
+//! The invariants of the hash ring: R1 to R4.
 
 use super::Run;
 use crate::case::Slots;
@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For so long after it has left the ring a node may still get requests.
+/// How long a node may still receive requests after it has left the ring.
 const SWITCH: Duration = Duration::from_millis(500);
 
-/// The rings of a run.
+/// The ring state that the checker tracks during a run.
 pub(super) struct Rings {
     config: Config,
-    /// Of each host, as it was when it was last asked for: one takes milliseconds.
+    /// The latest snapshot of each host. It is cached because computing one takes milliseconds.
     shares: BTreeMap<u32, Shares>,
-    /// Of all that were computed, by their owners and zones.
+    /// The version of every ring computed so far, keyed by its owners and their zones.
     versions: BTreeMap<Vec<(PeerId, Option<String>)>, u64>,
-    /// When each host took its last step.
+    /// The time of the latest status command on each host.
     stepped: BTreeMap<u32, Duration>,
 }
 
@@ -46,22 +46,22 @@ impl Rings {
 }
 
 impl Run<'_> {
-    /// How the process on a host stands by its own word.
+    /// Returns the ring status that the process on a host publishes.
     fn standing(&self, node: u32) -> Option<Standing> {
         self.world.is_up(node).then(|| self.world.protocol(node).sharer(id(node))).flatten().map(|me| me.standing)
     }
 
-    /// The standing that the process on a host was last commanded to take.
+    /// Returns the ring status that the process on a host was last commanded to take.
     fn wanted(&self, node: u32) -> Option<Standing> {
         self.world.is_up(node).then(|| self.world.protocol(node).ring_control()).flatten().map(|control| control.role().wanted)
     }
 
-    /// R4.
+    /// Checks that every member has its commanded ring status (R4).
     pub(super) fn commands_have_taken_effect(&mut self) -> Result<(), Violation> {
         let Some(node) = self.members().map(|member| member.0).find(|node| self.standing(*node) != self.wanted(*node)) else {
             return Ok(());
         };
-        let text = format!("has the standing {:?} instead of {:?}", self.standing(node), self.wanted(node));
+        let text = format!("has ring status {:?} instead of {:?}", self.standing(node), self.wanted(node));
         Err(self.violation(Invariant::R4, Some(node), text))
     }
 
@@ -79,9 +79,9 @@ impl Run<'_> {
         _ = self.world.command(node, |full, cx| full.command_ring(cx, next, None));
     }
 
-    /// The ring of a node that runs. R1.
+    /// Returns the ring snapshot of a running node, and checks that equal owners always produce the same ring (R1).
     fn shares(&mut self, node: u32) -> Result<Shares, Violation> {
-        let Rings { config, shares, versions, .. } = self.rings.as_mut().expect("a case with a ring");
+        let Rings { config, shares, versions, .. } = self.rings.as_mut().expect("the case has a ring");
         let shares = shares.entry(node).or_insert_with(|| Shares::of_nobody(id(node)));
         let sharers = self.world.protocol(node).sharers(config);
         if shares.sharers() != sharers {
@@ -92,10 +92,11 @@ impl Run<'_> {
         if *versions.entry(owners).or_insert(shares.version()) == shares.version() {
             return Ok(shares.clone());
         }
-        Err(self.violation(Invariant::R1, Some(node), "has another ring of the same owners".into()))
+        Err(self.violation(Invariant::R1, Some(node), "computed a different ring from the same owners".into()))
     }
 
-    /// R3. Forwards take no time, so they meet rings that differ whenever there are any.
+    /// Routes a request and checks that an owner serves it (R3). Forwarding takes no virtual time, so the request is exposed to
+    /// any disagreement between the rings of the nodes.
     pub(super) fn request(&mut self, mut at: u32, key: u32) -> Result<(), Violation> {
         let Some(rings) = self.rings.as_ref().filter(|_| self.agreed_after.is_some() && self.can_act(at)) else { return Ok(()) };
         let switches = |node: u32| rings.stepped.get(&node).is_some_and(|at| self.world.now() < *at + SWITCH);
@@ -106,7 +107,7 @@ impl Run<'_> {
         let may_serve = |node: &u32| owns(*node) || (self.standing(*node) == Some(Standing::Left) && switches(*node));
         let servers: Vec<u32> = (0..self.case.nodes).filter(may_serve).collect();
         let mut forwarded = 0;
-        // The first node and two more.
+        // Visit the first node and follow at most two forwards.
         for _ in 0..3 {
             let hops = self.shares(at)?.hops(key.to_be_bytes(), forwarded).unwrap_or_default();
             match hops.first() {
@@ -118,10 +119,10 @@ impl Run<'_> {
                 _ => break,
             }
         }
-        Err(self.violation(Invariant::R3, Some(at), format!("a request for {key} is lost after {forwarded} forwards")))
+        Err(self.violation(Invariant::R3, Some(at), format!("a request for key {key} was lost after {forwarded} forwards")))
     }
 
-    /// R2.
+    /// Checks that all members have the same ring and that exactly one running owner serves each slot (R2).
     pub(super) fn one_acts_for_each_slot(&mut self) -> Result<(), Violation> {
         let members: Vec<u32> = self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
         let mut serving: Vec<PeerId> =
@@ -132,10 +133,10 @@ impl Run<'_> {
             let shares = self.shares(node)?;
             let known = shares.sharers().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
             if !known.eq(serving.iter().copied()) {
-                return Err(self.violation(Invariant::R2, Some(node), "knows other owners than there are".into()));
+                return Err(self.violation(Invariant::R2, Some(node), "its ring owners differ from the running owners".into()));
             }
             if *version.get_or_insert(shares.version()) != shares.version() {
-                return Err(self.violation(Invariant::R2, Some(node), "has another ring than the first member".into()));
+                return Err(self.violation(Invariant::R2, Some(node), "has a different ring than the first member".into()));
             }
             let (Ok(ring), me) = (shares.ring(), id(node)) else { continue };
             for (slot, acting) in (0..SLOTS).zip(&mut acting) {
@@ -143,7 +144,7 @@ impl Run<'_> {
             }
         }
         match acting.iter().position(|acting| *acting != 1).filter(|_| !serving.is_empty()) {
-            Some(slot) => Err(self.violation(Invariant::R2, None, format!("{} nodes act for slot {slot}", acting[slot]))),
+            Some(slot) => Err(self.violation(Invariant::R2, None, format!("{} nodes serve slot {slot}", acting[slot]))),
             None => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! Who uses the database: writes, watches, and says that what was written apart belongs together.
+//! Simulated clients and operator of the key-value store, and the checks of invariants K1 to K6.
 
 use super::Run;
 use crate::case::Act;
@@ -13,25 +13,25 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-/// The longest that a write waits for other disks.
+/// How long a write waits for acknowledgements from other nodes.
 const WAIT: Duration = Duration::from_secs(5);
-/// How often an operator looks, in the calm, whether there are several databases.
+/// The interval at which the operator looks for conflicting databases in the fault-free phase, in milliseconds.
 const OPERATOR: u64 = 2_000;
 
-/// All of them.
+/// The state of all simulated clients.
 pub(super) struct Users {
     ear: Sender<(u32, Event)>,
     heard: Receiver<(u32, Event)>,
     pub(super) data: Data,
-    /// One at each host.
+    /// One watcher per host.
     watchers: Vec<Watcher>,
     /// Hosts whose incomplete copy the operator has just accepted.
     accepted: BTreeSet<u32>,
-    /// Hosts whose clock was set.
+    /// Hosts whose clock was changed.
     set: BTreeSet<u32>,
-    /// Hosts on whose disk something flipped since their last start.
+    /// Hosts with a bit flip on disk since their last start.
     damaged: BTreeSet<u32>,
-    /// What did not hold when something was written.
+    /// A violation found during a write, to be reported when events are next collected.
     wrong: Option<Violation>,
 }
 
@@ -55,7 +55,7 @@ impl Users {
         self.damaged.insert(host);
     }
 
-    /// A process starts; whether some of what its disk had is not there.
+    /// Records the start of a process. Returns whether its disk has lost data.
     pub(super) fn started(&mut self, host: u32, wiped: bool, at: Duration) -> bool {
         let lost = self.damaged.remove(&host) || wiped;
         if lost {
@@ -70,7 +70,7 @@ impl Run<'_> {
         self.world.is_up(node).then(|| self.world.protocol(node).kv()).flatten()
     }
 
-    /// One write of several keys. A node that does not have all of the database refuses, and one whose key has changed.
+    /// Performs a batch write. The node rejects it if the replica is not synced or if a version condition fails.
     pub(super) fn write(&mut self, act: &Act) {
         let Act::Write { node, key, keys, bytes, ttl_ms, if_last, disks } = act else { return };
         let Some(kv) = self.kv(*node) else { return };
@@ -82,7 +82,7 @@ impl Run<'_> {
             Order { key: text, value, ttl, only_if: if_last.then_some(last) }
         };
         let mut orders: Vec<Order> = (*key..key + keys).map(order).collect();
-        // Who deletes several deletes those that he sees.
+        // A batch delete includes only the keys that exist at this node.
         orders.retain(|order| order.value.is_some() || *keys == 1 || kv.base().row(&order.key).is_some());
         let before = orders.iter().filter_map(|order| kv.base().row(&order.key)).map(Row::stamp).max();
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: WAIT });
@@ -91,7 +91,7 @@ impl Run<'_> {
             let alone = self.known[*node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
             let found = self.users.data.accepted(self.process(*node), self.world.now(), &orders, taken, alone);
             let is_later = before.is_none_or(|before| before < taken.stamp);
-            let earlier = || (Invariant::K4, format!("writes {:?} over {before:?}", taken.stamp));
+            let earlier = || (Invariant::K4, format!("overwrote {before:?} with {:?}, which is not newer", taken.stamp));
             let wrong = found
                 .and(is_later.then_some(()).ok_or_else(earlier))
                 .err()
@@ -100,7 +100,7 @@ impl Run<'_> {
         }
     }
 
-    /// What nodes told of the database.
+    /// Drains and checks the events that the replicas emitted.
     pub(super) fn hear_of_data(&mut self) -> Result<(), Violation> {
         let heard: Vec<(u32, Event)> = self.users.heard.try_iter().collect();
         for (node, event) in heard {
@@ -120,7 +120,7 @@ impl Run<'_> {
         self.users.wrong.take().map_or(Ok(()), Err)
     }
 
-    /// A process has started.
+    /// Records which writes the replica of a newly started process must obtain.
     pub(super) fn begins(&mut self, node: u32) {
         let up = |other: &u32| *other != node && self.world.is_up(*other);
         let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
@@ -132,7 +132,7 @@ impl Run<'_> {
         }
     }
 
-    /// Tells each replica that is not synced whether its seeds have been reached, as the library does.
+    /// Updates for each unsynced replica whether its seeds have been reached, as the library does.
     pub(super) fn check_seeds(&mut self) {
         if self.case.kv {
             (0..self.case.nodes).for_each(|node| self.check_seeds_of(node));
@@ -149,8 +149,10 @@ impl Run<'_> {
         }
     }
 
-    /// K1: a replica has become readable. The witnesses are the readable replicas of its database: the running ones, or else those on
-    /// disks. If there are none it has created the database, and its seeds are the witnesses.
+    /// Checks that a replica which has become readable is complete (K1).
+    ///
+    /// It is compared with the other readable replicas of its database: the running ones, or else those on disks. If there are
+    /// none, it has created the database, and is compared with its seeds.
     fn is_whole(&mut self, node: u32) -> Result<(), Violation> {
         // Messages for one of two processes with the same name may reach the other.
         let is_unique = self.known[node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
@@ -176,7 +178,7 @@ impl Run<'_> {
         found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
     }
 
-    /// Whether a replica waits for data that no running node has, so that only the operator can help.
+    /// Returns whether a replica is waiting for data that no running node has, which only the operator can resolve.
     fn is_orphaned(&self, node: u32) -> bool {
         let Some(kv) = self.kv(node).filter(|kv| !kv.state().is_readable()) else { return false };
         let mut readable = (0..self.case.nodes).filter_map(|other| self.kv(other)).filter(|kv| kv.state().is_readable());
@@ -187,14 +189,14 @@ impl Run<'_> {
         }
     }
 
-    /// Its process ends, and may be the last of its host.
+    /// Updates the known locations of writes before the process on `node` ends, since the host may never restart.
     pub(super) fn may_go(&mut self, node: u32) {
         let up: Vec<u32> = (0..self.case.nodes).filter(|host| *host != node && self.world.is_up(*host)).collect();
         let world = &mut self.world;
         self.users.data.may_go(node, &up, |host| copy(id(host), world.disk(host)));
     }
 
-    /// K3, K4 and K5.
+    /// Lets the watcher on `node` read pending changes, which checks K3, K4 and K5.
     pub(super) fn watch(&mut self, node: u32) -> Result<(), Violation> {
         let life = self.world.life(node);
         let Some(kv) = self.world.protocol(node).kv() else { return Ok(()) };
@@ -203,7 +205,7 @@ impl Run<'_> {
         found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
     }
 
-    /// K3, where nothing was told, and K6.
+    /// Checks that the replica has not changed without notifying its watcher (K3), and that its size is bounded (K6).
     pub(super) fn measure(&self, node: u32) -> Result<(), Violation> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
         let found = self.users.watchers[node as usize].is_true(kv.base());
@@ -213,11 +215,11 @@ impl Run<'_> {
         if has <= keys && holds <= most {
             return Ok(());
         }
-        let what = format!("has {has} keys of {keys} that were written, and holds {holds} pieces of {most}");
+        let what = format!("has {has} keys of {keys} written, and tracks {holds} other entries with a limit of {most}");
         Err(self.violation(Invariant::K6, Some(node), what))
     }
 
-    /// After the faults an operator merges independent databases, and accepts a copy whose donors are gone.
+    /// Acts as the operator after the faults: merges independent databases, and accepts a replica that has no bootstrap source.
     pub(super) fn operate(&mut self, before: Duration) {
         let turn = |at: Duration| at.as_millis() as u64 / OPERATOR;
         if !self.calm || turn(before) == turn(self.world.now()) {
@@ -227,7 +229,7 @@ impl Run<'_> {
         let is_apart = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
         let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(is_apart)) else { return };
-        self.note(None, || format!("{node} is told to merge"));
+        self.note(None, || format!("operator runs merge at node {node}"));
         let _ = self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.users.accepted.insert(node);
@@ -235,8 +237,8 @@ impl Run<'_> {
         }
     }
 
-    /// K1 and K2. When a value ends that has an end, and when that is forgotten, each node's own clock says: some may not be as far
-    /// as others.
+    /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2). Keys that ever had a TTL are excluded
+    /// from the comparison, because each node expires and purges them by its own clock.
     pub(super) fn all_hold_the_same(&self, members: &[u32]) -> Result<(), Violation> {
         let copies: Vec<(u32, &Kv)> = members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
         let Some((first, one)) = copies.first() else { return Ok(()) };
@@ -249,11 +251,11 @@ impl Run<'_> {
             let what = if kv.stage() != Stage::Whole || !kv.is_ready() {
                 format!("is {} and not ready", kv.state())
             } else if kv.id() != one.id() {
-                format!("has another database than node {first}")
+                format!("has a different database than node {first}")
             } else if let Some(key) = differing(kv, one).find(|key| !ending.contains(key)) {
-                format!("has another version of {key:?} than node {first}")
+                format!("has a different version of {key:?} than node {first}")
             } else if !lasting(kv).iter().map(told).eq(rows.iter().map(told)) {
-                format!("has other values than node {first}")
+                format!("has different values than node {first}")
             } else {
                 continue;
             };
@@ -264,7 +266,7 @@ impl Run<'_> {
     }
 }
 
-/// Keys of which the two have other versions, or one has none.
+/// Returns the keys that have different versions in the two replicas, or that only one of them has.
 fn differing(one: &Kv, other: &Kv) -> impl Iterator<Item = Name> {
     let versions = |kv: &Kv| -> BTreeSet<Version<Name>> { kv.base().versions(Place, Span::ALL).collect() };
     let (one, other) = (versions(one), versions(other));
