@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes and all faults active.
-pub(crate) const PACKETS_PER_S: u64 = 200;
-/// The longest processing time per event, in microseconds, at which a host keeps up with [`PACKETS_PER_S`]. Its queue then stays
-/// short, so declaring it dead is a violation. A slower host may be a full socket buffer behind when it is probed or suspected,
-/// and may be declared dead before it has read the suspicion.
-pub(crate) const KEEPS_PACE_US: u64 = 1_000_000 / PACKETS_PER_S;
+pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
+/// The longest processing time per event, in microseconds, at which a host keeps up with [`MAX_PACKETS_PER_S`]. Its queue then
+/// stays short, so declaring it dead is a violation. A slower host may be a full socket buffer behind when it is probed or
+/// suspected, and may be declared dead before it has read the suspicion.
+pub(crate) const MAX_TIMELY_SERVICE_US: u64 = 1_000_000 / MAX_PACKETS_PER_S;
 
 /// A simulation scenario: cluster parameters, a script of timed actions and a seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub struct Case {
     pub sealed: bool,
     /// The dissemination protocol for events.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub carry: Carry,
+    pub carry: Dissemination,
     /// The number of network segments with IP multicast; 0 disables multicast. Host `i` is on segment `i % segments`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub segments: u32,
@@ -45,7 +45,7 @@ pub struct Case {
     pub kv: bool,
     /// The crash policy of the hash ring, or `None` if the nodes run no ring.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub ring: Option<Slots>,
+    pub ring: Option<CrashPolicy>,
     /// The start of the fault-free phase, in milliseconds. Partitions heal, links become reliable, and paused processes resume.
     pub calm_ms: u64,
     /// The end of the run, in milliseconds.
@@ -60,7 +60,7 @@ pub struct Case {
 /// What happens to the ring slots of a node that crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Slots {
+pub enum CrashPolicy {
     /// The slots are reassigned to other nodes.
     Move,
     /// The slots stay assigned to the crashed node.
@@ -70,7 +70,7 @@ pub enum Slots {
 /// The dissemination protocol for the events of a case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Carry {
+pub enum Dissemination {
     /// The built-in retransmit queue of the event protocol.
     #[default]
     Backlog,
@@ -84,16 +84,16 @@ pub enum Carry {
     Mixed,
 }
 
-impl Carry {
+impl Dissemination {
     /// Returns the protocol that `host` uses.
-    pub(crate) fn at(self, host: u32) -> Spread {
+    pub(crate) fn for_host(self, host: u32) -> Spread {
         // An interval suited to a LAN.
-        let every = Duration::from_millis(100);
+        let interval = Duration::from_millis(100);
         match (self, host % 4) {
-            (Carry::Backlog, _) | (Carry::Mixed, 0) => Spread::Backlog,
-            (Carry::Rumor, _) | (Carry::Mixed, 1) => Spread::rumor(every),
-            (Carry::Mail, _) | (Carry::Mixed, 2) => Spread::mail(every),
-            (Carry::Tree, _) | (Carry::Mixed, _) => Spread::tree(every),
+            (Dissemination::Backlog, _) | (Dissemination::Mixed, 0) => Spread::Backlog,
+            (Dissemination::Rumor, _) | (Dissemination::Mixed, 1) => Spread::rumor(interval),
+            (Dissemination::Mail, _) | (Dissemination::Mixed, 2) => Spread::mail(interval),
+            (Dissemination::Tree, _) | (Dissemination::Mixed, _) => Spread::tree(interval),
         }
     }
 }
@@ -307,12 +307,12 @@ impl Case {
     /// # Errors
     /// Returns the position of a syntax error, or describes the value that is out of range.
     pub fn parse(text: &str) -> Result<Case, String> {
-        let case: Case = serde_json::from_str(text).map_err(|why| why.to_string())?;
-        case.check()?;
+        let case: Case = serde_json::from_str(text).map_err(|error| error.to_string())?;
+        case.validate()?;
         Ok(case)
     }
 
-    fn check(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), String> {
         if !(1..=1_000).contains(&self.nodes) {
             return Err(format!("invalid node count {}: must be between 1 and 1,000", self.nodes));
         }
@@ -320,7 +320,9 @@ impl Case {
             return Err(format!("invalid link latency of {} µs: must be at least 100 µs", self.links.floor_us));
         }
         match self.last_host() {
-            Some(host) if host >= self.nodes => Err(format!("host {host} is out of range for {} nodes: hosts are numbered from 0", self.nodes)),
+            Some(host) if host >= self.nodes => {
+                Err(format!("host {host} is out of range for {} nodes: hosts are numbered from 0", self.nodes))
+            }
             _ => Ok(()),
         }
     }
@@ -347,44 +349,44 @@ impl Case {
 
     /// Returns whether no fault can make a live node appear dead. A benign case has no packet loss, partition, pause, long delay
     /// or overloaded CPU, so any false positive of the failure detector is a bug.
-    pub fn is_gentle(&self) -> bool {
-        is_prompt(&self.links) && !self.script.iter().any(|e| e.act.hinders())
+    pub fn is_benign(&self) -> bool {
+        is_reliable(&self.links) && !self.script.iter().any(|e| e.act.can_cause_false_death())
     }
 
     /// Makes the case [benign](Case::is_benign) by removing every fault that can make a live node appear dead.
-    pub(crate) fn soothe(&mut self) {
-        self.links = soothed(&self.links);
+    pub(crate) fn make_benign(&mut self) {
+        self.links = without_loss_or_delay(&self.links);
         for entry in &mut self.script {
             if let Act::Links { links } = &mut entry.act {
-                *links = soothed(links);
+                *links = without_loss_or_delay(links);
             }
         }
-        self.script.retain(|e| !e.act.hinders());
+        self.script.retain(|e| !e.act.can_cause_false_death());
     }
 }
 
 /// Returns whether the links have neither packet loss nor long delays.
-fn is_prompt(links: &Links) -> bool {
+fn is_reliable(links: &Links) -> bool {
     let lossless = links.loss_ppm == 0 && links.udp_loss_ppm == 0 && links.burst.is_none() && links.bandwidth.is_none();
     lossless && (links.reorder_ppm == 0 || links.reorder_us <= 100_000) && links.delay == Delay::Uniform
 }
 
 /// Returns a copy of `links` without packet loss or long delays.
-fn soothed(links: &Links) -> Links {
+fn without_loss_or_delay(links: &Links) -> Links {
     let Links { floor_us, spread_us, duplicate_ppm, mtu, .. } = *links;
     Links { floor_us, spread_us, duplicate_ppm, mtu, ..Links::default() }
 }
 
 impl Act {
     /// Returns whether the action can delay or drop the messages of a live node for long enough that it appears dead.
-    fn hinders(&self) -> bool {
+    fn can_cause_false_death(&self) -> bool {
         match self {
             Act::Pause { .. } | Act::Clog { .. } | Act::Cut { .. } | Act::OneWay { .. } => true,
             // A stream of events can overload a slow host.
             Act::Stream { .. } => true,
-            Act::Slow { service_us, .. } => *service_us > KEEPS_PACE_US,
+            Act::Slow { service_us, .. } => *service_us > MAX_TIMELY_SERVICE_US,
             Act::Bottleneck { link } => link.is_some(),
-            Act::Links { links } => !is_prompt(links),
+            Act::Links { links } => !is_reliable(links),
             _ => false,
         }
     }
@@ -421,7 +423,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_case_is_a_file_and_back() {
+    fn case_round_trips_through_json() {
         let acts = [
             Act::Start { node: 0, wipe: true, moved: false },
             Act::Cut { side: vec![1, 2] },
@@ -442,7 +444,7 @@ mod tests {
             links: Links::default(),
             tombstone_s: 0,
             sealed: true,
-            carry: Carry::Mixed,
+            carry: Dissemination::Mixed,
             segments: 2,
             partial: false,
             ring: None,
@@ -454,16 +456,16 @@ mod tests {
         };
         assert_eq!(Case::parse(&case.text()), Ok(case.clone()));
         assert!(case.text().contains(r#""do": "slow""#));
-        let wrong = case.text().replace("\"nodes\": 3", "\"nodes\": 2");
-        assert!(Case::parse(&wrong).unwrap_err().contains("host 2 is out of range for 2 nodes"));
+        let invalid = case.text().replace("\"nodes\": 3", "\"nodes\": 2");
+        assert!(Case::parse(&invalid).unwrap_err().contains("host 2 is out of range for 2 nodes"));
     }
 
     #[test]
-    fn only_a_processor_that_falls_behind_excuses_a_false_death() {
-        let gentle = |service_us| {
+    fn slow_host_is_benign_up_to_the_service_time_limit() {
+        let benign = |service_us| {
             let script = vec![Entry { at_ms: 0, act: Act::Slow { node: 0, service_us, queue: 256, ms: 60_000 } }];
-            Case { links: Links::default(), script, ..crate::swarm::draw(1) }.is_gentle()
+            Case { links: Links::default(), script, ..crate::swarm::generate(1) }.is_benign()
         };
-        assert_eq!([KEEPS_PACE_US, KEEPS_PACE_US + 1].map(gentle), [true, false]);
+        assert_eq!([MAX_TIMELY_SERVICE_US, MAX_TIMELY_SERVICE_US + 1].map(benign), [true, false]);
     }
 }

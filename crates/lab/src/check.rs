@@ -1,13 +1,13 @@
 //! Runs cases and checks their invariants: `bruit lab check`.
 
-mod data;
+mod deadlines;
 mod events;
 mod history;
+mod kv_model;
 pub mod marks;
 mod members;
 mod run;
 mod sums;
-mod timely;
 mod verdict;
 mod violation;
 mod watch;
@@ -65,77 +65,77 @@ pub struct Report {
 impl Report {
     /// Returns the coverage marks that no case hit. The list is empty if the run was too short to require full coverage.
     pub fn missed(&self) -> Vec<&'static str> {
-        let missed = self.marks.iter().filter(|_| self.cases >= marks::LONG).filter(|mark| *mark.1 == 0);
+        let missed = self.marks.iter().filter(|_| self.cases >= marks::MIN_CASES).filter(|mark| *mark.1 == 0);
         missed.map(|mark| *mark.0).collect()
     }
 }
 
 /// Runs a case and checks its invariants. A panic is reported as a violation.
 pub fn verify(case: &Case) -> Verdict {
-    plant(&case.mutant);
-    let lived = catch_unwind(AssertUnwindSafe(|| Run::new(case).live_to_the_end()));
-    plant("");
-    lived.unwrap_or_else(|panic| {
+    enable_mutant(&case.mutant);
+    let result = catch_unwind(AssertUnwindSafe(|| Run::new(case).run_to_end()));
+    enable_mutant("");
+    result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
-        let what = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default();
-        Verdict::panicked(what)
+        let message = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default();
+        Verdict::panicked(message)
     })
 }
 
 #[cfg(feature = "mutants")]
-fn plant(name: &str) {
-    let known = crate::mutants::ALL.iter().find(|m| m.name == name);
-    bruit_proto::plant(known.map_or("", |m| m.name));
+fn enable_mutant(name: &str) {
+    let mutant = crate::mutants::ALL.iter().find(|m| m.name == name);
+    bruit_proto::plant(mutant.map_or("", |m| m.name));
 }
 
 #[cfg(not(feature = "mutants"))]
-fn plant(_: &str) {}
+fn enable_mutant(_: &str) {}
 
 /// Generates and checks random cases. Calls `progress` after each.
 pub fn run(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
-    run_drawn(swarm::draw, options, &mut progress)
+    run_generated(swarm::generate, options, &mut progress)
 }
 
 /// Generates and checks random cases with partial membership. Calls `progress` after each.
 pub fn run_partial(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
-    let report = run_drawn(swarm::draw_partial, options, &mut progress);
+    let report = run_generated(swarm::generate_partial, options, &mut progress);
     // Most coverage marks are in code that partial membership does not use.
     Report { marks: BTreeMap::new(), ..report }
 }
 
 /// Generates and checks random cases with a hash ring and without the key-value store. Calls `progress` after each.
 pub fn run_ring(options: &Options, mut progress: impl FnMut(u64, &Verdict)) -> Report {
-    Report { marks: BTreeMap::new(), ..run_drawn(swarm::draw_ring, options, &mut progress) }
+    Report { marks: BTreeMap::new(), ..run_generated(swarm::generate_ring, options, &mut progress) }
 }
 
-fn run_drawn(draw: fn(u64) -> Case, options: &Options, progress: &mut dyn FnMut(u64, &Verdict)) -> Report {
+fn run_generated(generate: fn(u64) -> Case, options: &Options, progress: &mut dyn FnMut(u64, &Verdict)) -> Report {
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     let verdicts = runner::each(
         seeds,
         options.threads,
-        |seed| verify(&draw(seed)),
+        |seed| verify(&generate(seed)),
         |seed, verdict| {
             progress(seed, verdict);
             true
         },
     );
-    let mut agreed: Vec<Duration> = verdicts.iter().filter_map(|v| v.1.agreed_after).collect();
-    agreed.sort_unstable();
+    let mut convergence_times: Vec<Duration> = verdicts.iter().filter_map(|v| v.1.converged_after).collect();
+    convergence_times.sort_unstable();
     let failed: Vec<_> = verdicts.iter().filter_map(|(seed, v)| Some((*seed, v.violation.clone()?))).collect();
-    let small = |seed: u64, violation| {
-        let (case, violation) = shrink::smallest(draw(seed), violation, options.effort);
+    let shrink_failure = |seed: u64, violation| {
+        let (case, violation) = shrink::smallest(generate(seed), violation, options.effort);
         Failure { seed, violation, case }
     };
     let hits = |mark| verdicts.iter().filter(|(_, verdict)| verdict.marks.contains(mark)).count() as u64;
     Report {
         cases: verdicts.len() as u64,
         virtual_time: verdicts.iter().map(|v| v.1.passed).sum(),
-        failures: failed.into_iter().map(|(seed, violation)| small(seed, violation)).collect(),
-        agreed_after: (middle(&agreed), agreed.last().copied().unwrap_or_default()),
+        failures: failed.into_iter().map(|(seed, violation)| shrink_failure(seed, violation)).collect(),
+        agreed_after: (median(&convergence_times), convergence_times.last().copied().unwrap_or_default()),
         marks: marks::names().map(|mark| (mark, hits(mark))).collect(),
     }
 }
 
-fn middle(sorted: &[Duration]) -> Duration {
+fn median(sorted: &[Duration]) -> Duration {
     sorted.get(sorted.len() / 2).copied().unwrap_or_default()
 }

@@ -16,11 +16,11 @@ pub use bruit_sim::{id, name};
 /// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if `seal` is
 /// given.
 pub fn full(birth: &Birth<'_>, config: &CoreConfig, name: &str, seal: Option<Seal>) -> Node<Full> {
-    full_and(birth, config, name, seal, |full| full)
+    full_with(birth, config, name, seal, |full| full)
 }
 
 /// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
-pub(crate) fn full_and(
+pub(crate) fn full_with(
     birth: &Birth<'_>,
     config: &CoreConfig,
     name: &str,
@@ -32,21 +32,21 @@ pub(crate) fn full_and(
 }
 
 /// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
-pub(crate) fn with_number(full: Full, number: (&str, f64), listener: Listener) -> Full {
+pub(crate) fn with_gauge(full: Full, gauge: (&str, f64), listener: Listener) -> Full {
     let record = full.swim().me().record.clone();
-    let mut part = Aggregate::new(record, Arc::default()).expect("the default settings are valid");
-    part.set(Time::ZERO, number.0, number.1).expect("the gauge is valid");
-    full.with_aggregate(part, listener)
+    let mut aggregate = Aggregate::new(record, Arc::default()).expect("the default settings are valid");
+    aggregate.set(Time::ZERO, gauge.0, gauge.1).expect("the gauge is valid");
+    full.with_aggregate(aggregate, listener)
 }
 
 /// Returns the key-value replica that node `me` would restore from `disk`.
-pub(crate) fn copy(me: PeerId, disk: &Disk) -> Kv {
+pub(crate) fn restore_replica(me: PeerId, disk: &Disk) -> Kv {
     Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored())).expect("the default settings are valid")
 }
 
 /// Enables the key-value store, restored from `disk`. `watcher` receives its events.
-pub(crate) fn with_copy(full: Full, disk: &Disk, watcher: Watcher) -> Full {
-    let kv = copy(full.swim().me().id(), disk);
+pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
+    let kv = restore_replica(full.swim().me().id(), disk);
     full.with_kv(kv, watcher)
 }
 
@@ -58,8 +58,8 @@ fn stack(birth: &Birth<'_>, config: &CoreConfig, name: &str) -> Full {
 
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
 pub fn seal(seed: u64, mode: Mode) -> Seal {
-    let drawn = AtomicU64::new(0);
-    let fresh = Arc::new(move || mix(seed ^ mix(1 + drawn.fetch_add(1, Ordering::Relaxed))));
+    let counter = AtomicU64::new(0);
+    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
     Seal { mode, keys: KeyRing::generate([7; 32]), session: seed, fresh }
 }
 
@@ -70,10 +70,16 @@ pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option
 }
 
 /// Creates an unencrypted world of `n` hosts with full or partial membership.
-pub(crate) fn cluster_of(membership: Membership, n: u32, seed: u64, links: Links, config: CoreConfig) -> World<Full> {
+pub(crate) fn cluster_with_membership(
+    membership: Membership,
+    n: u32,
+    seed: u64,
+    links: Links,
+    config: CoreConfig,
+) -> World<Full> {
     let make = move |birth: Birth<'_>| {
         let add = |full: Full| full.with_membership(membership, Arc::default());
-        full_and(&birth, &config, &name(birth.node), None, add)
+        full_with(&birth, &config, &name(birth.node), None, add)
     };
     World::new(n, seed, links, make)
 }
@@ -91,9 +97,9 @@ pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Ar
 /// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     let make = move |birth: Birth<'_>| {
-        full_and(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
+        full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
             let full = full.with_state(Arc::default(), &birth.disk.restored());
-            with_copy(with_number(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
+            with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
         })
     };
     World::new(n, seed, links, make)
@@ -103,15 +109,15 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
 ///
 /// Returns the time until every node has all members in its view (with partial membership, at least one neighbour), or `None`
 /// if `timeout` expires first.
-pub(crate) fn form(world: &mut World<Full>, n: u32, patience: Duration) -> Option<Duration> {
+pub(crate) fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
     (0..n).for_each(|i| world.start(i));
     (1..n).for_each(|i| join(world, i, &[0]));
-    let knows = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };
-    world.run_until(patience, |world| (0..n).all(|i| knows(world.protocol(i))))
+    let has_joined = |full: &Full| if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 };
+    world.run_until(timeout, |world| (0..n).all(|i| has_joined(world.protocol(i))))
 }
 
 /// Makes node `i` join the cluster through the given hosts.
 pub fn join(world: &mut World<Full>, i: u32, through: &[u32]) {
-    let contacts: Vec<_> = through.iter().map(|of| world.contact(i, *of)).collect();
+    let contacts: Vec<_> = through.iter().map(|host| world.contact(i, *host)).collect();
     world.command(i, |full, cx| full.join(cx, &contacts));
 }

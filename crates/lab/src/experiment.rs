@@ -24,8 +24,7 @@
 //! Runs are deterministic. The origin and the nodes that crash depend only on the seed, so two subjects that are run with the
 //! same seed see the same faults.
 
-mod adding;
-mod alone;
+mod aggregation;
 mod antientropy;
 mod averaging;
 mod backing;
@@ -33,51 +32,52 @@ mod catalog;
 mod crash;
 mod delays;
 mod flooding;
-mod halves;
+mod full_stack;
 mod item;
-mod known;
 mod latency;
 mod mail;
 mod outcome;
+mod partition;
 mod population;
 mod recorder;
 mod rumor;
+mod runnable;
 mod setup;
 mod share;
+mod standalone;
 mod subject;
 pub mod timed;
 mod tree;
-mod truth;
-mod whole;
+mod true_average;
 
 use bruit_proto::{PeerId, Protocol};
 use bruit_sim::CrashMidSend;
 use bruit_sim::cycles::{Cycles, Overlay, Tally};
-use outcome::Sums;
+use outcome::TrafficTotals;
 use population::Population;
 use std::ops::RangeInclusive;
-use truth::Truth;
+use true_average::TrueAverage;
 
-pub use adding::Adding;
-pub use alone::Alone;
-pub use antientropy::Reconciling;
-pub use averaging::Estimating;
-pub use backing::{Backable, Backing};
+pub use aggregation::TreeAggregation;
+pub use antientropy::Reconciliation;
+pub use averaging::GossipAveraging;
+pub use backing::{Backable, WithAntiEntropy};
 pub use catalog::{CATALOG, Entry, FIGURES, Setting};
 pub use crash::Crash;
 pub use flooding::Flooding;
-pub use halves::Halves;
-pub use known::Known;
+pub use full_stack::FullStack;
 pub use latency::Latency;
-pub use mail::Mailing;
+pub use mail::DirectMail;
 pub use outcome::{Outcome, Round};
+pub use partition::Partition;
 pub use population::Churn;
-pub use rumor::Mongering;
+pub use rumor::RumorMongering;
+pub use runnable::Runnable;
 pub use setup::Setup;
 pub use share::Share;
+pub use standalone::Standalone;
 pub use subject::{Estimate, State, Subject};
 pub use tree::SpanningTree;
-pub use whole::Whole;
 
 /// The environment that a subject runs in: cluster size, seed and faults.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +94,7 @@ pub struct Experiment {
     /// the item. A node that left stays in all peer tables for ten more cycles.
     pub churn_ppm: u32,
     /// The cycles in which the two halves of the cluster are partitioned, if any.
-    pub cut: Option<Halves>,
+    pub cut: Option<Partition>,
     /// The packet latency, which selects a [timed](timed) simulation. `None` selects synchronous cycles.
     pub latency: Option<Latency>,
     /// The maximum number of cycles.
@@ -108,22 +108,22 @@ pub struct Experiment {
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
-pub fn run(setup: &Setup, experiment: &Experiment, each: impl FnMut(&Round)) -> Result<Outcome, String> {
-    Ok(Known::new(setup, experiment)?.watch(experiment, each))
+pub fn run(setup: &Setup, experiment: &Experiment, on_cycle: impl FnMut(&Round)) -> Result<Outcome, String> {
+    Ok(Runnable::new(setup, experiment)?.watch(experiment, on_cycle))
 }
 
 /// A type-erased [`Subject`]. It ensures that each subject is compiled once per engine, regardless of the number of callers.
 trait AnySubject {
-    fn in_cycles(&self, experiment: &Experiment, each: &mut dyn FnMut(&Round)) -> Outcome;
-    fn timed(&self, experiment: &Experiment, each: &mut dyn FnMut(&timed::Course) -> bool) -> Outcome;
+    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round)) -> Outcome;
+    fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome;
 }
 
 impl<S: Subject> AnySubject for S {
-    fn in_cycles(&self, experiment: &Experiment, each: &mut dyn FnMut(&Round)) -> Outcome {
-        watch(self, experiment, each)
+    fn in_cycles(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&Round)) -> Outcome {
+        watch(self, experiment, on_cycle)
     }
-    fn timed(&self, experiment: &Experiment, each: &mut dyn FnMut(&timed::Course) -> bool) -> Outcome {
-        timed::watch(self, experiment, each)
+    fn timed(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&timed::CycleTrace) -> bool) -> Outcome {
+        timed::watch(self, experiment, on_cycle)
     }
 }
 
@@ -131,7 +131,7 @@ impl<S: Subject> AnySubject for S {
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
-pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl FnMut(&Round)) -> Outcome {
+pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: impl FnMut(&Round)) -> Outcome {
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let overlay = subject.overlay(experiment);
@@ -144,63 +144,65 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut each: impl Fn
         cycles.in_turn();
     }
     let mut population = Population::new(experiment);
-    population.gone().for_each(|place| cycles.set_up(place, false));
-    if let Some(mid_send) = mid_send { cycles.arm(mid_send); }
+    population.departed().for_each(|slot| cycles.set_up(slot, false));
+    if let Some(mid_send) = mid_send {
+        cycles.arm(mid_send);
+    }
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     cycles.lose(experiment.loss_ppm);
     cycles.shuffle();
-    let (mut outcome, mut sums) = (Outcome::default(), Sums::default());
+    let (mut outcome, mut totals) = (Outcome::default(), TrafficTotals::default());
     population.crashed(0).into_iter().for_each(|node| cycles.set_up(node, false));
-    let mut truth = Truth::among(subject, cycles.live());
-    let mut known = know(subject, truth, &cycles);
+    let mut true_average = TrueAverage::compute(subject, cycles.live());
+    let mut informed = count_informed(subject, true_average, &cycles);
     while cycles.cycle() < experiment.horizon && !outcome.over {
-        let heard = cycles.heard();
-        cycles.split(experiment.is_cut(cycles.cycle() + 1).then_some(experiment.places() / 2));
+        let received_before = cycles.heard();
+        cycles.split(experiment.is_cut(cycles.cycle() + 1).then_some(experiment.slots() / 2));
         cycles.step();
         let cycle = cycles.cycle();
-        let arrived = know(subject, truth, &cycles);
-        if arrived > known {
+        let now_informed = count_informed(subject, true_average, &cycles);
+        if now_informed > informed {
             outcome.last = cycle as f64;
         }
-        known = arrived;
-        let (crashed, turned_over) = (population.crashed(cycle), population.turn_over(cycle));
+        informed = now_informed;
+        let (crashed, replaced) = (population.crashed(cycle), population.apply_churn(cycle));
         crashed.iter().for_each(|node| cycles.set_up(*node, false));
-        for (leaves, joins) in &turned_over {
+        for (leaves, joins) in &replaced {
             cycles.set_up(*leaves, false);
-            sums.add(subject, &cycles.replace(*joins, node(*joins)));
+            totals.add(subject, &cycles.replace(*joins, node(*joins)));
         }
-        if !crashed.is_empty() || !turned_over.is_empty() {
-            truth = Truth::among(subject, cycles.live());
-            known = know(subject, truth, &cycles);
+        if !crashed.is_empty() || !replaced.is_empty() {
+            true_average = TrueAverage::compute(subject, cycles.live());
+            informed = count_informed(subject, true_average, &cycles);
         }
-        let round = count(subject, truth, &cycles, cycles.heard() - heard);
-        outcome.see(&round);
-        outcome.time(&round);
+        let round = count(subject, true_average, &cycles, cycles.heard() - received_before);
+        outcome.record(&round);
+        outcome.record_delays(&round);
         let quiet = || !cycles.is_under_way() && cycles.live().all(|protocol| subject.is_quiet(protocol));
         outcome.over = experiment.is_over::<S>(&round, quiet);
-        each(&round);
+        on_cycle(&round);
     }
-    cycles.protocols().for_each(|protocol| sums.add(subject, protocol));
+    cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
     let Tally { heard, wasted, .. } = cycles.tally();
-    sums.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::unsaid));
+    totals.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 
 /// Returns the number of nodes that have the item, including crashed ones.
-fn know<S: Subject>(subject: &S, truth: Truth, cycles: &Cycles<S::Protocol, S::Overlay>) -> usize {
-    cycles.protocols().filter(|protocol| truth.state(subject, protocol) != State::Susceptible).count()
+fn count_informed<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::Protocol, S::Overlay>) -> usize {
+    cycles.protocols().filter(|protocol| true_average.state(subject, protocol) != State::Susceptible).count()
 }
 
-fn count<S: Subject>(subject: &S, truth: Truth, cycles: &Cycles<S::Protocol, S::Overlay>, messages: u64) -> Round {
-    let error = truth.error(subject, cycles.live());
+fn count<S: Subject>(subject: &S, true_average: TrueAverage, cycles: &Cycles<S::Protocol, S::Overlay>, messages: u64) -> Round {
+    let error = true_average.error(subject, cycles.live());
     let mut round = Round { cycle: cycles.cycle(), susceptible: 0, infective: 0, removed: 0, messages, error };
     for protocol in cycles.live() {
-        let of = match truth.state(subject, protocol) {
+        let counter = match true_average.state(subject, protocol) {
             State::Susceptible => &mut round.susceptible,
             State::Infective => &mut round.infective,
             State::Removed => &mut round.removed,
         };
-        *of += 1;
+        *counter += 1;
     }
     round
 }
@@ -221,16 +223,16 @@ impl Experiment {
     /// # Errors
     /// Returns an error if `value` is not valid for the option.
     pub fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
-        let wrong = || format!("invalid value {value:?} for {key}");
+        let invalid_value = || format!("invalid value {value:?} for {key}");
         let given = Some(value).filter(|value| *value != "none");
         match key {
-            "nodes" => self.nodes = value.parse().ok().filter(|n| Experiment::NODES.contains(n)).ok_or_else(wrong)?,
-            "loss" => self.loss_ppm = value.parse().map(|Share(ppm)| ppm).map_err(|_| wrong())?,
+            "nodes" => self.nodes = value.parse().ok().filter(|n| Experiment::NODES.contains(n)).ok_or_else(invalid_value)?,
+            "loss" => self.loss_ppm = value.parse().map(|Share(ppm)| ppm).map_err(|_| invalid_value())?,
             "crash" => self.crash = given.map(str::parse).transpose()?,
             "churn" => self.churn_ppm = value.parse().map(|Churn(ppm)| ppm)?,
             "cut" => self.cut = given.map(str::parse).transpose()?,
             "latency" => self.latency = given.map(str::parse).transpose()?,
-            "horizon" => self.horizon = value.parse().map_err(|_| wrong())?,
+            "horizon" => self.horizon = value.parse().map_err(|_| invalid_value())?,
             _ => return Ok(false),
         }
         Ok(true)
@@ -239,7 +241,7 @@ impl Experiment {
     /// Returns the command that reproduces this experiment with `setup`, on any machine.
     pub fn command(&self, setup: &Setup) -> String {
         let Experiment { nodes, seed, loss_ppm, crash, churn_ppm, cut, latency, horizon } = self;
-        let mut words = vec![format!("bruit lab run {} --nodes {nodes} --loss {}", setup.spelled(), Share(*loss_ppm))];
+        let mut words = vec![format!("bruit lab run {} --nodes {nodes} --loss {}", setup.display_name(), Share(*loss_ppm))];
         words.extend(crash.map(|crash| format!("--crash {crash}")));
         words.extend((*churn_ppm > 0).then(|| format!("--churn {}", Share(*churn_ppm))));
         words.extend(cut.map(|cut| format!("--cut {cut}")));
@@ -254,7 +256,7 @@ impl Experiment {
             // With churn there are always new nodes without the item.
             _ if self.churn_ppm > 0 => round.cycle >= self.horizon,
             // An item that no live node has is lost. An average is not, because the estimates can still converge.
-            true => round.susceptible == 0 || round.know() == 0 && round.error.is_none(),
+            true => round.susceptible == 0 || round.informed() == 0 && round.error.is_none(),
             false => is_quiet(),
         }
     }
@@ -273,7 +275,7 @@ impl Experiment {
         let Some(Crash::Root { ppm }) = self.crash else { return None };
         let origin = self.origin();
         let sends = subject.sends(PeerId(u64::from(origin) + 1), &overlay.view(origin))?;
-        let left = u64::from(sends) * u64::from(ppm) / 1_000_000;
-        Some(CrashMidSend::new(origin, left as u32, S::is_send))
+        let completed = u64::from(sends) * u64::from(ppm) / 1_000_000;
+        Some(CrashMidSend::new(origin, completed as u32, S::is_send))
     }
 }

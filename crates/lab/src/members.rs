@@ -10,7 +10,9 @@ use std::sync::Arc;
 pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
-        Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("the record is within the size limits"))
+        Arc::new(
+            Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("the record is within the size limits"),
+        )
     };
     let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
     records.sort_unstable_by_key(|r| r.id());

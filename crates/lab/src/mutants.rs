@@ -3,7 +3,7 @@
 //! The bugs are in the protocol code itself, guarded by [`bruit_proto::mutant`], and are compiled only with the `mutants`
 //! feature.
 
-use crate::case::{Act, Carry, Case, Entry};
+use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{A1, D2, D3, D4, D5, H1, K1, K2, K3, K4, K5, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1};
@@ -15,45 +15,50 @@ pub struct Mutant {
     /// The name that the protocol code passes to [`bruit_proto::mutant`].
     pub name: &'static str,
     /// The invariants expected to catch the bug. A violation of any other invariant also counts.
-    pub meant_for: &'static [Invariant],
+    pub expected_invariants: &'static [Invariant],
 }
 
 /// All mutants. Their names appear in case files and in JSON output, so they must not change.
 pub const ALL: [Mutant; 34] = [
-    Mutant { name: "refute forgotten", meant_for: &[M9, M5] },
-    Mutant { name: "refute with the same incarnation", meant_for: &[M9, M5] },
-    Mutant { name: "suspicion timer never set", meant_for: &[M3, M5] },
-    Mutant { name: "suspicion fires although refuted", meant_for: &[M2, M9] },
-    Mutant { name: "dead overrides a higher incarnation", meant_for: &[M2] },
-    Mutant { name: "left turned into dead by a late accusation", meant_for: &[M6] },
-    Mutant { name: "tombstone dropped at once", meant_for: &[M6] },
-    Mutant { name: "sync passes on an old alive", meant_for: &[M6] },
-    Mutant { name: "transmit limit zero", meant_for: &[M3] },
-    Mutant { name: "probe order skips the last slot", meant_for: &[M3] },
-    Mutant { name: "counter of confirmations counts one accuser twice", meant_for: &[L1] },
-    Mutant { name: "event delivered twice", meant_for: &[D2] },
-    Mutant { name: "event never relayed", meant_for: &[D3] },
-    Mutant { name: "told counts as covered", meant_for: &[D4] },
-    Mutant { name: "digest compares equal always", meant_for: &[D3, M5] },
-    Mutant { name: "event delivered before it is recorded", meant_for: &[D5] },
-    Mutant { name: "skipped Lamport times not counted", meant_for: &[D5] },
-    Mutant { name: "restarted process reuses its generation", meant_for: &[S1] },
-    Mutant { name: "histories compare equal always", meant_for: &[H1] },
-    Mutant { name: "report added twice", meant_for: &[A1] },
-    Mutant { name: "silent node counted as one that answered", meant_for: &[A1] },
-    Mutant { name: "whole by one that is not", meant_for: &[K1] },
-    Mutant { name: "new node ignores unreachable members", meant_for: &[K1] },
-    Mutant { name: "delete forgotten at once", meant_for: &[K4, K1] },
-    Mutant { name: "earlier of two writes wins", meant_for: &[K1] },
-    Mutant { name: "write acknowledged before the disk has it", meant_for: &[K2] },
-    Mutant { name: "kept said before the disk has it", meant_for: &[K2] },
-    Mutant { name: "stamps begin anew with each process", meant_for: &[K5, K4] },
-    Mutant { name: "expired value forgotten at once", meant_for: &[K4] },
-    Mutant { name: "change of a known key not journaled", meant_for: &[K3] },
-    Mutant { name: "islands never look for each other", meant_for: &[O1] },
-    Mutant { name: "failed neighbour kept", meant_for: &[O1, D3] },
-    Mutant { name: "the dead keep their slots", meant_for: &[R2] },
-    Mutant { name: "who prepares owns its slots", meant_for: &[R2, R3] },
+    Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
+    Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
+    Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
+    Mutant { name: "suspicion fires although refuted", expected_invariants: &[M2, M9] },
+    Mutant { name: "dead overrides a higher incarnation", expected_invariants: &[M2] },
+    Mutant { name: "left turned into dead by a late accusation", expected_invariants: &[M6] },
+    Mutant { name: "tombstone dropped at once", expected_invariants: &[M6] },
+    Mutant { name: "sync passes on an old alive", expected_invariants: &[M6] },
+    Mutant { name: "transmit limit zero", expected_invariants: &[M3] },
+    Mutant { name: "probe order skips the last slot", expected_invariants: &[M3] },
+    Mutant { name: "counter of confirmations counts one accuser twice", expected_invariants: &[L1] },
+    Mutant { name: "event delivered twice", expected_invariants: &[D2] },
+    Mutant { name: "event never relayed", expected_invariants: &[D3] },
+    // A delivery report includes nodes that the event was only sent to.
+    Mutant { name: "told counts as covered", expected_invariants: &[D4] },
+    Mutant { name: "digest compares equal always", expected_invariants: &[D3, M5] },
+    Mutant { name: "event delivered before it is recorded", expected_invariants: &[D5] },
+    Mutant { name: "skipped Lamport times not counted", expected_invariants: &[D5] },
+    Mutant { name: "restarted process reuses its generation", expected_invariants: &[S1] },
+    Mutant { name: "histories compare equal always", expected_invariants: &[H1] },
+    Mutant { name: "report added twice", expected_invariants: &[A1] },
+    Mutant { name: "silent node counted as one that answered", expected_invariants: &[A1] },
+    // A replica counts as synced after bootstrapping from an unsynced one.
+    Mutant { name: "whole by one that is not", expected_invariants: &[K1] },
+    Mutant { name: "new node ignores unreachable members", expected_invariants: &[K1] },
+    Mutant { name: "delete forgotten at once", expected_invariants: &[K4, K1] },
+    Mutant { name: "earlier of two writes wins", expected_invariants: &[K1] },
+    Mutant { name: "write acknowledged before the disk has it", expected_invariants: &[K2] },
+    // A replica acknowledges a peer's write before persisting it.
+    Mutant { name: "kept said before the disk has it", expected_invariants: &[K2] },
+    // The version clock is not restored after a restart.
+    Mutant { name: "stamps begin anew with each process", expected_invariants: &[K5, K4] },
+    Mutant { name: "expired value forgotten at once", expected_invariants: &[K4] },
+    Mutant { name: "change of a known key not journaled", expected_invariants: &[K3] },
+    Mutant { name: "islands never look for each other", expected_invariants: &[O1] },
+    Mutant { name: "failed neighbour kept", expected_invariants: &[O1, D3] },
+    Mutant { name: "the dead keep their slots", expected_invariants: &[R2] },
+    // A node owns ring slots while it is still joining.
+    Mutant { name: "who prepares owns its slots", expected_invariants: &[R2, R3] },
 ];
 
 /// The result of testing one mutant.
@@ -69,12 +74,12 @@ pub struct Outcome {
 
 /// Tests each mutant until it is caught, in at most `options.seeds` cases. Calls `progress` with each outcome.
 pub fn run(options: &Options, mut progress: impl FnMut(&Outcome)) -> Vec<Outcome> {
-    let fate = |mutant: Mutant| {
-        let outcome = hunt(mutant, options);
+    let test = |mutant: Mutant| {
+        let outcome = test_mutant(mutant, options);
         progress(&outcome);
         outcome
     };
-    ALL.into_iter().map(fate).collect()
+    ALL.into_iter().map(test).collect()
 }
 
 /// Returns a case in which a wiped node loses its bootstrap source, at a time that depends on the seed, and a new node then
@@ -97,7 +102,7 @@ fn interrupted_bootstrap(seed: u64) -> Case {
         links: Links { floor_us: 30_000, ..Links::default() },
         tombstone_s: 60,
         sealed: false,
-        carry: Carry::Backlog,
+        carry: Dissemination::Backlog,
         segments: 0,
         partial: false,
         kv: true,
@@ -138,22 +143,22 @@ pub fn quick_restarts(seed: u64) -> Case {
     }
 }
 
-fn hunt(mutant: Mutant, options: &Options) -> Outcome {
-    let drawn = match mutant.meant_for[0] {
+fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
+    let generate = match mutant.expected_invariants[0] {
         _ if mutant.name == "whole by one that is not" => interrupted_bootstrap,
         D5 | S1 => quick_restarts,
-        O1 => swarm::draw_partial,
-        R2 => swarm::draw_ring,
-        _ => swarm::draw,
+        O1 => swarm::generate_partial,
+        R2 => swarm::generate_ring,
+        _ => swarm::generate,
     };
-    let draw = |seed| Case { mutant: mutant.name.into(), ..drawn(seed) };
+    let mutated = |seed| Case { mutant: mutant.name.into(), ..generate(seed) };
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);
     // A case that also fails without the mutant does not count as catching it.
-    let sound = |seed| verify(&drawn(seed)).violation.is_none();
-    let lived = |seed| verify(&draw(seed)).violation.filter(|_| sound(seed));
-    let violations = runner::each(seeds, options.threads, lived, |_, violation| violation.is_none());
+    let passes_unmutated = |seed| verify(&generate(seed)).violation.is_none();
+    let run_case = |seed| verify(&mutated(seed)).violation.filter(|_| passes_unmutated(seed));
+    let violations = runner::each(seeds, options.threads, run_case, |_, violation| violation.is_none());
     let cases = violations.len() as u64;
     let first = violations.into_iter().find_map(|(seed, violation)| Some((seed, violation?)));
-    let caught = first.map(|(seed, violation)| shrink::smallest(draw(seed), violation, options.effort));
+    let caught = first.map(|(seed, violation)| shrink::smallest(mutated(seed), violation, options.effort));
     Outcome { mutant, cases, caught }
 }

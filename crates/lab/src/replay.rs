@@ -23,20 +23,20 @@ pub struct Options {
 /// Returns any error from writing to `out`.
 pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Option<Violation>> {
     let mut run = Run::new(case);
-    run.story = Some(Vec::new());
+    run.log = Some(Vec::new());
     run.world.record(options.packets);
     loop {
-        let more = run.step();
-        let mut lines = run.story.as_mut().map(std::mem::take).unwrap_or_default();
+        let has_more = run.step();
+        let mut lines = run.log.as_mut().map(std::mem::take).unwrap_or_default();
         lines.extend(run.world.story());
         sort_by_key(&mut lines, |line| line.0);
         for (at, line) in lines.iter().filter(|l| l.0 >= options.from && options.until.is_none_or(|until| l.0 <= until)) {
             writeln!(out, "{:>11.6} {line}", at.as_secs_f64())?;
         }
-        let violation = match more {
+        let violation = match has_more {
             Ok(true) if options.until.is_some_and(|until| run.world.now() > until) => return Ok(None),
             Ok(true) => continue,
-            Ok(false) => run.at_the_end().err(),
+            Ok(false) => run.check_final().err(),
             Err(violation) => Some(violation),
         };
         match &violation {

@@ -3,7 +3,7 @@
 //! This uses Dynamo's round (DeCandia et al. 2007, section 4.8.1): every second, each node reconciles with a random peer. The
 //! nodes run only the [`State`] protocol, in a [`Solo`] simulation.
 
-use crate::bench::state::{BORN, id, knows_all, node, until};
+use crate::bench::state::{BASE_GENERATION, id, node, sees_all_alive, until};
 use bruit_sim::Solo;
 use bruit_state::{Config, Message, Round, State};
 use serde::Serialize;
@@ -44,9 +44,9 @@ pub struct RoundRecord {
 pub fn run(options: Options) -> Option<Vec<RoundRecord>> {
     let round = Round { live: options.peers, ..Round::DYNAMO };
     let config = Arc::new(Config { round, spread: false, trace: false, ..Config::phi() });
-    let hosts = (0..options.nodes).map(|i| node(id(i), &config, BORN)).collect();
+    let hosts = (0..options.nodes).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
     let mut solo = Solo::<State>::new(options.seed, hosts);
-    until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| knows_all(state, options.nodes)))?;
+    until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, options.nodes)))?;
     let picks = Rc::new(RefCell::new(Vec::new()));
     let recorded = picks.clone();
     solo.tap(move |from, to, message| {

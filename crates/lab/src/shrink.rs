@@ -7,31 +7,31 @@ use bruit_sim::Links;
 
 /// Returns the smallest failing case found within `effort` runs, and its violation.
 pub fn smallest(case: Case, violation: Violation, effort: u32) -> (Case, Violation) {
-    let mut search = Search { case, violation, left: effort };
-    search.stop_at_violation();
-    search.fewer_lines();
-    search.plainer_links();
-    search.shorter();
-    search.fewer_lines();
-    search.fewer_hosts();
+    let mut search = Search { case, violation, remaining_runs: effort };
+    search.truncate_at_violation();
+    search.remove_actions();
+    search.simplify_links();
+    search.shorten_faults();
+    search.remove_actions();
+    search.remove_unused_hosts();
     (search.case, search.violation)
 }
 
 struct Search {
     case: Case,
     violation: Violation,
-    left: u32,
+    remaining_runs: u32,
 }
 
 impl Search {
     /// Runs `case` and keeps it if it fails in the same way. Returns whether it was kept.
     fn accept(&mut self, case: Case) -> bool {
-        if self.left == 0 || case == self.case {
+        if self.remaining_runs == 0 || case == self.case {
             return false;
         }
-        self.left -= 1;
+        self.remaining_runs -= 1;
         match verify(&case).violation {
-            Some(found) if found.is_like(&self.violation) => {
+            Some(found) if found.is_similar(&self.violation) => {
                 (self.case, self.violation) = (case, found);
                 true
             }
@@ -44,16 +44,16 @@ impl Search {
     }
 
     /// Removes the actions after the violation, which cannot have caused it.
-    fn stop_at_violation(&mut self) {
+    fn truncate_at_violation(&mut self) {
         let at = self.violation.at.as_millis() as u64;
         let script = self.case.script.iter().filter(|e| e.at_ms <= at).cloned().collect();
         self.accept(self.with_script(script));
     }
 
     /// Removes chunks of actions, halving the chunk size from half of the script down to a single action.
-    fn fewer_lines(&mut self) {
+    fn remove_actions(&mut self) {
         let mut chunk = self.case.script.len().div_ceil(2);
-        while chunk > 0 && self.left > 0 {
+        while chunk > 0 && self.remaining_runs > 0 {
             let mut start = 0;
             while start < self.case.script.len() {
                 let end = (start + chunk).min(self.case.script.len());
@@ -68,32 +68,32 @@ impl Search {
     }
 
     /// Removes the highest-numbered hosts if the case does not refer to them.
-    fn fewer_hosts(&mut self) {
+    fn remove_unused_hosts(&mut self) {
         let nodes = self.case.last_host().map_or(1, |host| host + 1);
         self.accept(Case { nodes, ..self.case.clone() });
     }
 
     /// Resets the link settings to their defaults, first all at once and then one group at a time.
-    fn plainer_links(&mut self) {
-        let good = Links::default();
-        let plainer: [fn(&mut Links, &Links); 7] = [
-            |links, good| *links = good.clone(),
-            |links, good| (links.floor_us, links.spread_us) = (good.floor_us, good.spread_us),
-            |links, good| (links.loss_ppm, links.udp_loss_ppm) = (good.loss_ppm, good.udp_loss_ppm),
-            |links, good| links.delay = good.delay,
-            |links, good| (links.burst, links.bandwidth) = (good.burst, good.bandwidth),
-            |links, good| links.duplicate_ppm = good.duplicate_ppm,
-            |links, good| links.reorder_ppm = good.reorder_ppm,
+    fn simplify_links(&mut self) {
+        let default = Links::default();
+        let simplifications: [fn(&mut Links, &Links); 7] = [
+            |links, default| *links = default.clone(),
+            |links, default| (links.floor_us, links.spread_us) = (default.floor_us, default.spread_us),
+            |links, default| (links.loss_ppm, links.udp_loss_ppm) = (default.loss_ppm, default.udp_loss_ppm),
+            |links, default| links.delay = default.delay,
+            |links, default| (links.burst, links.bandwidth) = (default.burst, default.bandwidth),
+            |links, default| links.duplicate_ppm = default.duplicate_ppm,
+            |links, default| links.reorder_ppm = default.reorder_ppm,
         ];
-        for plain in plainer {
+        for simplify in simplifications {
             let mut case = self.case.clone();
-            plain(&mut case.links, &good);
+            simplify(&mut case.links, &default);
             self.accept(case);
         }
     }
 
     /// Halves the duration or size of each action while the case still fails, then ends the fault phase as early as possible.
-    fn shorter(&mut self) {
+    fn shorten_faults(&mut self) {
         for i in 0..self.case.script.len() {
             while let Some(act) = halved(&self.case.script[i].act) {
                 let mut script = self.case.script.clone();
@@ -105,12 +105,12 @@ impl Search {
         }
         // Add 1 ms, because an action at exactly `calm_ms` belongs to the fault-free phase.
         let last = self.case.script.iter().map(|e| e.at_ms + 1).filter(|at| *at <= self.case.calm_ms).max().unwrap_or(0);
-        let gained = self.case.calm_ms - last;
+        let saved = self.case.calm_ms - last;
         let mut case = self.case.clone();
         for entry in case.script.iter_mut().filter(|e| e.at_ms >= self.case.calm_ms) {
-            entry.at_ms -= gained;
+            entry.at_ms -= saved;
         }
-        (case.calm_ms, case.end_ms) = (case.calm_ms - gained, case.end_ms - gained);
+        (case.calm_ms, case.end_ms) = (case.calm_ms - saved, case.end_ms - saved);
         self.accept(case);
     }
 }

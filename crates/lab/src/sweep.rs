@@ -13,7 +13,7 @@ pub mod report;
 mod row;
 mod shard;
 
-use crate::experiment::{Experiment, Known, Outcome, Setup};
+use crate::experiment::{Experiment, Outcome, Runnable, Setup};
 use bruit_proto::mix;
 use bruit_sim::runner;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ pub struct Sweep {
 
 impl Sweep {
     /// The maximum number of runs over all cells. Their outcomes take 100 MB.
-    pub const MOST: u64 = 1_000_000;
+    pub const MAX_RUNS: u64 = 1_000_000;
 
     /// Creates a sweep with `runs` runs of each setup for each combination of the values of `axes`, applied to `world`. The last
     /// axis varies fastest.
@@ -72,8 +72,8 @@ impl Sweep {
         let mut cells: Vec<Cell> = setups.iter().map(|setup| Cell { setup: setup.clone(), experiment: *world }).collect();
         let lists = axes.iter().map(|axis| axis.values.len() as u64);
         let all = lists.chain([runs]).try_fold(cells.len() as u64, u64::checked_mul);
-        if !all.is_some_and(|all| (1..=Sweep::MOST).contains(&all)) {
-            return Err(format!("the total number of runs must be between 1 and {}", Sweep::MOST));
+        if !all.is_some_and(|all| (1..=Sweep::MAX_RUNS).contains(&all)) {
+            return Err(format!("the total number of runs must be between 1 and {}", Sweep::MAX_RUNS));
         }
         for Axis { key, values } in axes {
             let product = cells.iter().flat_map(|cell| values.iter().map(|value| cell.with(key, value)));
@@ -81,7 +81,7 @@ impl Sweep {
         }
         let mut seen = BTreeSet::new();
         for cell in &cells {
-            Known::new(&cell.setup, &cell.experiment).map_err(|wrong| format!("{}: {wrong}", cell.setup))?;
+            Runnable::new(&cell.setup, &cell.experiment).map_err(|error| format!("{}: {error}", cell.setup))?;
             if !seen.insert(cell.command()) {
                 return Err(format!("duplicate cell: {}", cell.command()));
             }
@@ -112,8 +112,8 @@ impl Sweep {
     }
 
     /// Returns the numbers of the runs that belong to `shard`.
-    pub fn share(&self, shard: Shard) -> Vec<u64> {
-        (shard.index..self.len()).step_by(shard.of as usize).collect()
+    pub fn runs_in(&self, shard: Shard) -> Vec<u64> {
+        (shard.index..self.len()).step_by(shard.count as usize).collect()
     }
 
     /// Returns the cell of `run`, with the seed of that run.
@@ -124,22 +124,23 @@ impl Sweep {
 
     fn outcome(&self, run: u64) -> Outcome {
         let Cell { setup, experiment } = self.cell(run);
-        Known::new(&setup, &experiment).expect("validated by Sweep::new").watch(&experiment, |_| {})
+        Runnable::new(&setup, &experiment).expect("validated by Sweep::new").watch(&experiment, |_| {})
     }
 
-    /// Executes `runs` on `threads` threads. Calls `on_row` with each row in the order of `runs`, and stops if it returns `false`.
+    /// Executes `runs` on `threads` threads. Calls `on_row` with each row in the order of `runs`, and stops if it returns
+    /// `false`.
     ///
     /// # Panics
     /// Panics if a run number is out of range.
-    pub fn run(&self, runs: &[u64], threads: usize, mut each: impl FnMut(Row) -> bool) {
-        let (mut next, mut early) = (0, BTreeMap::new());
+    pub fn run(&self, runs: &[u64], threads: usize, mut on_row: impl FnMut(Row) -> bool) {
+        let (mut next, mut out_of_order) = (0, BTreeMap::new());
         let outcome = |k: u64| self.outcome(runs[k as usize]);
         runner::each(0..runs.len() as u64, threads, outcome, |k, outcome| {
-            early.insert(k, *outcome);
-            while let Some(outcome) = early.remove(&next) {
+            out_of_order.insert(k, *outcome);
+            while let Some(outcome) = out_of_order.remove(&next) {
                 let run = runs[next as usize];
                 next += 1;
-                if !each(Row::new(self, run, &self.cell(run), &outcome)) {
+                if !on_row(Row::new(self, run, &self.cell(run), &outcome)) {
                     // Discard the results of runs that are still in progress.
                     next = u64::MAX;
                     return false;

@@ -4,7 +4,7 @@ use crate::cli::{Format, LabOptions, LabProtocol};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
-use bruit_lab::bench::push::{ByCrate, ByHand, Run};
+use bruit_lab::bench::push::{Baseline, Run, Simulated};
 use bruit_lab::bench::quiet::Cluster;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
@@ -95,7 +95,7 @@ fn timed<R: Run>(make: impl FnOnce() -> R) -> Result<(u64, f64, u64, u64)> {
     let mut run = make();
     let bar = progress(0, "virtual seconds");
     let start = Instant::now();
-    while run.goes_on() {
+    while run.advance() {
         bar.inc(1);
     }
     bar.finish_and_clear();
@@ -105,8 +105,8 @@ fn timed<R: Run>(make: impl FnOnce() -> R) -> Result<(u64, f64, u64, u64)> {
 
 fn push(options: &LabOptions) -> Result<Push> {
     let nodes = options.nodes.unwrap_or(1_000_000);
-    let (events, wall_s, bytes, known) = timed(|| ByCrate::new(nodes, options.seed))?;
-    let (hand_events, hand_s, hand_bytes, _) = timed(|| ByHand::new(nodes, options.seed))?;
+    let (events, wall_s, bytes, known) = timed(|| Simulated::new(nodes, options.seed))?;
+    let (hand_events, hand_s, hand_bytes, _) = timed(|| Baseline::new(nodes, options.seed))?;
     let (rate, baseline_rate) = (events as f64 / wall_s, hand_events as f64 / hand_s);
     Ok(Push {
         nodes,

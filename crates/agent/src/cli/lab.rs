@@ -9,7 +9,7 @@ mod sweep;
 
 use super::{Ppm, percent, seed};
 use bruit_lab::article::CLAIMS;
-use bruit_lab::experiment::{Churn, Crash, Experiment, Halves, Latency, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -134,7 +134,7 @@ pub(crate) struct WorldOptions {
     pub(crate) churn: Churn,
     /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive).
     #[arg(long, value_name = "FROM..TO")]
-    pub(crate) cut: Option<Halves>,
+    pub(crate) cut: Option<Partition>,
     /// The message latency, with cycles of one second: 50ms, 20ms..80ms, pairs:20ms..80ms (fixed per pair of nodes),
     /// exponential:1ms+20ms (minimum and mean above it), log-normal:1ms+20ms (minimum and median), or regions. By default, cycles
     /// are synchronous.

@@ -4,7 +4,7 @@ use crate::cli::{Format, RunOptions};
 use crate::lab::memory;
 use crate::output;
 use anyhow::Result;
-use bruit_lab::experiment::{Experiment, Known, Outcome, Round, Setup, Share};
+use bruit_lab::experiment::{Experiment, Outcome, Round, Runnable, Setup, Share};
 use serde::Serialize;
 use std::process::ExitCode;
 
@@ -51,7 +51,7 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
     memory::ensure_fits([(setup, &experiment)], 1);
     let outcome = match known.is_timed(&experiment) {
         false => known.watch(&experiment, |round| step(round, None)),
-        true => known.watch_timed(&experiment, |course| {
+        true => known.run_timed(&experiment, |course| {
             hash = Some(course.hash);
             step(&course.round, hash);
             true
@@ -79,11 +79,11 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
 
 /// Runs `lab compare` for protocols.
 pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format) -> Result<ExitCode> {
-    let known: Vec<Known> = setups.iter().map(|setup| read(setup, experiment)).collect();
+    let known: Vec<Runnable> = setups.iter().map(|setup| read(setup, experiment)).collect();
     memory::ensure_fits(setups.iter().map(|setup| (setup, experiment)), 1);
-    let names: Vec<String> = setups.iter().map(Setup::spelled).collect();
+    let names: Vec<String> = setups.iter().map(Setup::display_name).collect();
     let width = names.iter().map(String::len).max().unwrap_or(0);
-    let estimates = known.iter().any(Known::estimates);
+    let estimates = known.iter().any(Runnable::estimates);
     if format == Format::Text {
         println!("{}", world(experiment));
         let error = if estimates { "   error" } else { "" };
@@ -106,8 +106,8 @@ pub(crate) fn compare(setups: &[Setup], experiment: &Experiment, format: Format)
 }
 
 /// Resolves a protocol and its settings, or exits with a usage error.
-fn read(setup: &Setup, experiment: &Experiment) -> Known {
-    Known::new(setup, experiment).unwrap_or_else(|error| output::usage_error(&error))
+fn read(setup: &Setup, experiment: &Experiment) -> Runnable {
+    Runnable::new(setup, experiment).unwrap_or_else(|error| output::usage_error(&error))
 }
 
 /// Prints one cycle. A timed run also has the trace hash so far.
@@ -129,7 +129,7 @@ fn line(round: &Round) -> String {
     let live = u64::from(round.live());
     let width = live.to_string().len();
     let cells = |nodes: u32| (u64::from(nodes) * BAR_WIDTH / live) as usize;
-    let (removed_to, know_to) = (cells(removed), cells(round.know()));
+    let (removed_to, know_to) = (cells(removed), cells(round.informed()));
     let bar = ["=".repeat(removed_to), "#".repeat(know_to - removed_to), ".".repeat(BAR_WIDTH as usize - know_to)].concat();
     let states = format!("{susceptible:>width$} susceptible {infective:>width$} infective {removed:>width$} removed");
     let error = error.map_or(String::new(), |error| format!(", off by {}", percent(error)));

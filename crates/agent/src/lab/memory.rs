@@ -3,7 +3,7 @@
 
 use crate::output;
 use bruit_daemon::process;
-use bruit_lab::experiment::{Experiment, Known, Setup};
+use bruit_lab::experiment::{Experiment, Runnable, Setup};
 
 /// Experiments with fewer nodes need at most about 2 GB, and are not checked.
 const MIN_CHECKED_NODES: u32 = 1_000_000;
@@ -28,7 +28,7 @@ fn need(large: &[(&Setup, &Experiment)]) -> Option<(u64, u32)> {
     let needs = large.iter().filter_map(|(setup, experiment)| {
         let small = Experiment { nodes: experiment.nodes / SCALE_DOWN, ..**experiment };
         process::reset_peak().ok()?;
-        Known::new(setup, &small).ok()?.watch(&small, |_| {});
+        Runnable::new(setup, &small).ok()?.watch(&small, |_| {});
         Some((process::peak().ok()?.saturating_sub(before) * u64::from(SCALE_DOWN), experiment.nodes))
     });
     needs.max()

@@ -10,7 +10,7 @@ use crate::lab::memory;
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, bail, ensure};
 use bruit_daemon::BAD_CONFIG;
-use bruit_lab::experiment::{Known, Outcome};
+use bruit_lab::experiment::{Outcome, Runnable};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use serde_json::json;
 use std::fs::{File, OpenOptions};
@@ -28,7 +28,7 @@ const JSON_ROW_PREFIX: &[u8] = b"{\"sweep\":\"";
 pub(crate) fn run(options: &SweepOptions, format: Format) -> Result<ExitCode> {
     let sweep = Sweep::new(&options.setup, &options.world.experiment(), &options.vary, options.runs);
     let sweep = sweep.unwrap_or_else(|error| output::usage_error(&error));
-    let runs = sweep.share(options.shard);
+    let runs = sweep.runs_in(options.shard);
     let threads = options.threads.map_or_else(threads, usize::from);
     memory::ensure_fits(sweep.cells().iter().map(|cell| (&cell.setup, &cell.experiment)), threads.min(runs.len()));
     let Some(path) = &options.to else {
@@ -114,7 +114,7 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         Ok(found) => found,
         Err(error) => return Ok(bad_file(&error)),
     };
-    let known = Known::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
+    let known = Runnable::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
     let outcome = known.watch(&experiment, |round| show(round, None, format));
     let same = is_same(&outcome, &row.outcome());
     match format {

@@ -5,7 +5,7 @@
 
 use super::Spread;
 use super::trial::milliseconds;
-use crate::cluster::{full_and, join, name, with_number};
+use crate::cluster::{full_with, join, name, with_gauge};
 use bruit_aggregate::{Aggregate, Answer, Event, Question};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
 use bruit_sim::cycles::Complete;
@@ -23,14 +23,14 @@ pub const SIZES: [u32; 3] = [64, 1_000, 10_000];
 /// The packet loss of the lossy trials.
 pub const LOSS_PPM: u32 = 200_000;
 /// The time limit for a query result, or for a change to reach all nodes.
-const WAIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which the benchmark polls for a result.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long a standing query runs before its traffic and error are measured.
-const SETTLE: Duration = Duration::from_secs(5);
-const KEPT: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(20);
 /// The number of nodes replaced in the churn measurement, at a rate of one per second.
-const REPLACED: u32 = 30;
+const REPLACEMENTS: u32 = 30;
 const LOAD: &str = "load";
 
 /// The parameters of the aggregation benchmark.
@@ -67,14 +67,14 @@ pub struct Figures {
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     progress("once");
     let seeds = |count| options.seed..options.seed + u64::from(count);
-    let ask = |loss_ppm: u32| move |seed| once(seed, loss_ppm);
-    let once: Vec<_> = runner::each(seeds((options.trials / 10).max(1)), options.threads, ask(0), |_, _| true);
+    let measure_with = |loss_ppm: u32| move |seed| once(seed, loss_ppm);
+    let once: Vec<_> = runner::each(seeds((options.trials / 10).max(1)), options.threads, measure_with(0), |_, _| true);
     progress("loss");
-    let lossy: Vec<_> = runner::each(seeds(options.trials), options.threads, ask(LOSS_PPM), |_, _| true);
+    let lossy: Vec<_> = runner::each(seeds(options.trials), options.threads, measure_with(LOSS_PPM), |_, _| true);
     progress("bytes");
     let kept_bytes_per_node_s = SIZES.map(|nodes| (nodes, kept(nodes, options.seed))).to_vec();
     progress("change");
-    let mut world = Whole::new(options.seed);
+    let mut world = FullStackCluster::new(options.seed);
     let changed = (0..9).map(|_| milliseconds(world.change())).collect::<Vec<_>>();
     progress("churn");
     let times = |answers: &[(u64, (Duration, bool))]| Spread::of(answers.iter().map(|answer| answer.1.0.as_secs_f64() * 1e3));
@@ -92,13 +92,13 @@ pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> F
 /// The number of steps that [`measure`] reports to its `progress` callback.
 pub const STEPS: u64 = 5;
 
-fn question() -> Question {
+fn query() -> Question {
     Question::of(LOAD).expect("the gauge name is valid")
 }
 
 /// Returns a realistic pseudo-random load average: 0 to 8, with two decimals.
-fn load(of: u64) -> f64 {
-    (mix(of) % 800) as f64 / 100.0
+fn load(seed: u64) -> f64 {
+    (mix(seed) % 800) as f64 / 100.0
 }
 
 /// Creates fully connected nodes that each have a load gauge.
@@ -108,7 +108,7 @@ fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
     let make = |i: u32| {
         let mut node =
             Aggregate::at(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config)).expect("the defaults are valid");
-            node.set(Time::ZERO, LOAD, load(i.into())).expect("the gauge is valid");
+        node.set(Time::ZERO, LOAD, load(i.into())).expect("the gauge is valid");
         node
     };
     Solo::over(seed, Links { loss_ppm, ..Links::default() }, Complete(nodes), 1, make)
@@ -118,104 +118,108 @@ fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
 pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
     let mut solo = solo(NODES, seed, loss_ppm);
     let answer = Rc::new(RefCell::new(None));
-    let ear = Rc::clone(&answer);
+    let slot = Rc::clone(&answer);
     solo.listen(move |_, _, event| {
-        if let Event::Answered(told) = event {
-            *ear.borrow_mut() = Some(told);
+        if let Event::Answered(result) = event {
+            *slot.borrow_mut() = Some(result);
         }
     });
-    let asker = Rng::seeded(seed).below(NODES);
-    solo.command(asker, |node, cx| node.ask(cx, question(), WAIT)).expect("no other query is in flight");
+    let origin = Rng::seeded(seed).below(NODES);
+    solo.command(origin, |node, cx| node.ask(cx, query(), TIMEOUT)).expect("no other query is in flight");
     while answer.borrow().is_none() {
-        solo.run(LOOK);
+        solo.run(POLL_INTERVAL);
     }
     let Answer { totals, took, .. } = *answer.take().expect("the loop ends only with a result");
-    let truth: f64 = (0..NODES).map(|i| load(i.into())).sum();
-    (took, totals.count == NODES && (totals.sum - truth).abs() < 1e-6)
+    let true_value: f64 = (0..NODES).map(|i| load(i.into())).sum();
+    (took, totals.count == NODES && (totals.sum - true_value).abs() < 1e-6)
 }
 
 /// Returns the bytes sent per node per second for one standing query.
 pub fn kept(nodes: u32, seed: u64) -> f64 {
     let mut solo = solo(nodes, seed, 0);
-    solo.command(nodes / 2, |node, cx| node.keep(cx, question())).expect("the query is within the limits");
-    solo.run(SETTLE);
+    solo.command(nodes / 2, |node, cx| node.keep(cx, query())).expect("the query is within the limits");
+    solo.run(SETTLE_TIME);
     solo.weigh();
-    solo.run(KEPT);
-    solo.weight().bytes as f64 / f64::from(nodes) / KEPT.as_secs_f64()
+    solo.run(MEASUREMENT_TIME);
+    solo.weight().bytes as f64 / f64::from(nodes) / MEASUREMENT_TIME.as_secs_f64()
 }
 
 /// A cluster of full-stack nodes, with spare hosts for replacements.
-struct Whole {
+struct FullStackCluster {
     world: World<Full>,
-    dice: Rng,
+    rng: Rng,
     /// The load of each host, or `None` if the host is not running.
     loads: Vec<Option<f64>>,
 }
 
-impl Whole {
+impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
-    fn new(seed: u64) -> Whole {
+    fn new(seed: u64) -> FullStackCluster {
         let config = CoreConfig::default();
         let make = move |birth: Birth<'_>| {
             let number = (LOAD, load(birth.node.into()));
-            full_and(&birth, &config, &name(birth.node), None, |full| with_number(full, number, Box::new(drop)))
+            full_with(&birth, &config, &name(birth.node), None, |full| with_gauge(full, number, Box::new(drop)))
         };
-        let mut world = World::new(NODES + REPLACED, seed, Links::default(), make);
+        let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");
-        let loads = (0..NODES + REPLACED).map(|i| (i < NODES).then(|| load(i.into()))).collect();
-        let mut whole = Whole { world, dice: Rng::seeded(seed), loads };
-        whole.of(0, |node, cx| node.keep(cx, question()).expect("the query is within the limits"));
-        whole.world.run(SETTLE);
-        whole
+        let loads = (0..NODES + REPLACEMENTS).map(|i| (i < NODES).then(|| load(i.into()))).collect();
+        let mut cluster = FullStackCluster { world, rng: Rng::seeded(seed), loads };
+        cluster.with_aggregate(0, |node, cx| node.keep(cx, query()).expect("the query is within the limits"));
+        cluster.world.run(SETTLE_TIME);
+        cluster
     }
 
-    fn of<T>(&mut self, host: u32, f: impl FnOnce(&mut Aggregate, &mut bruit_proto::Context<'_, Aggregate>) -> T) -> T {
+    fn with_aggregate<T>(
+        &mut self,
+        host: u32,
+        f: impl FnOnce(&mut Aggregate, &mut bruit_proto::Context<'_, Aggregate>) -> T,
+    ) -> T {
         self.world.command(host, |full, cx| full.in_aggregate(cx, f)).expect("aggregation is enabled")
     }
 
     /// Returns the latest average that `host` has received.
-    fn known(&self, host: u32) -> Option<f64> {
+    fn average_at(&self, host: u32) -> Option<f64> {
         self.world.protocol(host).aggregate()?.found().next()?.1.average()
     }
 
-    fn truth(&self) -> f64 {
+    fn true_value(&self) -> f64 {
         let (count, sum) = self.loads.iter().flatten().fold((0, 0.0), |(count, sum), load| (count + 1, sum + load));
         sum / f64::from(count)
     }
 
     /// Changes one load at a random time within a second. Returns the time until all nodes have the new average.
     fn change(&mut self) -> Option<Duration> {
-        let wait = self.dice.between(Duration::ZERO, Duration::from_secs(1));
+        let wait = self.rng.between(Duration::ZERO, Duration::from_secs(1));
         self.world.run(wait);
-        let (host, load) = (self.dice.below(NODES), f64::from(100 + self.dice.below(1_000)));
-        self.of(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
+        let (host, load) = (self.rng.below(NODES), f64::from(100 + self.rng.below(1_000)));
+        self.with_aggregate(host, |node, cx| node.set(cx.now, LOAD, load).expect("the gauge is valid"));
         self.loads[host as usize] = Some(load);
-        let truth = self.truth();
-        let knows = |world: &World<Full>, i| {
+        let true_value = self.true_value();
+        let is_up_to_date = |world: &World<Full>, i| {
             let found = world.protocol(i).aggregate().and_then(|node| node.found().next()?.1.average());
-            found.is_some_and(|average| (average - truth).abs() < 1e-9 * truth)
+            found.is_some_and(|average| (average - true_value).abs() < 1e-9 * true_value)
         };
-        self.world.run_until(WAIT, |world| (0..NODES).all(|i| knows(world, i)))
+        self.world.run_until(TIMEOUT, |world| (0..NODES).all(|i| is_up_to_date(world, i)))
     }
 
     /// Replaces one node per second. Returns the root mean square error of the average at host 0, in percent.
     fn replace(&mut self) -> f64 {
         let mut squares = 0.0;
-        for new in NODES..NODES + REPLACED {
-            let gone = loop {
-                let host = 1 + self.dice.below(NODES - 1);
+        for new in NODES..NODES + REPLACEMENTS {
+            let victim = loop {
+                let host = 1 + self.rng.below(NODES - 1);
                 if self.loads[host as usize].take().is_some() {
                     break host;
                 }
             };
-            self.world.kill(gone);
+            self.world.kill(victim);
             self.world.start(new);
             join(&mut self.world, new, &[0]);
             self.loads[new as usize] = Some(load(new.into()));
             self.world.run(Duration::from_secs(1));
-            let off = self.known(0).map_or(1.0, |known| known / self.truth() - 1.0);
-            squares += off * off;
+            let error = self.average_at(0).map_or(1.0, |average_at| average_at / self.true_value() - 1.0);
+            squares += error * error;
         }
-        100.0 * (squares / f64::from(REPLACED)).sqrt()
+        100.0 * (squares / f64::from(REPLACEMENTS)).sqrt()
     }
 }

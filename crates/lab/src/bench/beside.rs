@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time limit for a value to reach all nodes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The time after the join before the cluster is considered idle.
-const SETTLE: Duration = Duration::from_secs(10);
-const IDLE: Duration = Duration::from_secs(30);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
+const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The number of values set in each cluster, one at a time.
 const VALUES: u32 = 9;
 
@@ -35,11 +35,11 @@ struct Trial {
 
 /// Measures the default settings and each exchange-only setting. Calls `progress` at the start of each [step](STEPS).
 pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
-    let run = |config: Option<Arc<Config>>, what: &'static str| {
+    let run = |config: Option<Arc<Config>>, step: &'static str| {
         let bench = Options { nodes: options.nodes, state: config, ..Options::default() };
         let seeds = options.seed..options.seed + u64::from(options.trials);
         let trial = |seed| {
-            progress(what);
+            progress(step);
             trial(&bench, seed)
         };
         runner::each(seeds, options.threads, trial, |_, _| true).into_iter().map(|trial| trial.1).collect::<Vec<_>>()
@@ -47,21 +47,21 @@ pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync))
     let without = run(None, "without");
     let default = Config { trace: false, ..Config::default() };
     let round = |live: &u32| Round { live: *live, ..default.round };
-    let alone = options.alone.iter().map(|live| Config { spread: false, round: round(live), ..default.clone() });
-    let settings = [default.clone()].into_iter().chain(alone).map(|config| {
+    let exchange_only = options.alone.iter().map(|live| Config { spread: false, round: round(live), ..default.clone() });
+    let settings = [default.clone()].into_iter().chain(exchange_only).map(|config| {
         let (live, spread) = (config.round.live, config.spread);
-        let seen = run(Some(Arc::new(config)), if spread { "with" } else { "exchange only" });
-        let of = |f: fn(&Trial) -> f64| Spread::of(seen.iter().map(f));
-        let added = seen.iter().zip(&without).map(|(with, without)| with.bytes - without.bytes);
+        let observed = run(Some(Arc::new(config)), if spread { "with" } else { "exchange only" });
+        let summarise = |f: fn(&Trial) -> f64| Spread::of(observed.iter().map(f));
+        let added = observed.iter().zip(&without).map(|(with, without)| with.bytes - without.bytes);
         Setting {
             live,
             spread,
-            join_all_ms: of(|trial| trial.join_ms),
-            idle_bytes_per_node_s: of(|trial| trial.bytes),
-            idle_packets_per_node_s: of(|trial| trial.packets),
+            join_all_ms: summarise(|trial| trial.join_ms),
+            idle_bytes_per_node_s: summarise(|trial| trial.bytes),
+            idle_packets_per_node_s: summarise(|trial| trial.packets),
             idle_added_bytes_per_node_s: Some(Spread::of(added)),
-            set_all_ms: Spread::of(seen.iter().flat_map(|trial| trial.values_ms.iter().copied())),
-            largest_packet: of(|trial| trial.largest),
+            set_all_ms: Spread::of(observed.iter().flat_map(|trial| trial.values_ms.iter().copied())),
+            largest_packet: summarise(|trial| trial.largest),
         }
     });
     Figures { nodes: options.nodes, trials: options.trials, settings: settings.collect() }
@@ -70,9 +70,9 @@ pub fn measure(options: &StateOptions, progress: &(dyn Fn(&'static str) + Sync))
 fn trial(options: &Options, seed: u64) -> Trial {
     let mut bench = Bench::new(options, seed);
     let joined = bench.form();
-    bench.pass(SETTLE);
-    let cost = bench.cost_of(IDLE);
-    let node_seconds = f64::from(options.nodes) * IDLE.as_secs_f64();
+    bench.run_for(SETTLE_TIME);
+    let cost = bench.traffic_during(IDLE_TIME);
+    let node_seconds = f64::from(options.nodes) * IDLE_TIME.as_secs_f64();
     let values = if options.state.is_some() { VALUES } else { 0 };
     let values_ms = (0..values).map(|i| value(&mut bench, &i.to_string())).collect();
     Trial {
@@ -86,14 +86,14 @@ fn trial(options: &Options, seed: u64) -> Trial {
 
 /// Sets a value at a random time within a round. Returns the milliseconds until all nodes have it.
 fn value(bench: &mut Bench, value: &str) -> f64 {
-    let wait = bench.dice.between(Duration::ZERO, Config::default().every);
-    bench.pass(wait);
-    let writer = bench.dice.below(bench.nodes);
+    let wait = bench.rng.between(Duration::ZERO, Config::default().every);
+    bench.run_for(wait);
+    let writer = bench.rng.below(bench.nodes);
     let set = bench.world.command(writer, |full, cx| full.in_also(cx, |state, cx| state.set(cx, "bench", value)));
     set.expect("endpoint state is enabled").expect("the value is within the size limit");
-    let knows = |bench: &Bench, i| {
+    let has_value = |bench: &Bench, i| {
         let state = bench.world.protocol(i).state();
-        state.and_then(|state| state.get(id(writer), "bench")).is_some_and(|seen| &*seen.value == value)
+        state.and_then(|state| state.get(id(writer), "bench")).is_some_and(|observed| &*observed.value == value)
     };
-    milliseconds(bench.until(PATIENCE, |bench| (0..bench.nodes).all(|i| knows(bench, i))))
+    milliseconds(bench.until(TIMEOUT, |bench| (0..bench.nodes).all(|i| has_value(bench, i))))
 }

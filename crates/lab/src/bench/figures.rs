@@ -93,7 +93,7 @@ impl Figures {
     /// Summarises `trials`.
     pub fn of(nodes: u32, trials: &[Trial]) -> Figures {
         let spread = |f: fn(&Trial) -> f64| Spread::of(trials.iter().map(f));
-        let some = |f: fn(&Trial) -> Option<f64>| {
+        let optional = |f: fn(&Trial) -> Option<f64>| {
             let values: Vec<f64> = trials.iter().filter_map(f).collect();
             (!values.is_empty()).then(|| Spread::of(values))
         };
@@ -114,8 +114,8 @@ impl Figures {
             crash_all_ms: spread(|t| t.crash_all_ms),
             false_deaths: spread(|t| t.false_deaths),
             delta_bytes: spread(|t| t.delta_bytes),
-            cpu_us_per_node_s: some(|t| t.cpu_us_per_node_s),
-            rss_mib: some(|t| t.rss_mib),
+            cpu_us_per_node_s: optional(|t| t.cpu_us_per_node_s),
+            rss_mib: optional(|t| t.rss_mib),
         }
     }
 }
@@ -125,14 +125,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_that_never_came_is_the_greatest_and_none() {
+    fn timeout_sorts_last_and_becomes_none() {
         let spread = Spread::of([3.0, f64::INFINITY, 1.0]);
         assert_eq!(spread, Spread { min: Some(1.0), median: Some(3.0), max: None });
         assert_eq!(Spread::of([]), Spread::default());
     }
 
     #[test]
-    fn figures_come_back_from_json() {
+    fn figures_round_trip_through_json() {
         let figures = Figures::of(3, &[Trial::default()]);
         let text = serde_json::to_string(&figures).unwrap();
         assert!(!text.contains("cpu"), "{text}");

@@ -4,7 +4,7 @@
 //! Both use feedback, a counter of 4 and a cycle of 200 ms. The latency is 1 ms plus a log-normal delay with a median of 20 ms,
 //! and the packet loss is 1%.
 
-mod by_hand;
+mod baseline;
 
 use crate::epidemic::One;
 use bruit_kit::Set;
@@ -14,12 +14,12 @@ use bruit_sim::{Delay, Links, Solo};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use by_hand::ByHand;
+pub use baseline::Baseline;
 
 /// The counter at which a node loses interest.
 const K: u32 = 4;
 /// The length of a cycle.
-const EVERY: Duration = Duration::from_millis(200);
+const CYCLE_INTERVAL: Duration = Duration::from_millis(200);
 
 fn links() -> Links {
     let delay = Delay::LogNormal { sigma_permille: 500 };
@@ -38,7 +38,7 @@ pub trait Run {
     fn known(&self) -> u64;
 
     /// Advances virtual time by one second. Returns whether any event occurred.
-    fn goes_on(&mut self) -> bool {
+    fn advance(&mut self) -> bool {
         let before = self.events();
         self.run(Duration::from_secs(1));
         self.events() > before
@@ -46,20 +46,21 @@ pub trait Run {
 }
 
 /// The implementation that runs the `rumor` crate in the simulator.
-pub struct ByCrate(Solo<Rumor<One>, Complete>);
+pub struct Simulated(Solo<Rumor<One>, Complete>);
 
-impl ByCrate {
+impl Simulated {
     /// Creates `nodes` nodes and starts a rumor at the first.
-    pub fn new(nodes: u32, seed: u64) -> ByCrate {
-        let config = Arc::new(Config { every: EVERY, stop: Stop::Counter { feedback: true, k: K }, ..Config::default() });
+    pub fn new(nodes: u32, seed: u64) -> Simulated {
+        let config =
+            Arc::new(Config { every: CYCLE_INTERVAL, stop: Stop::Counter { feedback: true, k: K }, ..Config::default() });
         let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("the settings are valid");
         let mut solo = Solo::over(seed, links(), Complete(nodes), 1, node);
         solo.command(0, |rumor, cx| rumor.start(cx, ()));
-        ByCrate(solo)
+        Simulated(solo)
     }
 }
 
-impl Run for ByCrate {
+impl Run for Simulated {
     fn run(&mut self, span: Duration) {
         self.0.run(span);
     }
@@ -77,14 +78,14 @@ mod tests {
 
     /// The two implementations process as many events and reach as many nodes, up to random variation.
     #[test]
-    fn both_do_the_same_work() {
+    fn baseline_does_the_same_work_as_the_rumor_crate() {
         let nodes = 20_000;
-        let over = |run: &mut dyn Run| {
-            while run.goes_on() {}
+        let run_to_end = |run: &mut dyn Run| {
+            while run.advance() {}
             (run.events() as f64 / f64::from(nodes), run.known() as f64 / f64::from(nodes))
         };
-        let (by_crate, by_hand) = (over(&mut ByCrate::new(nodes, 1)), over(&mut ByHand::new(nodes, 1)));
-        assert!((by_crate.0 / by_hand.0 - 1.0).abs() < 0.02, "{by_crate:?} {by_hand:?}");
-        assert!((by_crate.1 - by_hand.1).abs() < 0.004 && by_crate.1 > 0.98, "{by_crate:?} {by_hand:?}");
+        let (simulated, baseline) = (run_to_end(&mut Simulated::new(nodes, 1)), run_to_end(&mut Baseline::new(nodes, 1)));
+        assert!((simulated.0 / baseline.0 - 1.0).abs() < 0.02, "{simulated:?} {baseline:?}");
+        assert!((simulated.1 - baseline.1).abs() < 0.004 && simulated.1 > 0.98, "{simulated:?} {baseline:?}");
     }
 }

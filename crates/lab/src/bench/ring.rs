@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time limit for a join or a ring change.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The idle time between two ring changes.
-const SILENCE: Duration = Duration::from_secs(3);
+const IDLE_TIME: Duration = Duration::from_secs(3);
 
 /// The parameters of the ring benchmark.
 #[derive(Clone, Copy, Debug)]
@@ -33,34 +33,34 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let Options { nodes, switches, loss_ppm, seed } = *options;
     let links = Links { loss_ppm, ..Links::default() };
     let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::default());
-    form(&mut world, nodes, PATIENCE).expect("the cluster forms");
-    (0..nodes).for_each(|i| stand(&mut world, i, Standing::Ready));
+    form(&mut world, nodes, TIMEOUT).expect("the cluster forms");
+    (0..nodes).for_each(|i| set_status(&mut world, i, Standing::Ready));
     let config = Config::default();
     let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).sharers(&config).len() == nodes as usize);
     // Poll only once per second, because each poll scans all members of every node.
-    let heard = (0..PATIENCE.as_secs()).any(|_| {
+    let converged = (0..TIMEOUT.as_secs()).any(|_| {
         world.run(Duration::from_secs(1));
         world.told();
         all_ready(&world)
     });
-    assert!(heard, "not every node sees all ring members");
-    let mut dice = Rng::seeded(seed);
+    assert!(converged, "not every node sees all ring members");
+    let mut rng = Rng::seeded(seed);
     let mut switch = || {
-        world.run(SILENCE);
-        let who = dice.below(nodes);
-        let stands = |world: &World<Full>, i: u32| world.protocol(i).sharer(id(who)).map(|sharer| sharer.standing);
-        let standing = if stands(&world, who) == Some(Standing::Ready) { Standing::Left } else { Standing::Ready };
-        stand(&mut world, who, standing);
-        let took = world.run_until(PATIENCE, |world| (0..nodes).all(|i| stands(world, i) == Some(standing)));
+        world.run(IDLE_TIME);
+        let node = rng.below(nodes);
+        let status_at = |world: &World<Full>, i: u32| world.protocol(i).sharer(id(node)).map(|sharer| sharer.standing);
+        let standing = if status_at(&world, node) == Some(Standing::Ready) { Standing::Left } else { Standing::Ready };
+        set_status(&mut world, node, standing);
+        let took = world.run_until(TIMEOUT, |world| (0..nodes).all(|i| status_at(world, i) == Some(standing)));
         done();
         milliseconds(took)
     };
     let spread = Spread::of((0..switches).map(|_| switch()).collect::<Vec<_>>());
-    let rings = |i: u32| Shares::of_nobody(id(i)).next(world.protocol(i).sharers(&config), &config).version();
-    assert_eq!(rings(0), rings(nodes - 1), "nodes with the same members must compute the same ring");
+    let ring_version = |i: u32| Shares::of_nobody(id(i)).next(world.protocol(i).sharers(&config), &config).version();
+    assert_eq!(ring_version(0), ring_version(nodes - 1), "nodes with the same members must compute the same ring");
     spread
 }
 
-fn stand(world: &mut World<Full>, i: u32, standing: Standing) {
+fn set_status(world: &mut World<Full>, i: u32, standing: Standing) {
     world.command(i, |full, cx| full.stand(cx, standing, &Config::default())).expect("the node accepts the status");
 }

@@ -29,7 +29,7 @@ pub fn soak(options: &Options, span: Duration, mut progress: impl FnMut(Duration
     let mut by_hour: Vec<u32> = Vec::new();
     while bench.world.now() < start + span {
         let seen = bench.false_deaths;
-        bench.pass(step);
+        bench.run_for(step);
         let passed = bench.world.now() - start;
         let hour = (passed.as_secs() / 3_600) as usize;
         by_hour.resize(by_hour.len().max(hour + 1), 0);

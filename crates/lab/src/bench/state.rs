@@ -12,15 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time limit for a join, or for a value to reach all nodes.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// The time after the join before the cluster is considered idle.
-const SETTLE: Duration = Duration::from_secs(5);
-const IDLE: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The intervals at which views are polled: during the join, and while a value spreads.
-const LOOK: Duration = Duration::from_millis(100);
-const LOOK_CLOSELY: Duration = Duration::from_millis(5);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const VALUE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The lowest generation, in seconds since the Unix epoch. Each node adds a random offset of up to a day.
-pub(crate) const BORN: u64 = 1_900_000_000;
+pub(crate) const BASE_GENERATION: u64 = 1_900_000_000;
 const DAY: u32 = 24 * 3600;
 
 /// The parameters of the endpoint state benchmark.
@@ -67,7 +67,8 @@ pub struct Setting {
     pub idle_bytes_per_node_s: Spread,
     /// Datagrams sent per node per second while idle.
     pub idle_packets_per_node_s: Spread,
-    /// The part of the idle bytes that endpoint state adds to membership, events and history. Measured only with full-stack nodes.
+    /// The part of the idle bytes that endpoint state adds to membership, events and history. Measured only with full-stack
+    /// nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_added_bytes_per_node_s: Option<Spread>,
     /// The time from setting a value until all nodes have it, in milliseconds.
@@ -93,8 +94,8 @@ pub const STEPS: u64 = 4;
 /// Measures all settings. Calls `progress` at the start of each [step](STEPS), from the thread that runs the trial.
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Figures {
     let default = Config::phi();
-    let alone = |live: &u32| Config { spread: false, round: Round { live: *live, ..Round::CASSANDRA }, ..Config::phi() };
-    let configs = [default].into_iter().chain(options.alone.iter().map(alone));
+    let exchange_only = |live: &u32| Config { spread: false, round: Round { live: *live, ..Round::CASSANDRA }, ..Config::phi() };
+    let configs = [default].into_iter().chain(options.alone.iter().map(exchange_only));
     let settings = configs.map(|config| setting(options, config, progress)).collect();
     Figures { nodes: options.nodes, trials: options.trials, settings }
 }
@@ -105,38 +106,39 @@ fn setting(options: &Options, config: Config, progress: &(dyn Fn(&'static str) +
     let seeds = options.seed..options.seed + u64::from(options.trials);
     let run = |seed| trial(options.nodes, seed, &config, progress);
     let trials = runner::each(seeds, options.threads, run, |_, _| true);
-    let of = |f: fn(&Trial) -> f64| Spread::of(trials.iter().map(|(_, trial)| f(trial)));
+    let summarise = |f: fn(&Trial) -> f64| Spread::of(trials.iter().map(|(_, trial)| f(trial)));
     Setting {
         live,
         spread,
-        join_all_ms: of(|t| t.join_all_ms),
-        idle_bytes_per_node_s: of(|t| t.idle_bytes_per_node_s),
-        idle_packets_per_node_s: of(|t| t.idle_packets_per_node_s),
+        join_all_ms: summarise(|t| t.join_all_ms),
+        idle_bytes_per_node_s: summarise(|t| t.idle_bytes_per_node_s),
+        idle_packets_per_node_s: summarise(|t| t.idle_packets_per_node_s),
         idle_added_bytes_per_node_s: None,
-        set_all_ms: of(|t| t.set_all_ms),
-        largest_packet: of(|t| t.largest_packet),
+        set_all_ms: summarise(|t| t.set_all_ms),
+        largest_packet: summarise(|t| t.largest_packet),
     }
 }
 
 fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'static str) + Sync)) -> Trial {
     progress("join");
-    let mut dice = Rng::seeded(seed);
-    let hosts = (0..nodes).map(|i| node(id(i), config, BORN + u64::from(dice.below(DAY)))).collect();
+    let mut rng = Rng::seeded(seed);
+    let hosts = (0..nodes).map(|i| node(id(i), config, BASE_GENERATION + u64::from(rng.below(DAY)))).collect();
     let mut solo = Solo::new(seed, hosts);
     solo.weigh();
-    let joined = until(&mut solo, LOOK, |solo| solo.protocols().all(|state| knows_all(state, nodes)));
+    let joined = until(&mut solo, JOIN_POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, nodes)));
     progress("settle");
-    solo.run(SETTLE);
+    solo.run(SETTLE_TIME);
     progress("idle");
     let before = solo.weight();
-    solo.run(IDLE);
-    let (after, node_seconds) = (solo.weight(), f64::from(nodes) * IDLE.as_secs_f64());
+    solo.run(IDLE_TIME);
+    let (after, node_seconds) = (solo.weight(), f64::from(nodes) * IDLE_TIME.as_secs_f64());
     progress("value");
     // Write at a random time within a round.
-    solo.run(dice.between(Duration::ZERO, config.every));
-    let writer = dice.below(nodes);
+    solo.run(rng.between(Duration::ZERO, config.every));
+    let writer = rng.below(nodes);
     solo.command(writer, |state, cx| state.set(cx, "bench", "1")).expect("the value is within the size limit");
-    let set = until(&mut solo, LOOK_CLOSELY, |solo| solo.protocols().all(|state| state.get(id(writer), "bench").is_some()));
+    let set =
+        until(&mut solo, VALUE_POLL_INTERVAL, |solo| solo.protocols().all(|state| state.get(id(writer), "bench").is_some()));
     let milliseconds = |took: Option<Duration>| took.map_or(f64::INFINITY, |took| took.as_secs_f64() * 1_000.0);
     Trial {
         join_all_ms: milliseconds(joined),
@@ -159,19 +161,19 @@ pub(crate) fn node(me: PeerId, config: &Arc<Config>, generation: u64) -> State {
     state
 }
 
-pub(crate) fn knows_all(state: &State, nodes: u32) -> bool {
+pub(crate) fn sees_all_alive(state: &State, nodes: u32) -> bool {
     state.is_running() && state.nodes().count() == nodes as usize && (0..nodes).all(|i| state.is_alive(id(i)))
 }
 
 /// Runs until `condition` is true, polling it every `interval`. Returns the elapsed time, or `None` on timeout.
-pub(crate) fn until(solo: &mut Solo<State>, look: Duration, holds: impl Fn(&Solo<State>) -> bool) -> Option<Duration> {
+pub(crate) fn until(solo: &mut Solo<State>, interval: Duration, condition: impl Fn(&Solo<State>) -> bool) -> Option<Duration> {
     let mut passed = Duration::ZERO;
-    while !holds(solo) {
-        if passed >= PATIENCE {
+    while !condition(solo) {
+        if passed >= TIMEOUT {
             return None;
         }
-        solo.run(look);
-        passed += look;
+        solo.run(interval);
+        passed += interval;
     }
     Some(passed)
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// A node must deliver an event only if it joined at least this long before the event was sent. The age of an event is only
 /// accurate to about a second, and less with clock drift and pauses.
-const MARGIN: Duration = Duration::from_secs(10);
+const JOIN_MARGIN: Duration = Duration::from_secs(10);
 
 /// The delivery deadline for an event sent in the fault-free phase. A push takes 50 ms, and the next digests reveal any gap.
-const BOUND: Duration = Duration::from_secs(5);
+const DELIVERY_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The number of events that each node retains. It is an eighth of the default, so that a stream of events can evict those that
 /// a disconnected node has missed.
@@ -19,7 +19,7 @@ pub(super) const WINDOW: usize = 512;
 
 /// Once this many later events have been sent, an event may have been evicted everywhere. The threshold is only half a window,
 /// because nodes order events by Lamport time and not by send time.
-const OVERTAKEN: usize = WINDOW / 2;
+const EVICTION_THRESHOLD: usize = WINDOW / 2;
 
 /// Identifies a process by its host and its generation on that host.
 pub(super) type Process = (u32, u32);
@@ -29,15 +29,15 @@ pub(super) type Process = (u32, u32);
 struct SentEvent {
     at: Duration,
     payload: Vec<u8>,
-    by: Process,
+    origin: Process,
     /// Whether the origin had not yet joined any peer.
-    alone: bool,
+    before_join: bool,
     /// The Lamport time of the event, known after its first delivery.
     ltime: Option<u64>,
     /// The processes that delivered the event.
-    at_processes: BTreeSet<Process>,
+    delivered_by: BTreeSet<Process>,
     /// The node ids of those processes.
-    at_nodes: BTreeSet<PeerId>,
+    delivered_by_nodes: BTreeSet<PeerId>,
     /// Whether every member that must deliver the event has done so.
     done: bool,
 }
@@ -45,13 +45,13 @@ struct SentEvent {
 impl SentEvent {
     /// Returns a member that must deliver the event but has not.
     fn missing(&self, members: &[(Process, Duration)]) -> Option<Process> {
-        let mut old = members.iter().filter(|m| m.1 + MARGIN <= self.at || m.0 == self.by);
-        old.find(|m| !self.at_processes.contains(&m.0)).map(|m| m.0)
+        let mut required = members.iter().filter(|m| m.1 + JOIN_MARGIN <= self.at || m.0 == self.origin);
+        required.find(|m| !self.delivered_by.contains(&m.0)).map(|m| m.0)
     }
 
     /// Returns whether a live process has the event. If all of its holders have crashed, its loss is unavoidable.
-    fn is_held(&self, members: &[(Process, Duration)]) -> bool {
-        members.iter().any(|m| m.0 == self.by || self.at_processes.contains(&m.0))
+    fn has_live_holder(&self, members: &[(Process, Duration)]) -> bool {
+        members.iter().any(|m| m.0 == self.origin || self.delivered_by.contains(&m.0))
     }
 }
 
@@ -60,113 +60,118 @@ impl SentEvent {
 pub(super) struct EventLog(BTreeMap<EventId, SentEvent>);
 
 impl EventLog {
-    pub(super) fn said(&mut self, id: EventId, by: Process, alone: bool, at: Duration, payload: Vec<u8>) {
+    pub(super) fn record_sent(&mut self, id: EventId, origin: Process, before_join: bool, at: Duration, payload: Vec<u8>) {
         self.0.insert(
             id,
             SentEvent {
                 at,
                 payload,
-                by,
-                alone,
+                origin,
+                before_join,
                 ltime: None,
-                at_processes: BTreeSet::new(),
-                at_nodes: BTreeSet::new(),
+                delivered_by: BTreeSet::new(),
+                delivered_by_nodes: BTreeSet::new(),
                 done: false,
             },
         );
     }
 
-    pub(super) fn delivered(&mut self, at: Process, node: PeerId, event: &Delivered) -> Result<(), (Invariant, String)> {
-        let Some(said) = self.0.get_mut(&event.id) else {
+    pub(super) fn record_delivery(&mut self, at: Process, node: PeerId, event: &Delivered) -> Result<(), (Invariant, String)> {
+        let Some(sent) = self.0.get_mut(&event.id) else {
             return Err((Invariant::D1, format!("{:?} was delivered but never sent", event.id)));
         };
-        if said.payload != event.payload[..] {
+        if sent.payload != event.payload[..] {
             return Err((Invariant::D1, format!("{:?} was delivered with a different payload than it was sent with", event.id)));
         }
-        said.ltime = Some(event.ltime);
-        said.at_nodes.insert(node);
-        if !said.at_processes.insert(at) {
+        sent.ltime = Some(event.ltime);
+        sent.delivered_by_nodes.insert(node);
+        if !sent.delivered_by.insert(at) {
             return Err((Invariant::D2, format!("{:?} was delivered twice", event.id)));
         }
         Ok(())
     }
 
     /// Checks the delivery report at the origin of an event against the actual deliveries (D4).
-    pub(super) fn covered(&self, id: EventId, covered: &Covered) -> Result<(), String> {
-        let Some(said) = self.0.get(&id) else { return Err(format!("{id:?} was never sent")) };
+    pub(super) fn check_report(&self, id: EventId, covered: &Covered) -> Result<(), String> {
+        let Some(sent) = self.0.get(&id) else { return Err(format!("{id:?} was never sent")) };
         match covered {
-            Covered::Named(nodes) => match nodes.difference(&said.at_nodes).next() {
+            Covered::Named(nodes) => match nodes.difference(&sent.delivered_by_nodes).next() {
                 Some(node) => Err(format!("{id:?} is reported as delivered at {node:?}, which has not delivered it")),
                 None => Ok(()),
             },
-            Covered::Counted(n) if *n as usize > said.at_nodes.len() => {
-                Err(format!("{id:?} is reported as delivered at {n} nodes, but only {} delivered it", said.at_nodes.len()))
-            }
+            Covered::Counted(n) if *n as usize > sent.delivered_by_nodes.len() => Err(format!(
+                "{id:?} is reported as delivered at {n} nodes, but only {} delivered it",
+                sent.delivered_by_nodes.len()
+            )),
             Covered::Counted(_) => Ok(()),
         }
     }
 
     /// Returns the number of events sent since `at`.
-    pub(super) fn said_since(&self, at: Duration) -> u64 {
-        self.0.values().filter(|said| said.at >= at).count() as u64
+    pub(super) fn sent_since(&self, at: Duration) -> u64 {
+        self.0.values().filter(|sent| sent.at >= at).count() as u64
     }
 
     /// Returns whether enough events followed the one sent at `at` that it may have been evicted everywhere. If its origin had
     /// not joined yet, its Lamport time may precede that of every other event, so all events count as later.
-    fn is_overtaken(&self, at: Duration, alone: bool) -> bool {
-        self.0.values().filter(|other| alone || other.at > at).take(OVERTAKEN).count() == OVERTAKEN
+    fn may_be_evicted(&self, at: Duration, before_join: bool) -> bool {
+        self.0.values().filter(|other| before_join || other.at > at).take(EVICTION_THRESHOLD).count() == EVICTION_THRESHOLD
     }
 
     /// Returns whether a full window of events has a higher Lamport time than `sent`. Some of them may have been sent earlier,
     /// while the origin of `sent` was disconnected.
-    fn is_below_the_window(&self, said: &SentEvent) -> bool {
-        said.ltime.is_some() && self.0.values().filter(|other| other.ltime > said.ltime).count() >= WINDOW
+    fn is_below_the_window(&self, sent: &SentEvent) -> bool {
+        sent.ltime.is_some() && self.0.values().filter(|other| other.ltime > sent.ltime).count() >= WINDOW
     }
 
-    /// Checks the delivery deadline of the events sent since `calm` (D3). The error names a node at which an event is overdue.
-    pub(super) fn in_time(
+    /// Checks the delivery deadline of the events sent since `since` (D3). The error names a node at which an event is overdue.
+    pub(super) fn check_deadlines(
         &mut self,
         now: Duration,
-        calm: Duration,
+        since: Duration,
         members: &[(Process, Duration)],
     ) -> Result<(), (u32, String)> {
         // Track only the newest overdue event: if it may have been evicted, so may all older ones.
         let mut late: Option<(Duration, (u32, String))> = None;
-        for (id, said) in self.0.iter_mut().filter(|(_, s)| s.at >= calm && !s.alone && !s.done) {
-            let missing = said.missing(members).filter(|_| said.is_held(members));
-            said.done = missing.is_none();
+        for (id, sent) in self.0.iter_mut().filter(|(_, s)| s.at >= since && !s.before_join && !s.done) {
+            let missing = sent.missing(members).filter(|_| sent.has_live_holder(members));
+            sent.done = missing.is_none();
             if let Some(process) = missing
-                && said.at + BOUND <= now
-                && late.as_ref().is_none_or(|late| late.0 <= said.at)
+                && sent.at + DELIVERY_DEADLINE <= now
+                && late.as_ref().is_none_or(|late| late.0 <= sent.at)
             {
-                let text = format!("{id:?}, sent at {:?} by node {:?}, was not delivered within {BOUND:?}", said.at, said.by.0);
-                late = Some((said.at, (process.0, text)));
+                let text = format!(
+                    "{id:?}, sent at {:?} by node {:?}, was not delivered within {DELIVERY_DEADLINE:?}",
+                    sent.at, sent.origin.0
+                );
+                late = Some((sent.at, (process.0, text)));
             }
         }
-        late.filter(|(at, _)| !self.is_overtaken(*at, false)).map_or(Ok(()), |(_, late)| Err(late))
+        late.filter(|(at, _)| !self.may_be_evicted(*at, false)).map_or(Ok(()), |(_, late)| Err(late))
     }
 
-    /// Returns how many events a node that joined at `since` must have counted as missed, given those that it delivered. It cannot
-    /// detect an event whose Lamport time precedes its join.
+    /// Returns how many events a node that joined at `since` must have counted as missed, given those that it delivered. It
+    /// cannot detect an event whose Lamport time precedes its join.
     pub(super) fn detectable_losses(
         &self,
         since: Duration,
         delivered: &BTreeSet<EventId>,
         members: &[(Process, Duration)],
     ) -> u64 {
-        let joined = self.0.values().filter(|sent| sent.at < since + MARGIN).filter_map(|sent| sent.ltime).max();
+        let joined = self.0.values().filter(|sent| sent.at < since + JOIN_MARGIN).filter_map(|sent| sent.ltime).max();
         let undelivered = self.0.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
-        undelivered.filter(|sent| sent.ltime > joined && !sent.alone && sent.is_held(members)).count() as u64
+        undelivered.filter(|sent| sent.ltime > joined && !sent.before_join && sent.has_live_holder(members)).count() as u64
     }
 
-    /// Checks at the end of the run that every event was delivered (D3). `members` lists the live processes with their join times.
-    pub(super) fn all_reached(&self, members: &[(Process, Duration)]) -> Result<(), (u32, String)> {
-        for (id, said) in self.0.iter().filter(|(_, said)| said.is_held(members)) {
-            if let Some(process) = said.missing(members)
-                && !self.is_overtaken(said.at, said.alone)
-                && !self.is_below_the_window(said)
+    /// Checks at the end of the run that every event was delivered (D3). `members` lists the live processes with their join
+    /// times.
+    pub(super) fn check_all_delivered(&self, members: &[(Process, Duration)]) -> Result<(), (u32, String)> {
+        for (id, sent) in self.0.iter().filter(|(_, sent)| sent.has_live_holder(members)) {
+            if let Some(process) = sent.missing(members)
+                && !self.may_be_evicted(sent.at, sent.before_join)
+                && !self.is_below_the_window(sent)
             {
-                let text = format!("{id:?}, sent at {:?} by node {:?}, was never delivered", said.at, said.by.0);
+                let text = format!("{id:?}, sent at {:?} by node {:?}, was never delivered", sent.at, sent.origin.0);
                 return Err((process.0, text));
             }
         }

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 /// The last state of a member that was seen in the view of one observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Held {
+struct ObservedMember {
     incarnation: u64,
     status: Status,
     session: u64,
     /// The virtual time at which the member was first seen as dead or left.
-    gone: Option<Duration>,
+    gone_since: Option<Duration>,
     /// The number of the last check at which the member was in the table.
-    seen: u32,
+    last_check: u32,
 }
 
-impl Held {
-    fn is(&self, member: &Member) -> bool {
+impl ObservedMember {
+    fn matches(&self, member: &Member) -> bool {
         (self.incarnation, self.status, self.session) == (member.incarnation, member.status, member.record.session())
     }
 }
@@ -27,9 +27,9 @@ impl Held {
 /// The history of the membership view of one process.
 #[derive(Debug, Default)]
 pub(super) struct View {
-    life: u32,
-    looks: u32,
-    held: BTreeMap<PeerId, Held>,
+    generation: u32,
+    checks: u32,
+    observed: BTreeMap<PeerId, ObservedMember>,
     /// The member table at the last check, used to skip the check in the common case that nothing has changed.
     table: Vec<(PeerId, u64, Status, u64)>,
     digest: u32,
@@ -39,34 +39,34 @@ pub(super) struct View {
 
 /// The state of each member according to its own process, which is the ground truth for the views of other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Selves {
+pub(super) struct SelfReports {
     /// The highest incarnation that each member has issued.
     issued: BTreeMap<PeerId, u64>,
     /// For each session, the last time that its process was running and had not left.
-    ran: BTreeMap<u64, Duration>,
+    session_last_live: BTreeMap<u64, Duration>,
     /// For each node id, the last time that any process with that id was running and had not left.
-    lived: BTreeMap<PeerId, Duration>,
+    id_last_live: BTreeMap<PeerId, Duration>,
     /// The longest delay with which a slow host processes a message: the time to drain its full queue.
-    late: Duration,
+    max_delay: Duration,
 }
 
 /// The allowance for packets and streams in flight, and for the interval between checks.
 const SLACK: Duration = Duration::from_secs(5);
 
-type Found = Result<(), (Invariant, String)>;
+type CheckResult = Result<(), (Invariant, String)>;
 
-impl Selves {
+impl SelfReports {
     /// Records that a slow host may process messages with this delay.
-    pub(super) fn hear_late(&mut self, late: Duration) {
-        self.late = self.late.max(late);
+    pub(super) fn record_delay(&mut self, delay: Duration) {
+        self.max_delay = self.max_delay.max(delay);
     }
 
     /// Records the own member entry of each running process.
-    pub(super) fn note<'a>(&mut self, now: Duration, selves: impl Iterator<Item = &'a Member>) {
-        for me in selves {
+    pub(super) fn record<'a>(&mut self, now: Duration, self_reports: impl Iterator<Item = &'a Member>) {
+        for me in self_reports {
             if me.is_live() {
-                self.ran.insert(me.record.session(), now);
-                self.lived.insert(me.id(), now);
+                self.session_last_live.insert(me.record.session(), now);
+                self.id_last_live.insert(me.id(), now);
             }
             let issued = self.issued.entry(me.id()).or_default();
             *issued = (*issued).max(me.incarnation);
@@ -85,72 +85,90 @@ impl View {
     }
 
     /// Checks the current view of an observer against its previous view and against the ground truth.
-    pub(super) fn look(&mut self, now: Duration, life: u32, swim: &Swim, selves: &Selves, tombstone: Duration) -> Found {
-        if self.life != life {
-            *self = View { life, ..View::default() };
+    pub(super) fn check(
+        &mut self,
+        now: Duration,
+        generation: u32,
+        swim: &Swim,
+        self_reports: &SelfReports,
+        tombstone: Duration,
+    ) -> CheckResult {
+        if self.generation != generation {
+            *self = View { generation, ..View::default() };
         }
         if std::mem::replace(&mut self.digest, swim.digest()) != self.digest {
             self.since = now;
         }
         let key = |m: &Member| (m.id(), m.incarnation, m.status, m.record.session());
-        let is_calm = |m: &Member| m.status != Status::Suspect && !m.is_recalled();
-        if swim.members().all(is_calm) && swim.members().map(key).eq(self.table.iter().copied()) {
+        let is_settled = |m: &Member| m.status != Status::Suspect && !m.is_recalled();
+        if swim.members().all(is_settled) && swim.members().map(key).eq(self.table.iter().copied()) {
             return Ok(());
         }
         self.table = swim.members().map(key).collect();
-        self.looks += 1;
+        self.checks += 1;
         // Skip members that were restored from disk and are not confirmed yet.
         for member in swim.members().filter(|m| !m.is_recalled()) {
             if member.status == Status::Suspect {
-                independent(member.id(), swim.accusers(member.id()))?;
+                check_independent(member.id(), swim.accusers(member.id()))?;
             }
-            self.one(now, member, selves, tombstone)?;
+            self.check_member(now, member, self_reports, tombstone)?;
         }
         // Members whose tombstone has expired stay in `observed`, so that a resurrection with the old state is detected.
-        let too_soon = |held: &Held| held.gone.is_none_or(|gone| now < gone + tombstone - tombstone / 10);
-        match self.held.iter().find(|(_, held)| held.seen < self.looks && too_soon(held)) {
+        let too_soon = |observed: &ObservedMember| observed.gone_since.is_none_or(|gone| now < gone + tombstone - tombstone / 10);
+        match self.observed.iter().find(|(_, observed)| observed.last_check < self.checks && too_soon(observed)) {
             None => Ok(()),
-            Some((id, held)) if held.status.is_live() => Err((Invariant::M2, format!("live member {id:?} disappeared; it was {held:?}"))),
-            Some((id, held)) => Err((Invariant::M6, format!("the tombstone of {id:?} was removed early; it was {held:?}"))),
+            Some((id, observed)) if observed.status.is_live() => {
+                Err((Invariant::M2, format!("live member {id:?} disappeared; it was {observed:?}")))
+            }
+            Some((id, observed)) => {
+                Err((Invariant::M6, format!("the tombstone of {id:?} was removed early; it was {observed:?}")))
+            }
         }
     }
 
-    fn one(&mut self, at: Duration, member: &Member, selves: &Selves, tombstone: Duration) -> Found {
+    fn check_member(&mut self, at: Duration, member: &Member, self_reports: &SelfReports, tombstone: Duration) -> CheckResult {
         let id = member.id();
         let mut gone_before = None;
-        if let Some(held) = self.held.get_mut(&id) {
+        if let Some(observed) = self.observed.get_mut(&id) {
             // The entry is unchanged since the last check, in which it passed the tests below.
-            if held.is(member) && held.seen + 1 == self.looks {
-                held.seen = self.looks;
+            if observed.matches(member) && observed.last_check + 1 == self.checks {
+                observed.last_check = self.checks;
                 return Ok(());
             }
-            gone_before = held.gone;
+            gone_before = observed.gone_since;
         }
-        let now = Held {
+        let now = ObservedMember {
             incarnation: member.incarnation,
             status: member.status,
             session: member.record.session(),
-            gone: (!member.is_live()).then(|| gone_before.unwrap_or(at)),
-            seen: self.looks,
+            gone_since: (!member.is_live()).then(|| gone_before.unwrap_or(at)),
+            last_check: self.checks,
         };
-        if now.incarnation > selves.issued(id) {
-            return Err((Invariant::M1, format!("{id:?} is listed as {now:?}, but its highest incarnation is {}", selves.issued(id))));
+        if now.incarnation > self_reports.issued(id) {
+            return Err((
+                Invariant::M1,
+                format!("{id:?} is listed as {now:?}, but its highest incarnation is {}", self_reports.issued(id)),
+            ));
         }
-        let Some(before) = self.held.insert(id, now) else { return Ok(()) };
+        let Some(before) = self.observed.insert(id, now) else { return Ok(()) };
         // A process that was unreachable until all tombstones for it had expired cannot learn that it was declared dead. It may
         // reappear, and so may an update about it that is younger than half the tombstone retention, but no older update. If the
         // name is in use again, packets of the new process also revive the old entry, until the new process announces a higher
         // incarnation. A slow host processes updates late, so its queueing delay is added to the allowed age.
-        let over = before.gone.is_some_and(|gone| at + SLACK >= gone + tombstone);
-        let forgotten = over || before.seen + 1 < self.looks;
-        let again = selves.lived.get(&id).is_some_and(|lived| at <= *lived + SLACK);
-        let word = again || selves.ran.get(&now.session).is_some_and(|ran| at <= *ran + tombstone / 2 + SLACK + selves.late);
-        if forgotten && word {
+        let expired = before.gone_since.is_some_and(|gone| at + SLACK >= gone + tombstone);
+        let forgotten = expired || before.last_check + 1 < self.checks;
+        let name_reused = self_reports.id_last_live.get(&id).is_some_and(|live| at <= *live + SLACK);
+        let is_recent = name_reused
+            || self_reports
+                .session_last_live
+                .get(&now.session)
+                .is_some_and(|live| at <= *live + tombstone / 2 + SLACK + self_reports.max_delay);
+        if forgotten && is_recent {
             return Ok(());
         }
         // The precedence rule is restated here on purpose. Calling the one in `swim` would hide any bug in it.
-        let back = (now.incarnation, now.status) < (before.incarnation, before.status);
-        match (back && before.session == now.session, before.status.is_live()) {
+        let regressed = (now.incarnation, now.status) < (before.incarnation, before.status);
+        match (regressed && before.session == now.session, before.status.is_live()) {
             (false, _) => Ok(()),
             (true, true) => Err((Invariant::M2, format!("{id:?} regressed from {before:?} to {now:?}"))),
             (true, false) => Err((Invariant::M6, format!("{id:?} was resurrected from {before:?} to {now:?}"))),
@@ -159,7 +177,7 @@ impl View {
 }
 
 /// Checks that the accusers are independent, since only those may shorten a suspicion (L1; Lifeguard section IV-B).
-fn independent(accused: PeerId, accusers: &[PeerId]) -> Found {
+fn check_independent(accused: PeerId, accusers: &[PeerId]) -> CheckResult {
     let twice = accusers.iter().enumerate().any(|(i, a)| accusers[..i].contains(a));
     if twice || accusers.contains(&accused) {
         return Err((Invariant::L1, format!("{accused:?} is accused by {accusers:?}")));
@@ -168,22 +186,25 @@ fn independent(accused: PeerId, accusers: &[PeerId]) -> Found {
 }
 
 /// The membership that every view must converge to.
-pub(super) struct Truth {
+pub(super) struct ExpectedMembership {
     /// The incarnation and record digest of each live member, according to its own process.
     pub(super) live: BTreeMap<PeerId, (u64, u64)>,
     /// The members that left in the fault-free phase, when every node could receive the leave.
     pub(super) left: Vec<PeerId>,
 }
 
-impl Truth {
+impl ExpectedMembership {
     /// Checks that the view of `swim` matches. The error describes the first difference.
-    pub(super) fn agrees(&self, swim: &Swim) -> Result<(), String> {
+    pub(super) fn check_view(&self, swim: &Swim) -> Result<(), String> {
         for member in swim.members() {
             let (id, status) = (member.id(), member.status);
             match self.live.get(&id) {
                 Some(_) if status != Status::Alive => return Err(format!("{id:?} is alive but listed as {status:?}")),
                 Some(truth) if *truth != (member.incarnation, member.record.digest()) => {
-                    return Err(format!("{id:?} has incarnation {} but is listed with {} {:?}", truth.0, member.incarnation, member.record));
+                    return Err(format!(
+                        "{id:?} has incarnation {} but is listed with {} {:?}",
+                        truth.0, member.incarnation, member.record
+                    ));
                 }
                 None if member.is_live() => return Err(format!("{id:?} is gone but listed as {status:?}")),
                 None if self.left.contains(&id) && status != Status::Left && !member.is_recalled() => {

@@ -1,21 +1,21 @@
 //! Executes the script of one case and records what happens. The submodules check the invariants against that record.
 
-mod judge;
+mod clients;
+mod invariants;
 mod overlay;
 mod restarts;
 mod ring;
-mod users;
 
+use super::deadlines::{ExpectedChange, PendingChanges, Pings};
 use super::events::{EventLog, Process, WINDOW};
-use super::history::Acknowledged;
+use super::history::AcknowledgedEntries;
 use super::marks;
-use super::members::{Selves, View};
-use super::sums::{self, Sums};
-use super::timely::{Fact, Facts, Pings};
+use super::members::{SelfReports, View};
+use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{full_and, id, join, name, seal, with_copy, with_number};
+use crate::cluster::{full_with, id, join, name, seal, with_gauge, with_replica};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
@@ -23,19 +23,19 @@ use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history::What;
 use bruit_stacks::{CoreConfig, Full, Membership};
 use bruit_swim as swim;
+use clients::KvClients;
 use ring::Rings;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use users::Users;
 
 /// The interval at which node events are collected.
-const HEAR: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The collection interval while a write awaits its acknowledgement. It is short because the acknowledgement is checked against
 /// disks that continue to be written.
-const ACKNOWLEDGED: Duration = Duration::from_millis(1);
+const ACK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The checker's record of the process on a host.
 #[derive(Clone, Debug)]
@@ -46,69 +46,71 @@ struct ProcessState {
     leaving: bool,
 }
 
+/// A case in progress: the simulated cluster and the state of all invariant checks.
 pub(crate) struct Run<'a> {
     case: &'a Case,
     pub(crate) world: World<Full>,
     /// For each host, the number of the host whose name its next process uses.
     names: Rc<RefCell<Vec<u32>>>,
-    known: Vec<Option<ProcessState>>,
+    processes: Vec<Option<ProcessState>>,
     views: Vec<View>,
     /// For each host, the members that its process has reported as up.
-    told_up: Vec<BTreeSet<PeerId>>,
-    selves: Selves,
-    book: EventLog,
+    reported_up: Vec<BTreeSet<PeerId>>,
+    self_reports: SelfReports,
+    event_log: EventLog,
     disks: Vec<restarts::DiskRecord>,
     /// The active event streams: the time of the next event, the end time, and the action that started the stream.
     streams: Vec<(Duration, Duration, Act)>,
-    asked: Acknowledged,
-    sums: Sums,
-    users: Users,
+    acknowledged_entries: AcknowledgedEntries,
+    sums: QueryResults,
+    clients: KvClients,
     rings: Option<Rings>,
     /// Whether a standing query was registered in the fault-free phase.
-    keeps: bool,
-    next: usize,
-    dice: Rng,
-    calm: bool,
+    has_standing_query: bool,
+    next_action: usize,
+    rng: Rng,
+    is_fault_free: bool,
     left: Vec<PeerId>,
     /// For each node id, the last time that a process with that id received `NameTaken`.
-    told_taken: BTreeMap<PeerId, Duration>,
-    /// Duplicate names introduced in the fault-free phase against a process that was in every view: the new and the original host.
-    claims: Vec<(u32, u32)>,
-    facts: Facts,
+    name_taken_at: BTreeMap<PeerId, Duration>,
+    /// Duplicate names introduced in the fault-free phase against a process that was in every view: the new and the original
+    /// host.
+    duplicate_names: Vec<(u32, u32)>,
+    pending_changes: PendingChanges,
     pings: Pings,
     marks: BTreeSet<&'static str>,
     tombstone: Duration,
-    weighed: Vec<Traffic>,
+    last_traffic: Vec<Traffic>,
     /// The start and end of the latest CPU slowdown of each host.
     slow: Vec<(Duration, Duration)>,
     /// The start and end of the latest partition.
-    apart: (Duration, Duration),
-    busiest: u64,
-    agreed_after: Option<Duration>,
-    pub(crate) story: Option<Vec<(Duration, String)>>,
+    partition_interval: (Duration, Duration),
+    peak_packet_rate: u64,
+    converged_after: Option<Duration>,
+    pub(crate) log: Option<Vec<(Duration, String)>>,
 }
 
 impl<'a> Run<'a> {
     pub(crate) fn new(case: &'a Case) -> Self {
         let names = Rc::new(RefCell::new((0..case.nodes).collect::<Vec<u32>>()));
-        let sums = Sums::default();
-        let users = Users::new(case.nodes);
-        let (ear, watch, keeps, partial) = (sums.ear(), users.ear(), case.kv, case.partial);
-        let (of_host, sealed, carry, ring) = (names.clone(), case.sealed, case.carry, case.ring);
+        let sums = QueryResults::default();
+        let clients = KvClients::new(case.nodes);
+        let (sender, kv_sender, has_kv, partial) = (sums.sender(), clients.sender(), case.kv, case.partial);
+        let (host_names, sealed, carry, ring) = (names.clone(), case.sealed, case.carry, case.ring);
         let has_state = restarts::has_state(case);
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
         config.events.window = WINDOW;
         let mut world = World::new(case.nodes, case.seed, case.links.clone(), move |birth| {
-            let of = of_host.borrow()[birth.node as usize];
-            let config = CoreConfig { spread: carry.at(birth.node), ..config.clone() };
-            let (ear, watch, host) = (ear.clone(), watch.clone(), birth.node);
+            let name_of = host_names.borrow()[birth.node as usize];
+            let config = CoreConfig { spread: carry.for_host(birth.node), ..config.clone() };
+            let (sender, kv_sender, host) = (sender.clone(), kv_sender.clone(), birth.node);
             // The receiver may already be dropped when a node emits its last event.
-            let listener = Box::new(move |event| _ = ear.send((host, event)));
-            let number = (sums::NUMBER, sums::number(id(of)));
+            let listener = Box::new(move |event| _ = sender.send((host, event)));
+            let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
             let seal = sealed.then(|| seal(birth.seed, Mode::Require));
-            full_and(&birth, &config, &name(of), seal, |full| {
+            full_with(&birth, &config, &name(name_of), seal, |full| {
                 if partial {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }
@@ -117,9 +119,9 @@ impl<'a> Run<'a> {
                     None if has_state => full.with_state(Arc::default(), &birth.disk.restored()),
                     None => full,
                 };
-                let full = with_number(full, number, listener);
-                let watcher = Box::new(move |event| _ = watch.send((host, event)));
-                if keeps { with_copy(full, birth.disk, watcher) } else { full }
+                let full = with_gauge(full, gauge, listener);
+                let watcher = Box::new(move |event| _ = kv_sender.send((host, event)));
+                if has_kv { with_replica(full, birth.disk, watcher) } else { full }
             })
         });
         world.set_segments(case.segments);
@@ -128,54 +130,54 @@ impl<'a> Run<'a> {
             case,
             world,
             names,
-            known: vec![None; n],
+            processes: vec![None; n],
             views: (0..n).map(|_| View::default()).collect(),
-            told_up: vec![BTreeSet::new(); n],
-            selves: Selves::default(),
-            book: EventLog::default(),
+            reported_up: vec![BTreeSet::new(); n],
+            self_reports: SelfReports::default(),
+            event_log: EventLog::default(),
             disks: vec![restarts::DiskRecord::default(); n],
             streams: Vec::new(),
-            asked: Acknowledged::default(),
+            acknowledged_entries: AcknowledgedEntries::default(),
             sums,
-            users,
+            clients,
             rings: case.ring.map(Rings::new),
-            keeps: false,
-            next: 0,
-            dice: Rng::seeded(case.seed),
-            calm: false,
+            has_standing_query: false,
+            next_action: 0,
+            rng: Rng::seeded(case.seed),
+            is_fault_free: false,
             left: Vec::new(),
-            told_taken: BTreeMap::new(),
-            claims: Vec::new(),
-            facts: Facts::default(),
+            name_taken_at: BTreeMap::new(),
+            duplicate_names: Vec::new(),
+            pending_changes: PendingChanges::default(),
             pings: Pings::new(case.nodes),
             marks: BTreeSet::new(),
             tombstone,
-            weighed: vec![Traffic::default(); n],
+            last_traffic: vec![Traffic::default(); n],
             slow: vec![(Duration::ZERO, Duration::ZERO); n],
-            apart: (Duration::ZERO, Duration::ZERO),
-            busiest: 0,
-            agreed_after: None,
-            story: None,
+            partition_interval: (Duration::ZERO, Duration::ZERO),
+            peak_packet_rate: 0,
+            converged_after: None,
+            log: None,
         }
     }
 
     /// Runs the case until its end or its first violation.
-    pub(crate) fn live_to_the_end(mut self) -> Verdict {
+    pub(crate) fn run_to_end(mut self) -> Verdict {
         let violation = loop {
             match self.step() {
                 Ok(true) => {}
-                Ok(false) => break self.at_the_end().err(),
+                Ok(false) => break self.check_final().err(),
                 Err(violation) => break Some(violation),
             }
         };
-        (0..self.world.len()).for_each(|i| self.mark(i));
+        (0..self.world.len()).for_each(|i| self.collect_marks(i));
         Verdict {
             violation,
-            agreed_after: self.agreed_after,
+            converged_after: self.converged_after,
             trace: self.world.trace(),
             passed: self.world.now(),
             traffic: self.world.total_traffic(),
-            busiest: self.busiest,
+            peak_packet_rate: self.peak_packet_rate,
             marks: self.marks,
         }
     }
@@ -186,35 +188,35 @@ impl<'a> Run<'a> {
         if now >= self.case.end() {
             return Ok(false);
         }
-        if !self.calm && now >= self.case.calm() {
+        if !self.is_fault_free && now >= self.case.calm() {
             self.end_faults();
         }
-        while let Some(entry) = self.case.script.get(self.next).filter(|e| Duration::from_millis(e.at_ms) <= now) {
-            self.next += 1;
+        while let Some(entry) = self.case.script.get(self.next_action).filter(|e| Duration::from_millis(e.at_ms) <= now) {
+            self.next_action += 1;
             self.act(&entry.act)?;
         }
-        self.go_on_saying(now);
-        let next_said = self.streams.iter().map(|stream| stream.0).min();
-        let next_act = self.case.script.get(self.next).map(|e| Duration::from_millis(e.at_ms));
-        let acknowledged = self.users.data.is_awaited(now).then_some(now + ACKNOWLEDGED);
-        let edges = [
+        self.send_stream_events(now);
+        let next_event = self.streams.iter().map(|stream| stream.0).min();
+        let next_act = self.case.script.get(self.next_action).map(|e| Duration::from_millis(e.at_ms));
+        let ack_poll = self.clients.model.has_recent_pending_write(now).then_some(now + ACK_POLL_INTERVAL);
+        let boundaries = [
             next_act,
-            next_said,
-            acknowledged,
-            (!self.calm).then_some(self.case.calm()),
-            Some(now + HEAR),
+            next_event,
+            ack_poll,
+            (!self.is_fault_free).then_some(self.case.calm()),
+            Some(now + POLL_INTERVAL),
             Some(self.case.end()),
         ];
-        let until = edges.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
+        let until = boundaries.into_iter().flatten().min().unwrap_or(now).max(now + Duration::from_micros(1));
         self.check_seeds();
         self.world.run(until - now);
-        self.hear()?;
-        self.look(now)?;
+        self.collect_events()?;
+        self.run_periodic_checks(now)?;
         Ok(true)
     }
 
     fn end_faults(&mut self) {
-        self.calm = true;
+        self.is_fault_free = true;
         self.heal();
         self.world.set_bottleneck(None);
         self.world.set_links(Links { floor_us: self.case.links.floor_us, ..Links::default() });
@@ -223,27 +225,27 @@ impl<'a> Run<'a> {
             self.world.disk(i).set_full(false);
         });
         let pings = self.pings.clone();
-        self.world.tap(move |at, from, to, packet| pings.hear(at, from, to, packet));
-        self.note(None, || "fault-free phase begins".into());
+        self.world.tap(move |at, from, to, packet| pings.record(at, from, to, packet));
+        self.log_line(None, || "fault-free phase begins".into());
     }
 
     fn heal(&mut self) {
         self.world.heal();
-        self.apart.1 = self.apart.1.min(self.world.now());
+        self.partition_interval.1 = self.partition_interval.1.min(self.world.now());
     }
 
     fn act(&mut self, act: &Act) -> Result<(), Violation> {
-        self.note(None, || format!("{act:?}"));
+        self.log_line(None, || format!("{act:?}"));
         match act {
             Act::Start { node, wipe, moved } => self.start(*node, *node, *wipe, *moved),
             Act::Claim { node, of } => {
-                if !self.world.is_up(*node) && self.calm && self.is_known_to_all(*of) {
-                    self.claims.push((*node, *of));
+                if !self.world.is_up(*node) && self.is_fault_free && self.is_in_all_views(*of) {
+                    self.duplicate_names.push((*node, *of));
                 }
                 self.start(*node, *of, true, false);
             }
             Act::Kill { node, unplug } if self.world.is_up(*node) => {
-                self.end(*node);
+                self.end_process(*node);
                 if *unplug {
                     self.on_power_cut(*node);
                     self.world.unplug(*node);
@@ -255,17 +257,17 @@ impl<'a> Run<'a> {
             Act::Pause { node, ms } if self.world.is_up(*node) => self.world.pause(*node, Duration::from_millis(*ms)),
             Act::Slow { node, service_us, queue, ms } => {
                 let (now, span, service) = (self.world.now(), Duration::from_millis(*ms), Duration::from_micros(*service_us));
-                prolong(&mut self.slow[*node as usize], now, now + span);
-                self.selves.hear_late(service * *queue);
+                extend_interval(&mut self.slow[*node as usize], now, now + span);
+                self.self_reports.record_delay(service * *queue);
                 self.world.slow(*node, service, *queue, span);
             }
             Act::Clog { node, ms } => self.world.clog(*node, Duration::from_millis(*ms)),
             Act::Cut { side } => {
-                prolong(&mut self.apart, self.world.now(), Duration::MAX);
+                extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
                 self.world.partition(side);
             }
             Act::OneWay { from, to } => {
-                prolong(&mut self.apart, self.world.now(), Duration::MAX);
+                extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
                 for from in from {
                     to.iter().filter(|to| *to != from).for_each(|to| self.world.cut(*from, *to));
                 }
@@ -276,7 +278,7 @@ impl<'a> Run<'a> {
             Act::Clock { node, ppm, jump_ms } => {
                 self.world.drift(*node, *ppm);
                 self.world.step(*node, *jump_ms);
-                self.users.clock_set(*node);
+                self.clients.clock_set(*node);
             }
             // Half of the events request delivery reports, which D4 checks.
             Act::Event { node, bytes } => self.event(*node, *bytes, bytes.is_multiple_of(2)),
@@ -286,35 +288,37 @@ impl<'a> Run<'a> {
             }
             // A node rejects the command if it has only just started or if its disk lags far behind.
             Act::Ask { node } if self.can_act(*node) => {
-                let what = What::ForceLeave;
-                let _ = self.world.command(*node, |full, cx| full.append(cx, what, "somebody", "an operator"));
+                let action = What::ForceLeave;
+                let _ = self.world.command(*node, |full, cx| full.append(cx, action, "somebody", "an operator"));
             }
             Act::Sum { node, keep: false } if self.can_act(*node) => {
                 // The node rejects the query if too many are in flight.
-                let _ = self
-                    .world
-                    .command(*node, |full, cx| full.in_aggregate(cx, |sums, cx| sums.ask(cx, sums::question(), sums::WAIT)));
+                let _ = self.world.command(*node, |full, cx| {
+                    full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, sums::query(), sums::QUERY_TIMEOUT))
+                });
             }
             Act::Sum { node, keep: true } if self.can_act(*node) => {
-                self.keeps |= self.calm;
-                let _ = self.world.command(*node, |full, cx| full.in_aggregate(cx, |sums, cx| sums.keep(cx, sums::question())));
+                self.has_standing_query |= self.is_fault_free;
+                let _ = self
+                    .world
+                    .command(*node, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, sums::query())));
             }
             Act::Tag { node, value } if self.can_act(*node) => {
                 let tags: Tags = [("value", value.to_string())].into_iter().collect();
                 let changed = self.world.command(*node, |core, cx| core.set_tags(cx, tags));
                 // A node that is leaving correctly rejects the change.
-                if changed.is_ok() && self.agreed_after.is_some() {
+                if changed.is_ok() && self.converged_after.is_some() {
                     let me = self.world.protocol(*node).swim().me();
-                    self.facts.add(self.world.now(), Fact::Change(me.id(), me.incarnation));
+                    self.pending_changes.add(self.world.now(), ExpectedChange::Change(me.id(), me.incarnation));
                 }
             }
             Act::Write { node, .. } if self.can_act(*node) => self.write(act),
-            Act::Step { node } => self.step_in_ring(*node),
+            Act::Step { node } => self.advance_ring_status(*node),
             Act::Request { node, key } => self.request(*node, *key)?,
             Act::Disk { node, full } => self.world.disk(*node).set_full(*full),
             Act::Flip { node, bit } => {
                 self.world.disk(*node).flip(*bit);
-                self.users.disk_damaged(*node);
+                self.clients.disk_damaged(*node);
             }
             Act::Write { .. } | Act::Kill { .. } | Act::Pause { .. } | Act::Tag { .. } | Act::Ask { .. } | Act::Sum { .. } => {}
         }
@@ -326,76 +330,76 @@ impl<'a> Run<'a> {
         self.world.is_up(node) && !self.world.is_paused(node)
     }
 
-    fn start(&mut self, node: u32, named: u32, wipe: bool, moved: bool) {
+    fn start(&mut self, node: u32, name_of: u32, wipe: bool, moved: bool) {
         if self.world.is_up(node) {
             return;
         }
         if wipe {
             self.world.wipe(node);
         }
-        if self.users.started(node, wipe, self.world.now()) {
-            self.asked.wiped(node);
+        if self.clients.started(node, wipe, self.world.now()) {
+            self.acknowledged_entries.wiped(node);
         }
         if moved {
             let port = self.world.address(node).port();
             self.world.move_to(node, port + 1);
         }
-        self.names.borrow_mut()[node as usize] = named;
-        self.told_up[node as usize].clear();
+        self.names.borrow_mut()[node as usize] = name_of;
+        self.reported_up[node as usize].clear();
         if self.case.kv {
             self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
         self.on_process_start(node, wipe);
-        self.begins(node);
+        self.on_replica_start(node);
         self.check_seeds_of(node);
-        self.left.retain(|left| *left != id(named));
-        self.facts.forget(id(named));
+        self.left.retain(|left| *left != id(name_of));
+        self.pending_changes.forget(id(name_of));
         // A process with a duplicate name joins through all other hosts, because the original holder of the name would treat
         // its packets as its own.
-        let through: Vec<u32> = match named == node {
+        let through: Vec<u32> = match name_of == node {
             true => self.case.seeds.iter().copied().filter(|seed| *seed != node).collect(),
-            false => (0..self.case.nodes).filter(|host| ![node, named].contains(host)).collect(),
+            false => (0..self.case.nodes).filter(|host| ![node, name_of].contains(host)).collect(),
         };
         join(&mut self.world, node, &through);
-        self.known[node as usize] =
-            Some(ProcessState { id: id(named), since: self.world.now(), member_since: None, leaving: false });
-        self.issue();
+        self.processes[node as usize] =
+            Some(ProcessState { id: id(name_of), since: self.world.now(), member_since: None, leaving: false });
+        self.record_self_reports();
     }
 
     /// Collects the coverage marks of a running process. Called before the process ends, so that none are lost.
-    fn mark(&mut self, node: u32) {
+    fn collect_marks(&mut self, node: u32) {
         if self.world.is_up(node) {
             marks::hit(self.world.protocol(node), self.world.traffic(node), &mut self.marks);
         }
     }
 
     /// Records that the process on this host is about to end.
-    fn end(&mut self, node: u32) {
-        self.mark(node);
-        self.may_go(node);
+    fn end_process(&mut self, node: u32) {
+        self.collect_marks(node);
+        self.locate_writes(node);
         self.on_process_end(node);
-        let Some(known) = self.known[node as usize].take() else { return };
-        self.facts.forget(known.id);
-        if self.calm && self.holders(known.id) == 0 {
-            self.facts.add(self.world.now(), Fact::Crash(known.id));
+        let Some(process) = self.processes[node as usize].take() else { return };
+        self.pending_changes.forget(process.id);
+        if self.is_fault_free && self.holders(process.id) == 0 {
+            self.pending_changes.add(self.world.now(), ExpectedChange::Crash(process.id));
         }
     }
 
     fn leave(&mut self, node: u32) {
         if self.can_act(node)
-            && let Some(known) = &mut self.known[node as usize]
+            && let Some(process) = &mut self.processes[node as usize]
         {
-            known.leaving = true;
-            if self.calm && known.member_since.is_some() {
-                self.left.push(known.id);
+            process.leaving = true;
+            if self.is_fault_free && process.member_since.is_some() {
+                self.left.push(process.id);
             }
             self.world.command(node, |core, cx| core.leave(cx));
         }
     }
 
     /// Sends the events that are due in the active streams.
-    fn go_on_saying(&mut self, now: Duration) {
+    fn send_stream_events(&mut self, now: Duration) {
         let mut streams = std::mem::take(&mut self.streams);
         for (next, _, act) in &mut streams {
             if let Act::Stream { node, bytes, every_ms, .. } = act
@@ -409,22 +413,22 @@ impl<'a> Run<'a> {
         self.streams = streams;
     }
 
-    fn event(&mut self, node: u32, bytes: u32, waits: bool) {
+    fn event(&mut self, node: u32, bytes: u32, wants_report: bool) {
         if !self.can_act(node) {
             return;
         }
-        let payload: Vec<u8> = (0..bytes).map(|_| self.dice.bits() as u8).collect();
-        let said = self.world.command(node, |core, cx| {
+        let payload: Vec<u8> = (0..bytes).map(|_| self.rng.bits() as u8).collect();
+        let sent = self.world.command(node, |core, cx| {
             let all = Filter::all();
-            if waits {
+            if wants_report {
                 core.in_events(cx, |events, cx| events.event_covered(cx, "lab", &payload, all))
             } else {
                 core.event(cx, "lab", &payload, all)
             }
         });
-        if let Ok(id) = said {
-            let alone = self.known[node as usize].as_ref().is_some_and(|known| known.member_since.is_none());
-            self.book.said(id, self.process(node), alone, self.world.now(), payload);
+        if let Ok(id) = sent {
+            let before_join = self.processes[node as usize].as_ref().is_some_and(|process| process.member_since.is_none());
+            self.event_log.record_sent(id, self.process(node), before_join, self.world.now(), payload);
         }
     }
 
@@ -433,31 +437,31 @@ impl<'a> Run<'a> {
     }
 
     /// Records the own member entry of each running process, as the ground truth for other views.
-    fn issue(&mut self) {
+    fn record_self_reports(&mut self) {
         let up = (0..self.world.len()).filter(|i| self.world.is_up(*i));
-        self.selves.note(self.world.now(), up.map(|i| self.world.protocol(i).swim().me()));
+        self.self_reports.record(self.world.now(), up.map(|i| self.world.protocol(i).swim().me()));
     }
 
-    fn violation(&self, invariant: Invariant, node: Option<u32>, what: String) -> Violation {
-        Violation { at: self.world.now(), invariant, node, what }
+    fn violation(&self, invariant: Invariant, node: Option<u32>, message: String) -> Violation {
+        Violation { at: self.world.now(), invariant, node, message }
     }
 
     /// Appends a line to the replay log, if it is enabled. `source` is the time and node of an event, or `None` for an action of
     /// the script. Node ids are replaced with node names.
-    fn note(&mut self, told: Option<(Duration, u32)>, what: impl FnOnce() -> String) {
-        let Some(story) = &mut self.story else { return };
-        let (at, mut line) = match told {
-            Some((at, node)) => (at, format!("{node}: {}", what())),
-            None => (self.world.now(), what()),
+    fn log_line(&mut self, source: Option<(Duration, u32)>, message: impl FnOnce() -> String) {
+        let Some(log) = &mut self.log else { return };
+        let (at, mut line) = match source {
+            Some((at, node)) => (at, format!("{node}: {}", message())),
+            None => (self.world.now(), message()),
         };
         for i in 0..self.case.nodes {
             line = line.replace(&format!("{:?}", id(i)), &name(i));
         }
-        story.push((at, line));
+        log.push((at, line));
     }
 }
 
 /// Extends the interval of an ongoing fault to `until`, or starts a new interval if the previous one has ended.
-fn prolong((from, end): &mut (Duration, Duration), now: Duration, until: Duration) {
+fn extend_interval((from, end): &mut (Duration, Duration), now: Duration, until: Duration) {
     (*from, *end) = (if *end >= now { *from } else { now }, until);
 }

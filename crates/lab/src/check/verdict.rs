@@ -9,7 +9,7 @@ pub struct Verdict {
     /// The first invariant violation, if any.
     pub violation: Option<Violation>,
     /// The time from the end of the faults until all views first converged.
-    pub agreed_after: Option<Duration>,
+    pub converged_after: Option<Duration>,
     /// The trace hash of the run.
     pub trace: u64,
     /// The elapsed virtual time.
@@ -17,22 +17,22 @@ pub struct Verdict {
     /// The total traffic of all nodes.
     pub traffic: Traffic,
     /// The highest datagram rate of any node, per second, averaged over ten seconds.
-    pub busiest: u64,
+    pub peak_packet_rate: u64,
     /// The coverage [`marks`](super::marks) that the run hit.
     pub marks: BTreeSet<&'static str>,
 }
 
 impl Verdict {
     /// Returns the verdict for a run that panicked with `message`.
-    pub(super) fn panicked(what: String) -> Verdict {
-        let violation = Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, what };
+    pub(super) fn panicked(message: String) -> Verdict {
+        let violation = Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, message };
         Verdict {
             violation: Some(violation),
-            agreed_after: None,
+            converged_after: None,
             trace: 0,
             passed: Duration::ZERO,
             traffic: Traffic::default(),
-            busiest: 0,
+            peak_packet_rate: 0,
             marks: BTreeSet::new(),
         }
     }

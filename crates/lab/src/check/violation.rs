@@ -2,15 +2,15 @@ use std::fmt;
 use std::time::Duration;
 
 macro_rules! invariants {
-    ($($code:ident: $meaning:literal,)+) => {
+    ($($code:ident: $description:literal,)+) => {
         /// A property that every run must satisfy. `docs/simulator.md` has the same table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Invariant {
-            $(#[doc = $meaning] $code,)+
+            $(#[doc = $description] $code,)+
         }
 
         /// The description of each invariant, in declaration order.
-        const MEANINGS: &[(Invariant, &str)] = &[$((Invariant::$code, $meaning)),+];
+        const DESCRIPTIONS: &[(Invariant, &str)] = &[$((Invariant::$code, $description)),+];
     };
 }
 
@@ -63,24 +63,27 @@ pub struct Violation {
     /// The node at which the violation was detected, if it is specific to one.
     pub node: Option<u32>,
     /// A description of the violation.
-    pub what: String,
+    pub message: String,
 }
 
 impl Violation {
-    /// Returns whether both violations have the same invariant and description, ignoring words with digits, such as ids and times.
-    pub(crate) fn is_like(&self, other: &Violation) -> bool {
-        fn words(what: &str) -> impl Iterator<Item = &str> {
-            what.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
+    /// Returns whether both violations have the same invariant and description, ignoring words with digits, such as ids and
+    /// times.
+    pub(crate) fn is_similar(&self, other: &Violation) -> bool {
+        fn words(message: &str) -> impl Iterator<Item = &str> {
+            message.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
         }
-        self.invariant == other.invariant && words(&self.what).eq(words(&other.what))
+        self.invariant == other.invariant && words(&self.message).eq(words(&other.message))
     }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:.3} s: {:?}", self.at.as_secs_f64(), self.invariant)?;
-        if let Some(node) = self.node { write!(f, " at node {node}")?; }
-        write!(f, ": {} (must hold: {})", self.what, MEANINGS[self.invariant as usize].1)
+        if let Some(node) = self.node {
+            write!(f, " at node {node}")?;
+        }
+        write!(f, ": {} (must hold: {})", self.message, DESCRIPTIONS[self.invariant as usize].1)
     }
 }
 
@@ -89,21 +92,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_is_explained_where_it_is_printed_and_in_the_manual() {
+    fn every_invariant_is_described_in_output_and_manual() {
         let manual = include_str!("../../../../docs/simulator.md");
-        for &(invariant, meaning) in MEANINGS {
-            assert!(Violation { at: Duration::ZERO, invariant, node: None, what: String::new() }.to_string().contains(meaning));
-            assert!(manual.contains(&format!("| {invariant:?} | {meaning} |")), "{invariant:?}");
+        for &(invariant, description) in DESCRIPTIONS {
+            assert!(
+                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }.to_string().contains(description)
+            );
+            assert!(manual.contains(&format!("| {invariant:?} | {description} |")), "{invariant:?}");
         }
     }
 
     #[test]
-    fn alike_is_what_says_the_same_of_others() {
-        let of = |invariant, what: &str| Violation { at: Duration::ZERO, invariant, node: None, what: what.into() };
-        let stop = of(Invariant::M7, "both processes with the same name had to stop");
-        assert!(!stop.is_like(&of(Invariant::M7, "two processes have the id 24115845fe5ac2fb")));
-        let dead = of(Invariant::M4, "24115845fe5ac2fb is alive but was declared dead");
-        assert!(dead.is_like(&of(Invariant::M4, "7fdde2311b350f20 is alive but was declared dead")));
-        assert!(!dead.is_like(&of(Invariant::M5, &dead.what)));
+    fn similarity_ignores_ids_but_not_wording_or_invariant() {
+        let violation =
+            |invariant, message: &str| Violation { at: Duration::ZERO, invariant, node: None, message: message.into() };
+        let stop = violation(Invariant::M7, "both processes with the same name had to stop");
+        assert!(!stop.is_similar(&violation(Invariant::M7, "two processes have the id 24115845fe5ac2fb")));
+        let dead = violation(Invariant::M4, "24115845fe5ac2fb is alive but was declared dead");
+        assert!(dead.is_similar(&violation(Invariant::M4, "7fdde2311b350f20 is alive but was declared dead")));
+        assert!(!dead.is_similar(&violation(Invariant::M5, &dead.message)));
     }
 }

@@ -1,79 +1,79 @@
 //! A simulated client that watches one replica of the key-value store, for invariants K3 and K4.
 
-use super::data::Data;
+use super::kv_model::KvModel;
 use super::violation::Invariant;
 use bruit_kv::{Base, Change, Place, Row, Stamp};
 use std::collections::BTreeMap;
 
 /// The number of changes per read. It is small so that watchers sometimes fall behind.
-const AT_ONCE: usize = 7;
+const BATCH_SIZE: usize = 7;
 
 /// A client that mirrors a replica by applying its changes. It rescans the replica only when the change log has a gap.
 #[derive(Debug, Default)]
 pub(super) struct Watcher {
     /// The generation of the watched process on its host.
-    life: u32,
-    place: Place,
+    generation: u32,
+    cursor: Place,
     rows: BTreeMap<String, Row>,
     /// The latest version of each key, and whether that version was a deletion or an expiry.
     last: BTreeMap<String, (Stamp, bool)>,
     is_behind: bool,
 }
 
-type Found = Result<(), (Invariant, String)>;
+type CheckResult = Result<(), (Invariant, String)>;
 
 impl Watcher {
     /// Records that the replica has reported new changes.
-    pub(super) fn told(&mut self) {
+    pub(super) fn notify(&mut self) {
         self.is_behind = true;
     }
 
     /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed` indicates that the clock of the
     /// host was changed, in which case a value with a TTL may have expired early.
-    pub(super) fn read(&mut self, life: u32, base: &Base, data: &Data, set: bool) -> Found {
-        let is_new = std::mem::replace(&mut self.life, life) != life;
+    pub(super) fn read(&mut self, generation: u32, base: &Base, model: &KvModel, clock_changed: bool) -> CheckResult {
+        let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         if !self.is_behind && !is_new {
             return Ok(());
         }
-        let seen = base.changes(self.place, "", AT_ONCE);
+        let batch = base.changes(self.cursor, "", BATCH_SIZE);
         if is_new {
             self.last.clear();
-            if !seen.gap {
+            if !batch.gap {
                 return Err((Invariant::K3, "accepted a cursor from the previous process without reporting a gap".into()));
             }
         }
-        (self.place, self.is_behind) = (seen.next, seen.more);
-        if seen.gap {
+        (self.cursor, self.is_behind) = (batch.next, batch.more);
+        if batch.gap {
             self.rows = base.scan("", None).map(|row| (row.key().into(), row.clone())).collect();
-            return self.rows.values().try_for_each(|row| data.is_made(row));
+            return self.rows.values().try_for_each(|row| model.check_written(row));
         }
-        for change in seen.changes {
+        for change in batch.changes {
             let (key, now) = match &change {
                 Change::Put(row) => (row.key().to_owned(), (row.stamp(), false)),
                 Change::Gone(key, stamp) => (key.to_string(), (*stamp, true)),
             };
             let before = self.last.insert(key.clone(), now);
-            if before.is_some_and(|before| now < before) && !(set && data.ends(&key)) {
+            if before.is_some_and(|before| now < before) && !(clock_changed && model.has_ttl(&key)) {
                 return Err((Invariant::K4, format!("{key} regressed from {before:?} to {now:?}")));
             }
             match change {
                 Change::Put(row) => {
-                    data.is_made(&row)?;
+                    model.check_written(&row)?;
                     self.rows.insert(key, row);
                 }
                 Change::Gone(..) => _ = self.rows.remove(&key),
             }
         }
-        self.is_true(base)
+        self.check_matches(base)
     }
 
     /// Checks that the mirror matches the replica, unless there are unread changes (K3).
-    pub(super) fn is_true(&self, base: &Base) -> Found {
-        let same = |(known, held): (&Row, &Row)| (known.stamp(), known.key()) == (held.stamp(), held.key());
+    pub(super) fn check_matches(&self, base: &Base) -> CheckResult {
+        let same = |(mirrored, stored): (&Row, &Row)| (mirrored.stamp(), mirrored.key()) == (stored.stamp(), stored.key());
         if self.is_behind || (self.rows.len() == base.len() && self.rows.values().zip(base.scan("", None)).all(same)) {
             return Ok(());
         }
-        let (known, held) = (self.rows.len(), base.len());
-        Err((Invariant::K3, format!("its {held} keys differ from the {known} keys that its changes produce")))
+        let (mirrored, stored) = (self.rows.len(), base.len());
+        Err((Invariant::K3, format!("its {stored} keys differ from the {mirrored} keys that its changes produce")))
     }
 }

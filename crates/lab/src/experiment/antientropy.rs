@@ -9,21 +9,21 @@ use std::sync::Arc;
 /// The key and the version of the item.
 const ITEM: u64 = 1;
 /// The default number of cycles for which an item counts as recent. It is well above the time to reach all nodes.
-const RECENT: u32 = 60;
+const DEFAULT_RECENT_CYCLES: u32 = 60;
 
 /// Anti-entropy with one item. The protocol never terminates, so the experiment ends when all nodes have the item.
 ///
 /// The settings are `exchange` (push, pull or push-pull) and `compare` (full, recent, peel-back, merkle or sketch). The recent
 /// method also takes `within`, in cycles. Traffic counts the items sent.
 #[derive(Clone, Debug)]
-pub struct Reconciling(Arc<Config>);
+pub struct Reconciliation(Arc<Config>);
 
-impl Reconciling {
+impl Reconciliation {
     /// Parses the settings, with defaults from [`Config::default`]. Each node starts one exchange per simulator cycle.
     ///
     /// # Errors
     /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
-    pub fn new(mut setup: Setup) -> Result<Reconciling, String> {
+    pub fn new(mut setup: Setup) -> Result<Reconciliation, String> {
         let config = Config::default();
         let exchange = match setup.take::<String>("exchange")?.as_deref() {
             None => config.exchange,
@@ -35,7 +35,7 @@ impl Reconciling {
         let compare = match setup.take::<String>("compare")?.as_deref() {
             None => config.compare,
             Some("full") => Compare::Full,
-            Some("recent") => Compare::Recent { within: CYCLE * setup.take("within")?.unwrap_or(RECENT) },
+            Some("recent") => Compare::Recent { within: CYCLE * setup.take("within")?.unwrap_or(DEFAULT_RECENT_CYCLES) },
             Some("peel-back") => Compare::PeelBack,
             Some("merkle") => Compare::Merkle,
             Some("sketch") => Compare::Sketch,
@@ -44,21 +44,21 @@ impl Reconciling {
         setup.finish()?;
         let config = Config { every: CYCLE, exchange, compare, ..config };
         config.check().map_err(|invalid| invalid.to_string())?;
-        Ok(Reconciling(Arc::new(config)))
+        Ok(Reconciliation(Arc::new(config)))
     }
 }
 
-impl Subject for Reconciling {
+impl Subject for Reconciliation {
     type Protocol = Node;
     type Overlay = Complete;
     const ENDLESS: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.places())
+        Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Node {
-        let keep = Retention { sketch: self.0.compare == Compare::Sketch, ..Retention::default() };
-        AntiEntropy::new(Arc::clone(&self.0), Items::new(me, keep)).expect("the settings were validated")
+        let retention = Retention { sketch: self.0.compare == Compare::Sketch, ..Retention::default() };
+        AntiEntropy::new(Arc::clone(&self.0), Items::new(me, retention)).expect("the settings were validated")
     }
     fn begin(&self, node: &mut Node, _: &mut Context<'_, Node>) {
         node.ledger_mut().insert(item(ITEM, ITEM));
@@ -69,7 +69,7 @@ impl Subject for Reconciling {
             Some(_) => State::Infective,
         }
     }
-    fn told(&self, node: &Node) -> u64 {
+    fn copies_sent(&self, node: &Node) -> u64 {
         node.counters().given
     }
 }

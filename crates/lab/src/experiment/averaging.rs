@@ -5,22 +5,22 @@ use bruit_sim::cycles::{CYCLE, Complete};
 use std::marker::PhantomData;
 
 /// The maximum value of a node. The minimum is 0.
-const GREATEST: u32 = 100;
+const MAX_VALUE: u32 = 100;
 /// The number of distinct values per unit.
-const STEPS: u32 = 10_000;
+const STEPS_PER_UNIT: u32 = 10_000;
 
 /// Gossip averaging with method `M`. Each node has a value from 0 to 100, derived from the seed, and the item is the average over
 /// all live nodes. The protocol never terminates, so the experiment ends when all estimates are close to the average.
 ///
 /// The only setting is `accuracy`, the relative tolerance. Traffic counts the messages sent.
 #[derive(Clone, Copy, Debug)]
-pub struct Estimating<M> {
+pub struct GossipAveraging<M> {
     seed: u64,
     within: f64,
     method: PhantomData<M>,
 }
 
-impl<M> Estimating<M> {
+impl<M> GossipAveraging<M> {
     /// Parses the settings.
     ///
     /// # Errors
@@ -28,7 +28,7 @@ impl<M> Estimating<M> {
     pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Self, String> {
         let within = accuracy(&mut setup)?;
         setup.finish()?;
-        Ok(Estimating { seed: experiment.seed, within, method: PhantomData })
+        Ok(GossipAveraging { seed: experiment.seed, within, method: PhantomData })
     }
 }
 
@@ -42,17 +42,17 @@ pub(super) fn accuracy(setup: &mut Setup) -> Result<f64, String> {
 
 /// Returns the value of a node, derived from the seed.
 pub(super) fn value(seed: u64, node: PeerId) -> f64 {
-    f64::from(Rng::named(seed, node, "value").below(GREATEST * STEPS + 1)) / f64::from(STEPS)
+    f64::from(Rng::named(seed, node, "value").below(MAX_VALUE * STEPS_PER_UNIT + 1)) / f64::from(STEPS_PER_UNIT)
 }
 
-impl<M: Method> Subject for Estimating<M> {
+impl<M: Method> Subject for GossipAveraging<M> {
     type Protocol = Averaging<M>;
     type Overlay = Complete;
     const ENDLESS: bool = true;
     const IN_TURN: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.places())
+        Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Averaging<M> {
         Averaging::new(CYCLE, value(self.seed, me)).expect("the value is in range")
@@ -64,7 +64,7 @@ impl<M: Method> Subject for Estimating<M> {
     fn estimate(&self, node: &Averaging<M>) -> Option<Estimate> {
         Some(Estimate { value: node.value(), average: node.estimate(), within: self.within })
     }
-    fn told(&self, node: &Averaging<M>) -> u64 {
+    fn copies_sent(&self, node: &Averaging<M>) -> u64 {
         node.told()
     }
 }

@@ -1,4 +1,4 @@
-use super::{Experiment, Mailing, Mongering, State, Subject};
+use super::{DirectMail, Experiment, RumorMongering, State, Subject};
 use crate::antientropy::backed::{Backed, Fast, Item, Message};
 use crate::antientropy::{Items, item};
 use bruit_antientropy::{Config, Retention};
@@ -16,7 +16,7 @@ pub trait Backable: Subject {
     fn fast(&self, items: Items) -> Self::Fast;
 }
 
-impl Backable for Mongering {
+impl Backable for RumorMongering {
     type Fast = Rumor<Items>;
 
     fn fast(&self, items: Items) -> Rumor<Items> {
@@ -24,7 +24,7 @@ impl Backable for Mongering {
     }
 }
 
-impl Backable for Mailing {
+impl Backable for DirectMail {
     type Fast = Mail<Items>;
 
     fn fast(&self, items: Items) -> Mail<Items> {
@@ -41,27 +41,27 @@ impl Backable for Mailing {
 /// The settings are those of the fast protocol plus `sync-every`, the number of cycles between the exchanges of a node. With a
 /// rumor, `redistribute` selects whether an item found by anti-entropy becomes a rumor again.
 #[derive(Clone, Debug)]
-pub struct Backing<S> {
+pub struct WithAntiEntropy<S> {
     fast: S,
     config: Arc<Config>,
-    again: bool,
+    redistribute: bool,
     seed: u64,
 }
 
-impl<S> Backing<S> {
+impl<S> WithAntiEntropy<S> {
     /// Wraps `fast` with one anti-entropy exchange per node at the interval `every`. Other settings are from [`Config::default`].
-    pub(super) fn new(fast: S, every: Duration, again: bool, experiment: &Experiment) -> Backing<S> {
+    pub(super) fn new(fast: S, every: Duration, redistribute: bool, experiment: &Experiment) -> WithAntiEntropy<S> {
         let config = Arc::new(Config { every, ..Config::default() });
-        Backing { fast, config, again, seed: experiment.seed }
+        WithAntiEntropy { fast, config, redistribute, seed: experiment.seed }
     }
 }
 
 /// Returns the item to disseminate.
-fn one() -> Item {
+fn the_item() -> Item {
     item(1, 1)
 }
 
-impl<S: Backable> Subject for Backing<S> {
+impl<S: Backable> Subject for WithAntiEntropy<S> {
     type Protocol = Backed<S::Fast>;
     type Overlay = S::Overlay;
     const ENDLESS: bool = true;
@@ -72,13 +72,13 @@ impl<S: Backable> Subject for Backing<S> {
     }
     fn node(&self, me: PeerId) -> Backed<S::Fast> {
         let fast = self.fast.fast(Items::new(me, Retention::default()));
-        Backed::new(me, self.seed, fast, Arc::clone(&self.config), self.again)
+        Backed::new(me, self.seed, fast, Arc::clone(&self.config), self.redistribute)
     }
     fn begin(&self, backed: &mut Backed<S::Fast>, cx: &mut Context<'_, Backed<S::Fast>>) {
-        backed.write(cx, one());
+        backed.write(cx, the_item());
     }
     fn state(&self, backed: &Backed<S::Fast>) -> State {
-        let id = one().version;
+        let id = the_item().version;
         match (backed.has(id), backed.is_spreading(id)) {
             (false, _) => State::Susceptible,
             (true, true) => State::Infective,
@@ -91,10 +91,10 @@ impl<S: Backable> Subject for Backing<S> {
     fn is_send(message: &Message<<S::Fast as Protocol>::Message>) -> bool {
         matches!(message, Message::Fast(message) if S::Fast::carries_item(message))
     }
-    fn told(&self, backed: &Backed<S::Fast>) -> u64 {
+    fn copies_sent(&self, backed: &Backed<S::Fast>) -> u64 {
         backed.items_sent()
     }
-    fn found(&self, backed: &Backed<S::Fast>) -> u64 {
+    fn repaired(&self, backed: &Backed<S::Fast>) -> u64 {
         backed.found()
     }
 }

@@ -10,7 +10,7 @@ pub struct Entry {
     /// The one-line description.
     pub about: &'static str,
     /// The subject name and the implied settings that this entry expands to.
-    pub stands_for: (&'static str, &'static str),
+    pub expands_to: (&'static str, &'static str),
     /// The settings that the protocol accepts.
     pub settings: &'static [Setting],
 }
@@ -68,8 +68,7 @@ const REDISTRIBUTE: Setting = setting(
 );
 const FEEDBACK: Setting =
     setting("feedback", "true|false", "Whether a contact counts as unnecessary only if the peer had the item. Default: true");
-const RESET: Setting =
-    setting("reset", "true|false", "Whether a useful contact resets the counter to zero. Default: true");
+const RESET: Setting = setting("reset", "true|false", "Whether a useful contact resets the counter to zero. Default: true");
 const CONTACTS: Setting = setting("contacts", "CONTACTS", "Fan-out: peers that a node contacts per cycle. Default: 1");
 const CONNECTIONS: Setting =
     setting("connections", "CONNECTIONS", "Maximum contacts that a node accepts per cycle. Default: unlimited");
@@ -84,7 +83,7 @@ const ACCURACY: &[Setting] = &[setting(
     "Tolerance of an estimate, relative to the average of all live nodes. The run ends when all are within it. Default: 1%",
 )];
 
-const ONE_WAY: &[Setting] =
+const FIXED_EXCHANGE_SETTINGS: &[Setting] =
     &[STOP, K, FEEDBACK, RESET, CONTACTS, CONNECTIONS, HUNT, MINIMIZE, RUMOR_EVERY, SYNC_EVERY, REDISTRIBUTE];
 
 /// All protocols that can be run.
@@ -93,28 +92,28 @@ pub const CATALOG: [Entry; 15] = [
         name: "push",
         alias: None,
         about: "Rumor mongering by push: nodes that have the item send it to random peers until they lose interest",
-        stands_for: ("rumor", "exchange=push"),
-        settings: ONE_WAY,
+        expands_to: ("rumor", "exchange=push"),
+        settings: FIXED_EXCHANGE_SETTINGS,
     },
     Entry {
         name: "pull",
         alias: None,
         about: "Rumor mongering by pull: nodes request the item from random peers",
-        stands_for: ("rumor", "exchange=pull"),
-        settings: ONE_WAY,
+        expands_to: ("rumor", "exchange=pull"),
+        settings: FIXED_EXCHANGE_SETTINGS,
     },
     Entry {
         name: "push-pull",
         alias: None,
         about: "Rumor mongering by push-pull: each contact transfers the item in either direction",
-        stands_for: ("rumor", "exchange=push-pull"),
-        settings: ONE_WAY,
+        expands_to: ("rumor", "exchange=push-pull"),
+        settings: FIXED_EXCHANGE_SETTINGS,
     },
     Entry {
         name: "gossip",
         alias: Some("rumor"),
         about: "Rumor mongering with configurable rules",
-        stands_for: ("rumor", ""),
+        expands_to: ("rumor", ""),
         settings: &[
             setting("exchange", "EXCHANGE", "push, pull, push-pull or push-then-pull. Default: push"),
             setting("copies", "COPIES", "With push-then-pull: peers that a node pushes to at once"),
@@ -137,7 +136,7 @@ pub const CATALOG: [Entry; 15] = [
         name: "anti-entropy",
         alias: Some("antientropy"),
         about: "Anti-entropy: each cycle, a node reconciles all its data with a random peer. Reaches every node and never stops",
-        stands_for: ("antientropy", ""),
+        expands_to: ("antientropy", ""),
         settings: &[
             setting("exchange", "EXCHANGE", "push, pull or push-pull. Default: push-pull"),
             setting(
@@ -153,7 +152,7 @@ pub const CATALOG: [Entry; 15] = [
         name: "direct-mail",
         alias: Some("mail"),
         about: "Direct mail: the origin sends the item to each node in its peer table, one by one",
-        stands_for: ("mail", ""),
+        expands_to: ("mail", ""),
         settings: &[
             setting("known", "SHARE", "Percentage of the nodes that are in the origin's peer table. Default: all"),
             BURST,
@@ -164,7 +163,7 @@ pub const CATALOG: [Entry; 15] = [
         name: "tree",
         alias: None,
         about: "Tree multicast: nodes forward the item down a spanning tree rooted at the origin",
-        stands_for: ("tree", ""),
+        expands_to: ("tree", ""),
         settings: &[
             setting("fan-out", "N", "Children per node. Default: 8"),
             BURST,
@@ -182,42 +181,42 @@ pub const CATALOG: [Entry; 15] = [
         name: "flood",
         alias: None,
         about: "Flooding over partial views: each node has 35 Cyclon neighbours and forwards the item once to some of them",
-        stands_for: ("flood", ""),
+        expands_to: ("flood", ""),
         settings: &[setting("fan-out", "N", "Neighbours that a node forwards the item to. Default: 4")],
     },
     Entry {
         name: "aggregate",
         alias: None,
         about: "Tree aggregation: one node queries all others every second and sends them the average",
-        stands_for: ("aggregate", ""),
+        expands_to: ("aggregate", ""),
         settings: &[ACCURACY[0], setting("fan-out", "N", "Children that each node queries. Default: 8")],
     },
     Entry {
         name: "push-sum",
         alias: None,
         about: "Gossip averaging by Push-Sum: each node has a value and sends half of its sum and weight to a random peer",
-        stands_for: ("push-sum", ""),
+        expands_to: ("push-sum", ""),
         settings: ACCURACY,
     },
     Entry {
         name: "push-pull-averaging",
         alias: None,
         about: "Gossip averaging by push-pull: two nodes exchange their estimates and both adopt the mean",
-        stands_for: ("push-pull-averaging", ""),
+        expands_to: ("push-pull-averaging", ""),
         settings: ACCURACY,
     },
     Entry {
         name: "flow-updating",
         alias: None,
         about: "Gossip averaging by Flow Updating: neighbours exchange cumulative flows, so message loss causes no lasting error",
-        stands_for: ("flow-updating", ""),
+        expands_to: ("flow-updating", ""),
         settings: ACCURACY,
     },
     Entry {
         name: "membership",
         alias: None,
         about: "Full-stack nodes: one changes its tags, and SWIM disseminates the update. At most 2,000 nodes, times in seconds",
-        stands_for: ("membership", ""),
+        expands_to: ("membership", ""),
         settings: &[setting(
             "gossip",
             "true|false",
@@ -228,7 +227,7 @@ pub const CATALOG: [Entry; 15] = [
         name: "events",
         alias: None,
         about: "Full-stack nodes: one sends an event. At most 2,000 nodes, times in seconds",
-        stands_for: ("events", ""),
+        expands_to: ("events", ""),
         settings: &[setting(
             "spread",
             "WAY",
@@ -239,7 +238,7 @@ pub const CATALOG: [Entry; 15] = [
         name: "endpoint-state",
         alias: None,
         about: "Full-stack nodes: one sets a value of its endpoint state. At most 2,000 nodes, times in seconds",
-        stands_for: ("endpoint-state", ""),
+        expands_to: ("endpoint-state", ""),
         settings: &[
             setting(
                 "spread",
@@ -253,15 +252,16 @@ pub const CATALOG: [Entry; 15] = [
 
 /// Expands a catalog name to its subject name and implied settings. Any other name is returned unchanged.
 pub(super) fn resolve(name: &str) -> (&str, &'static str) {
-    CATALOG.iter().find(|entry| entry.name == name).map_or((name, ""), |entry| entry.stands_for)
+    CATALOG.iter().find(|entry| entry.name == name).map_or((name, ""), |entry| entry.expands_to)
 }
 
 /// Returns the catalog name for a subject with the given settings, and the key of the setting that this name implies.
-pub(super) fn spell<'n>(name: &'n str, setting: impl Fn(&str) -> Option<&'n str>) -> (&'n str, Option<&'static str>) {
-    let says = |entry: &Entry| {
-        let (of, said) = entry.stands_for;
-        let said = said.split_once('=');
-        (of == name && said.is_none_or(|(key, value)| setting(key) == Some(value))).then_some((entry.name, said.map(|x| x.0)))
+pub(super) fn catalog_name<'n>(name: &'n str, setting: impl Fn(&str) -> Option<&'n str>) -> (&'n str, Option<&'static str>) {
+    let matching = |entry: &Entry| {
+        let (subject, implied) = entry.expands_to;
+        let implied = implied.split_once('=');
+        (subject == name && implied.is_none_or(|(key, value)| setting(key) == Some(value)))
+            .then_some((entry.name, implied.map(|x| x.0)))
     };
-    CATALOG.iter().find_map(says).unwrap_or((name, None))
+    CATALOG.iter().find_map(matching).unwrap_or((name, None))
 }

@@ -21,7 +21,7 @@ pub enum Crash {
 
 impl Crash {
     /// Returns the error message for a root crash with a protocol whose origin has no send loop.
-    pub(super) fn misplaced(self, protocol: &str) -> String {
+    pub(super) fn unsupported_message(self, protocol: &str) -> String {
         format!(
             "invalid crash {self}: {protocol} has no send loop for the root to crash in (only mail and tree do); use a \
              percentage of the nodes and a cycle, such as 20%@5"
@@ -33,12 +33,13 @@ impl FromStr for Crash {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Crash, String> {
-        let wrong = || "expected a percentage of nodes and a cycle (20%@5), or root and a percentage of its sends (root@50%)".to_owned();
-        let (who, when) = text.split_once('@').ok_or_else(wrong)?;
-        if who == "root" {
+        let invalid_value =
+            || "expected a percentage of nodes and a cycle (20%@5), or root and a percentage of its sends (root@50%)".to_owned();
+        let (target, when) = text.split_once('@').ok_or_else(invalid_value)?;
+        if target == "root" {
             return when.parse().map(|Share(ppm)| Crash::Root { ppm });
         }
-        let (Share(ppm), after) = (who.parse()?, when.parse().map_err(|_| wrong())?);
+        let (Share(ppm), after) = (target.parse()?, when.parse().map_err(|_| invalid_value())?);
         Ok(Crash::Nodes { ppm, after })
     }
 }

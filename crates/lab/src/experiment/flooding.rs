@@ -6,7 +6,7 @@ use bruit_sim::cycles::Alone;
 /// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its neighbours. A hop takes one cycle.
 #[derive(Clone, Debug)]
 pub struct Flooding {
-    places: u32,
+    slots: u32,
     seed: u64,
     fan_out: usize,
 }
@@ -22,7 +22,7 @@ impl Flooding {
         if !(1..=Cyclon::VIEW).contains(&fan_out) {
             return Err(format!("fan-out must be between 1 and {}", Cyclon::VIEW));
         }
-        Ok(Flooding { places: experiment.places(), seed: experiment.seed, fan_out })
+        Ok(Flooding { slots: experiment.slots(), seed: experiment.seed, fan_out })
     }
 }
 
@@ -32,13 +32,13 @@ impl Subject for Flooding {
     const HOP_BY_HOP: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Alone {
-        Alone(experiment.places())
+        Alone(experiment.slots())
     }
     /// Creates a node with random neighbours, as if Cyclon's shuffles had converged.
     fn node(&self, me: PeerId) -> Self::Protocol {
-        let mut dice = Rng::named(self.seed, me, "neighbours");
-        let others = (0..).map(|_| PeerId(1 + u64::from(dice.below(self.places))));
-        Node::new(me, self.seed, Cyclon::settled(me, self.places - 1, others), Flood::new(self.fan_out, None))
+        let mut rng = Rng::named(self.seed, me, "neighbours");
+        let others = (0..).map(|_| PeerId(1 + u64::from(rng.below(self.slots))));
+        Node::new(me, self.seed, Cyclon::settled(me, self.slots - 1, others), Flood::new(self.fan_out, None))
     }
     fn begin(&self, node: &mut Self::Protocol, cx: &mut Context<'_, Self::Protocol>) {
         node.publish(cx, 1);
@@ -46,7 +46,7 @@ impl Subject for Flooding {
     fn state(&self, node: &Self::Protocol) -> State {
         if node.broadcast.has_any() { State::Removed } else { State::Susceptible }
     }
-    fn told(&self, node: &Self::Protocol) -> u64 {
+    fn copies_sent(&self, node: &Self::Protocol) -> u64 {
         node.broadcast.sent().items
     }
 }

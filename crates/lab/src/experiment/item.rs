@@ -23,7 +23,7 @@ pub(super) enum Item {
 
 /// Identifies an item after it has been injected.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Entered {
+pub(super) enum Injected {
     /// The record of this member at this incarnation.
     Tags(PeerId, u64),
     Event(EventId),
@@ -32,31 +32,31 @@ pub(super) enum Entered {
 
 impl Item {
     /// Injects the item at node `origin`.
-    pub(super) fn enter(self, world: &mut World<Full>, origin: u32) -> Entered {
+    pub(super) fn inject(self, world: &mut World<Full>, origin: u32) -> Injected {
         match self {
             Item::Tags => {
                 let tags: Tags = [(KEY, "1")].into_iter().collect();
                 world.command(origin, |full, cx| full.set_tags(cx, tags)).expect("the tag is within the size limit");
-                Entered::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
+                Injected::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
             }
             Item::Event => {
-                let said = world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
-                Entered::Event(said.expect("the payload is within the size limit"))
+                let sent = world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
+                Injected::Event(sent.expect("the payload is within the size limit"))
             }
             Item::Value => {
                 let set = world.command(origin, |full, cx| full.in_also(cx, |state, cx| state.set(cx, KEY, "1")));
                 set.expect("endpoint state is enabled").expect("the value is within the size limit");
-                Entered::Value(id(origin))
+                Injected::Value(id(origin))
             }
         }
     }
 }
 
-impl Entered {
+impl Injected {
     /// Returns the epidemic state of a node. Endpoint state is exchanged indefinitely, so a node with the value stays infective.
     pub(super) fn state(&self, full: &Full) -> State {
         match *self {
-            Entered::Tags(peer, incarnation) => {
+            Injected::Tags(peer, incarnation) => {
                 let swim = full.swim();
                 match swim.member(peer).is_some_and(|member| member.incarnation >= incarnation) {
                     false => State::Susceptible,
@@ -64,12 +64,12 @@ impl Entered {
                     true => State::Removed,
                 }
             }
-            Entered::Event(event) => match full.events().standing(event, full.swim().len()) {
+            Injected::Event(event) => match full.events().standing(event, full.swim().len()) {
                 None => State::Susceptible,
                 Some(Standing::Infective { .. }) => State::Infective,
                 Some(Standing::Removed) => State::Removed,
             },
-            Entered::Value(peer) => match full.state().and_then(|state| state.get(peer, KEY)) {
+            Injected::Value(peer) => match full.state().and_then(|state| state.get(peer, KEY)) {
                 None => State::Susceptible,
                 Some(_) => State::Infective,
             },
@@ -79,12 +79,12 @@ impl Entered {
     /// Returns whether `message` carries the item.
     pub(super) fn is_copy(&self, message: &<Full as Protocol>::Message) -> bool {
         match (self, message) {
-            (Entered::Tags(peer, least), Message::Swim(swim::Message::Update(update))) => {
-                matches!(update, swim::Update::Alive { incarnation, record } if record.id() == *peer && incarnation >= least)
+            (Injected::Tags(peer, injected), Message::Swim(swim::Message::Update(update))) => {
+                matches!(update, swim::Update::Alive { incarnation, record } if record.id() == *peer && incarnation >= injected)
             }
-            (Entered::Event(_), Message::Events(message)) => matches!(message, events::Message::Event { .. }),
-            (Entered::Event(_), Message::Carrier(message)) => message.parcel().is_some(),
-            (Entered::Value(peer), Message::Also(message)) => {
+            (Injected::Event(_), Message::Events(message)) => matches!(message, events::Message::Event { .. }),
+            (Injected::Event(_), Message::Carrier(message)) => message.parcel().is_some(),
+            (Injected::Value(peer), Message::Also(message)) => {
                 let deltas = match message {
                     state::Message::Ack(ack) => &ack.deltas[..],
                     state::Message::Ack2(ack2) => &ack2.deltas[..],

@@ -5,7 +5,7 @@ use std::str::FromStr;
 /// The standard deviation of the logarithm of a log-normal latency, in thousandths.
 const SIGMA_PERMILLE: u32 = 500;
 /// The largest accepted latency parameter, in microseconds.
-const MOST_US: u32 = 10_000_000;
+const MAX_US: u32 = 10_000_000;
 
 /// A distribution of packet latency. Its text forms are:
 ///
@@ -44,42 +44,43 @@ impl FromStr for Latency {
 
     fn from_str(text: &str) -> Result<Latency, String> {
         let latency = match text.split_once(':') {
-            Some(("pairs", bounds)) => span(bounds).map(|bounds| (bounds, Delay::Pairs)),
-            Some(("exponential", bounds)) => sum(bounds).map(|bounds| (bounds, Delay::Exponential)),
+            Some(("pairs", bounds)) => parse_range(bounds).map(|bounds| (bounds, Delay::Pairs)),
+            Some(("exponential", bounds)) => parse_sum(bounds).map(|bounds| (bounds, Delay::Exponential)),
             Some(("log-normal", bounds)) => {
-                sum(bounds).map(|bounds| (bounds, Delay::LogNormal { sigma_permille: SIGMA_PERMILLE }))
+                parse_sum(bounds).map(|bounds| (bounds, Delay::LogNormal { sigma_permille: SIGMA_PERMILLE }))
             }
             Some(_) => None,
             None if text == "regions" => Some(((1_000, 1_000), Delay::Regions)),
-            None => span(text).map(|bounds| (bounds, Delay::Uniform)),
+            None => parse_range(text).map(|bounds| (bounds, Delay::Uniform)),
         };
         match latency {
             Some(((floor_us, spread_us), delay)) if floor_us >= 1_000 => Ok(Latency { floor_us, spread_us, delay }),
             _ => Err("expected a latency between 1 ms and 10 s, such as 50ms, 20ms..80ms, pairs:20ms..80ms, \
-                      exponential:1ms+20ms, log-normal:1ms+20ms or regions".into()),
+                      exponential:1ms+20ms, log-normal:1ms+20ms or regions"
+                .into()),
         }
     }
 }
 
 /// Parses `20ms..80ms` or `50ms` into the minimum and the width of the range, in microseconds.
-fn span(text: &str) -> Option<(u32, u32)> {
+fn parse_range(text: &str) -> Option<(u32, u32)> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
-    let from = micros(from)?;
-    Some((from, micros(to)?.checked_sub(from)?))
+    let from = parse_micros(from)?;
+    Some((from, parse_micros(to)?.checked_sub(from)?))
 }
 
 /// Parses `1ms+20ms` into the minimum and the additional delay, in microseconds.
-fn sum(text: &str) -> Option<(u32, u32)> {
+fn parse_sum(text: &str) -> Option<(u32, u32)> {
     let (floor, above) = text.split_once('+')?;
-    Some((micros(floor)?, micros(above)?))
+    Some((parse_micros(floor)?, parse_micros(above)?))
 }
 
-fn micros(text: &str) -> Option<u32> {
+fn parse_micros(text: &str) -> Option<u32> {
     let (number, unit) = match text.strip_suffix("ms") {
         Some(number) => (number, 1_000),
         None => (text.strip_suffix('s')?, 1_000_000),
     };
-    number.parse::<u32>().ok()?.checked_mul(unit).filter(|us| *us <= MOST_US)
+    number.parse::<u32>().ok()?.checked_mul(unit).filter(|us| *us <= MAX_US)
 }
 
 impl fmt::Display for Latency {
@@ -101,13 +102,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latencies_are_written_as_they_are_read() {
+    fn latency_round_trips_through_text() {
         for text in ["50ms", "20ms..80ms", "pairs:10ms..50ms", "exponential:1ms+20ms", "log-normal:5ms+300ms", "regions"] {
             assert_eq!(text.parse::<Latency>().map(|latency| latency.to_string()), Ok(text.to_owned()));
         }
         assert_eq!("1s..2s".parse::<Latency>().map(|latency| latency.to_string()), Ok("1000ms..2000ms".into()));
-        for wrong in ["", "20", "0ms", "80ms..20ms", "11s", "exponential:20ms", "normal:1ms+1ms", "99999999999s", "1ms+1ms"] {
-            assert!(wrong.parse::<Latency>().is_err(), "{wrong}");
+        for invalid_value in
+            ["", "20", "0ms", "80ms..20ms", "11s", "exponential:20ms", "normal:1ms+1ms", "99999999999s", "1ms+1ms"]
+        {
+            assert!(invalid_value.parse::<Latency>().is_err(), "{invalid_value}");
         }
     }
 }

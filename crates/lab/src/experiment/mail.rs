@@ -13,22 +13,22 @@ use std::sync::Arc;
 /// The settings are `known`, the fraction of the other nodes in the peer table of the origin (chosen by the seed), and `burst`,
 /// the number of sends per cycle.
 #[derive(Clone, Debug)]
-pub struct Mailing {
+pub struct DirectMail {
     config: Arc<Config>,
     known: Option<Share>,
 }
 
-impl Mailing {
+impl DirectMail {
     /// Parses the settings, with defaults from [`Config::default`]. By default the origin has all nodes in its peer table.
     ///
     /// # Errors
     /// Returns an error if a setting is unknown, malformed or out of range.
-    pub fn new(mut setup: Setup) -> Result<Mailing, String> {
+    pub fn new(mut setup: Setup) -> Result<DirectMail, String> {
         let (known, pace) = (setup.take("known")?, setup.pace()?);
         setup.finish()?;
         let config = Config { pace, ..Config::default() };
         config.check().map_err(|invalid| invalid.to_string())?;
-        Ok(Mailing { config: Arc::new(config), known })
+        Ok(DirectMail { config: Arc::new(config), known })
     }
 
     /// Creates the protocol instance of a node that stores `set`.
@@ -47,16 +47,16 @@ impl Setup {
     }
 }
 
-impl Subject for Mailing {
+impl Subject for DirectMail {
     type Protocol = Mail<One>;
     type Overlay = Group;
     const HOP_BY_HOP: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Group {
-        let group = Group::new(experiment.places());
+        let group = Group::new(experiment.slots());
         let Some(Share(ppm)) = self.known else { return group };
-        let (origin, mut dice) = (experiment.origin(), Rng::named(experiment.seed, PeerId::NONE, "known"));
-        group.with_partial_view(origin, Group::random_subset(experiment.places(), origin, ppm, &mut dice))
+        let (origin, mut rng) = (experiment.origin(), Rng::named(experiment.seed, PeerId::NONE, "known"));
+        group.with_partial_view(origin, Group::random_subset(experiment.slots(), origin, ppm, &mut rng))
     }
     fn node(&self, _: PeerId) -> Mail<One> {
         self.mail(One::default())
@@ -77,7 +77,7 @@ impl Subject for Mailing {
     fn is_send(message: &mail::Message<(), ()>) -> bool {
         matches!(message, mail::Message::Item(..))
     }
-    fn told(&self, mail: &Mail<One>) -> u64 {
+    fn copies_sent(&self, mail: &Mail<One>) -> u64 {
         mail.counters().data
     }
 }

@@ -26,7 +26,7 @@ impl Round {
     }
 
     /// Returns the number of live nodes that have the item.
-    pub fn know(&self) -> u32 {
+    pub fn informed(&self) -> u32 {
         self.infective + self.removed
     }
 }
@@ -61,15 +61,15 @@ pub struct Outcome {
 
 impl Outcome {
     /// Updates the residue, cycle count and error from the latest round.
-    pub(super) fn see(&mut self, round: &Round) {
+    pub(super) fn record(&mut self, round: &Round) {
         self.residue = f64::from(round.susceptible) / f64::from(round.live());
         self.cycles = round.cycle;
         self.error = round.error;
     }
 
     /// Updates `t50` and `t99` from the latest round, at the resolution of one cycle.
-    pub(super) fn time(&mut self, round: &Round) {
-        let reaches = |percent: u64| u64::from(round.know()) * 100 >= u64::from(round.live()) * percent;
+    pub(super) fn record_delays(&mut self, round: &Round) {
+        let reaches = |percent: u64| u64::from(round.informed()) * 100 >= u64::from(round.live()) * percent;
         self.t50 = self.t50.or_else(|| reaches(50).then_some(round.cycle as f64));
         self.t99 = self.t99.or_else(|| reaches(99).then_some(round.cycle as f64));
     }
@@ -77,23 +77,23 @@ impl Outcome {
 
 /// The send and repair counters summed over all nodes, including those that left.
 #[derive(Default)]
-pub(super) struct Sums {
-    told: u64,
+pub(super) struct TrafficTotals {
+    copies_sent: u64,
     found: u64,
 }
 
-impl Sums {
+impl TrafficTotals {
     /// Adds the counters of one node.
     pub(super) fn add<S: Subject>(&mut self, subject: &S, protocol: &S::Protocol) {
-        self.told += subject.told(protocol);
-        self.found += subject.found(protocol);
+        self.copies_sent += subject.copies_sent(protocol);
+        self.found += subject.repaired(protocol);
     }
 
     /// Writes the per-node traffic metrics to `outcome`. `unsent` is the number of copies that the origin counted but did not
     /// transmit because it crashed.
-    pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, [heard, wasted]: [u64; 2], unsaid: u64) {
-        let each = |count: u64| count as f64 / f64::from(experiment.nodes);
-        (outcome.traffic, outcome.found) = (each(self.told - unsaid), each(self.found));
-        (outcome.messages, outcome.wasted) = (each(heard), each(wasted));
+    pub(super) fn close(&self, outcome: &mut Outcome, experiment: &Experiment, [received, wasted]: [u64; 2], unsent: u64) {
+        let per_node = |count: u64| count as f64 / f64::from(experiment.nodes);
+        (outcome.traffic, outcome.found) = (per_node(self.copies_sent - unsent), per_node(self.found));
+        (outcome.messages, outcome.wasted) = (per_node(received), per_node(wasted));
     }
 }

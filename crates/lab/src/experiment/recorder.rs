@@ -1,9 +1,9 @@
 use super::delays::Delays;
-use super::timed::{CRASHED, Change, Course, Packet};
+use super::timed::{CRASHED, Change, CycleTrace, Packet};
 use super::{Round, State};
 
 /// The packet sample size per cycle. The recorder keeps at least this many packets, if there are that many, and at most twice it.
-pub(super) const PACKETS: usize = 2_000;
+pub(super) const SAMPLE_SIZE: usize = 2_000;
 /// The offset basis and the prime of FNV-1a.
 pub(super) const FNV: (u64, u64) = (0xcbf2_9ce4_8422_2325, 0x100_0000_01b3);
 
@@ -20,7 +20,7 @@ pub(super) struct Recorder {
     one_in: u64,
     sent: u64,
     /// The number of messages received in the current cycle.
-    pub(super) heard: u64,
+    pub(super) received: u64,
 }
 
 impl Recorder {
@@ -28,11 +28,11 @@ impl Recorder {
     pub(super) fn new(nodes: u32) -> Recorder {
         let now = vec![State::Susceptible as u8; nodes as usize];
         let (changes, packets, delays) = (Vec::new(), Vec::new(), Delays::new(nodes));
-        Recorder { now, hash: FNV.0, changes, changed_us: 0, delays, packets, one_in: 1, sent: 0, heard: 0 }
+        Recorder { now, hash: FNV.0, changes, changed_us: 0, delays, packets, one_in: 1, sent: 0, received: 0 }
     }
 
     /// Records the state of a node. `from` is the sender of the message that caused the change, if any.
-    pub(super) fn turn_into(&mut self, at_us: u64, node: u32, now: u8, from: Option<u32>) {
+    pub(super) fn record_state(&mut self, at_us: u64, node: u32, now: u8, from: Option<u32>) {
         if std::mem::replace(&mut self.now[node as usize], now) != now {
             self.changed_us = self.changed_us.max(at_us);
             self.changes.push(Change { at_us, node, now, from });
@@ -46,7 +46,7 @@ impl Recorder {
             return;
         }
         self.packets.push(packet);
-        if self.packets.len() == 2 * PACKETS {
+        if self.packets.len() == 2 * SAMPLE_SIZE {
             // Halve the sampling rate. Keep every second packet, which leaves the multiples of the new interval.
             let mut number = 0;
             self.packets.retain(|_| {
@@ -58,22 +58,22 @@ impl Recorder {
     }
 
     /// Ends the current cycle and returns its trace.
-    pub(super) fn close(&mut self, cycle: u64) -> Course {
+    pub(super) fn close(&mut self, cycle: u64) -> CycleTrace {
         self.hash = self.now.iter().fold(self.hash, |hash, now| (hash ^ u64::from(*now)).wrapping_mul(FNV.1));
         let count = |state: State| self.now.iter().filter(|now| **now == state as u8).count() as u32;
         let (susceptible, infective, removed) = (count(State::Susceptible), count(State::Infective), count(State::Removed));
-        let messages = std::mem::take(&mut self.heard);
+        let messages = std::mem::take(&mut self.received);
         let round = Round { cycle, susceptible, infective, removed, messages, error: None };
         let (mut changes, mut packets) = (std::mem::take(&mut self.changes), std::mem::take(&mut self.packets));
         changes.sort_by_key(|change| change.at_us);
-        changes.iter().for_each(|change| self.delays.see(change));
+        changes.iter().for_each(|change| self.delays.record(change));
         packets.sort_by_key(|packet| packet.sent_us);
         self.sent = 0;
-        Course { round, hash: self.hash, changes, one_in: std::mem::replace(&mut self.one_in, 1), packets }
+        CycleTrace { round, hash: self.hash, changes, one_in: std::mem::replace(&mut self.one_in, 1), packets }
     }
 
     /// Records that a node crashed or left.
     pub(super) fn crash(&mut self, at_us: u64, node: u32) {
-        self.turn_into(at_us, node, CRASHED, None);
+        self.record_state(at_us, node, CRASHED, None);
     }
 }

@@ -13,20 +13,20 @@ use std::sync::Arc;
 /// probability of missing a node, and the other settings are derived from it, the node count and the loss. In both cases,
 /// `rumor-every` is the number of experiment cycles per rumor cycle.
 #[derive(Clone, Debug)]
-pub struct Mongering(Arc<Config>);
+pub struct RumorMongering(Arc<Config>);
 
-impl Mongering {
+impl RumorMongering {
     /// Parses the settings, with defaults from [`Config::default`]. By default a rumor cycle lasts one experiment cycle.
     ///
     /// # Errors
     /// Returns an error if a setting is unknown, malformed, out of range or incompatible with the others.
-    pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<Mongering, String> {
+    pub fn new(mut setup: Setup, experiment: &Experiment) -> Result<RumorMongering, String> {
         let every = setup.period("rumor-every")?.unwrap_or(CYCLE);
         if let Some(miss) = setup.take("miss")? {
             setup.finish()?;
             let config = Config::for_miss(experiment.nodes, f64::from(experiment.loss_ppm) / 1e6, miss);
             let config = config.map_err(|invalid| invalid.to_string())?;
-            return Ok(Mongering(Arc::new(Config { every, ..config })));
+            return Ok(RumorMongering(Arc::new(Config { every, ..config })));
         }
         let config = Config::default();
         let stop = stop(&mut setup)?;
@@ -44,7 +44,7 @@ impl Mongering {
         };
         setup.finish()?;
         config.check().map_err(|invalid| invalid.to_string())?;
-        Ok(Mongering(Arc::new(config)))
+        Ok(RumorMongering(Arc::new(config)))
     }
 
     /// Creates the protocol instance of a node that stores `set`.
@@ -82,12 +82,12 @@ fn stop(setup: &mut Setup) -> Result<Stop, String> {
     }
 }
 
-impl Subject for Mongering {
+impl Subject for RumorMongering {
     type Protocol = Rumor<One>;
     type Overlay = Complete;
 
     fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.places())
+        Complete(experiment.slots())
     }
     fn node(&self, _: PeerId) -> Rumor<One> {
         self.rumor(One::default())
@@ -102,7 +102,7 @@ impl Subject for Mongering {
             (true, false) => State::Removed,
         }
     }
-    fn told(&self, rumor: &Rumor<One>) -> u64 {
+    fn copies_sent(&self, rumor: &Rumor<One>) -> u64 {
         rumor.counters().told
     }
 }

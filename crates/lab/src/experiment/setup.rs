@@ -36,9 +36,9 @@ impl Setup {
     }
 
     /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for `rumor:exchange=push,k=2`.
-    pub fn spelled(&self) -> String {
-        let (name, said) = catalog::spell(&self.name, |key| self.settings.get(key).map(String::as_str));
-        let rest = self.settings.iter().filter(|(key, _)| said != Some(key.as_str()));
+    pub fn display_name(&self) -> String {
+        let (name, implied) = catalog::catalog_name(&self.name, |key| self.settings.get(key).map(String::as_str));
+        let rest = self.settings.iter().filter(|(key, _)| implied != Some(key.as_str()));
         let rest: Vec<String> = rest.map(|(key, value)| format!("{key}={value}")).collect();
         if rest.is_empty() { name.to_owned() } else { format!("{name}:{}", rest.join(",")) }
     }
@@ -57,10 +57,11 @@ impl Setup {
     /// # Errors
     /// Returns an error if the value is malformed or out of range.
     pub(super) fn period(&mut self, key: &str) -> Result<Option<Duration>, String> {
-        const MOST: u32 = 1_000_000;
-        let wrong = || format!("{key} must be between 1 and {MOST} cycles, or none");
+        const MAX_CYCLES: u32 = 1_000_000;
+        let invalid_value = || format!("{key} must be between 1 and {MAX_CYCLES} cycles, or none");
         let text: Option<String> = self.take(key)?.filter(|text| text != "none");
-        let cycles = |text: String| text.parse().ok().filter(|cycles| (1..=MOST).contains(cycles)).ok_or_else(wrong);
+        let cycles =
+            |text: String| text.parse().ok().filter(|cycles| (1..=MAX_CYCLES).contains(cycles)).ok_or_else(invalid_value);
         Ok(text.map(cycles).transpose()?.map(|cycles| CYCLE * cycles))
     }
 
@@ -81,10 +82,11 @@ impl FromStr for Setup {
 
     fn from_str(text: &str) -> Result<Setup, String> {
         let (name, settings) = text.split_once(':').unwrap_or((text, ""));
-        let (name, of_name) = catalog::resolve(name);
+        let (name, implied_settings) = catalog::resolve(name);
         let mut setup = Setup::new(name);
-        for setting in of_name.split(',').chain(settings.split(',')).filter(|setting| !setting.is_empty()) {
-            let (key, value) = setting.split_once('=').ok_or_else(|| format!("invalid setting {setting:?}: expected key=value"))?;
+        for setting in implied_settings.split(',').chain(settings.split(',')).filter(|setting| !setting.is_empty()) {
+            let (key, value) =
+                setting.split_once('=').ok_or_else(|| format!("invalid setting {setting:?}: expected key=value"))?;
             setup.set(key, value)?;
         }
         Ok(setup)

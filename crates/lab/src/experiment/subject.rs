@@ -56,7 +56,7 @@ pub trait Subject {
         self.state(protocol) != State::Infective
     }
     /// Returns the number of copies of the item that a node has sent, including redundant ones.
-    fn told(&self, protocol: &Self::Protocol) -> u64;
+    fn copies_sent(&self, protocol: &Self::Protocol) -> u64;
     /// Returns the number of sends in the send loop of origin `me`, given its peers, or `None` if the protocol has no such loop.
     /// A [root crash](super::Crash::Root) occurs after a fraction of these sends.
     fn sends(&self, _me: PeerId, _peers: &dyn Peers) -> Option<u32> {
@@ -67,7 +67,7 @@ pub trait Subject {
         false
     }
     /// Returns how often a node received the item from backup anti-entropy instead of the primary protocol.
-    fn found(&self, _: &Self::Protocol) -> u64 {
+    fn repaired(&self, _: &Self::Protocol) -> u64 {
         0
     }
 }

@@ -10,8 +10,8 @@
 
 use super::population::Population;
 use super::recorder::Recorder;
-use super::truth::Truth;
-use super::{Experiment, Outcome, Round, Subject, Sums};
+use super::true_average::TrueAverage;
+use super::{Experiment, Outcome, Round, Subject, TrafficTotals};
 use bruit_proto::{PeerId, Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{CrashMidSend, Solo, Witness};
@@ -47,7 +47,7 @@ pub struct Packet {
 
 /// The record of one cycle. Cycle 0 covers time zero.
 #[derive(Clone, Debug)]
-pub struct Course {
+pub struct CycleTrace {
     /// The node counts at the end of the cycle.
     pub round: Round,
     /// The hash of the run so far.
@@ -64,52 +64,54 @@ pub struct Course {
 ///
 /// # Panics
 /// Panics if there are fewer than two nodes.
-pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
+pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
     let links = experiment.latency.unwrap_or_default().links(experiment.loss_ppm);
     let longest = links.longest().as_micros() as u64;
     assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
-    let (n, overlay) = (experiment.places(), subject.overlay(experiment));
-    let mut watcher = Watcher { subject, truth: Truth::default(), record: Recorder::new(n), wasted: 0 };
+    let (n, overlay) = (experiment.slots(), subject.overlay(experiment));
+    let mut watcher = Watcher { subject, true_average: TrueAverage::default(), record: Recorder::new(n), wasted: 0 };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let mid_send = experiment.mid_send(subject, &overlay);
     let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
     let mut population = Population::new(experiment);
-    for place in population.gone() {
-        solo.set_up(place, false);
-        watcher.record.crash(0, place);
+    for slot in population.departed() {
+        solo.set_up(slot, false);
+        watcher.record.crash(0, slot);
     }
-    if let Some(mid_send) = mid_send { solo.arm(mid_send); }
+    if let Some(mid_send) = mid_send {
+        solo.arm(mid_send);
+    }
     solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
-    let (mut outcome, mut heard, mut sums) = (Outcome::default(), 0, Sums::default());
+    let (mut outcome, mut received, mut totals) = (Outcome::default(), 0, TrafficTotals::default());
     for cycle in 0.. {
         for node in population.crashed(cycle) {
             solo.set_up(node, false);
             watcher.record.crash(solo.now().0, node);
         }
-        for (leaves, joins) in population.turn_over(cycle) {
+        for (leaves, joins) in population.apply_churn(cycle) {
             solo.set_up(leaves, false);
             watcher.record.crash(solo.now().0, leaves);
-            sums.add(subject, &solo.replace(&mut watcher, joins, node(joins)));
+            totals.add(subject, &solo.replace(&mut watcher, joins, node(joins)));
         }
-        watcher.judge(&solo);
-        heard += watcher.record.heard;
-        let mut course = watcher.record.close(cycle);
-        course.round.error = watcher.truth.error(subject, live(&solo).map(|(_, protocol)| protocol));
-        outcome.see(&course.round);
-        outcome.over = experiment.is_over::<S>(&course.round, || {
+        watcher.update_average(&solo);
+        received += watcher.record.received;
+        let mut trace = watcher.record.close(cycle);
+        trace.round.error = watcher.true_average.error(subject, live(&solo).map(|(_, protocol)| protocol));
+        outcome.record(&trace.round);
+        outcome.over = experiment.is_over::<S>(&trace.round, || {
             let mut nodes = (0..n).zip(solo.protocols());
             nodes.all(|(i, node)| !solo.is_up(i) || subject.is_quiet(node)) && solo.now().0 > watcher.record.changed_us + longest
         });
-        let goes_on = each(&course);
-        if !goes_on || outcome.over || cycle >= experiment.horizon {
+        let should_continue = on_cycle(&trace);
+        if !should_continue || outcome.over || cycle >= experiment.horizon {
             break;
         }
         solo.split(experiment.is_cut(cycle + 1).then_some(n / 2));
         solo.run_before(&mut watcher, CYCLE);
     }
-    watcher.record.delays.tell(&mut outcome);
-    solo.protocols().for_each(|protocol| sums.add(subject, protocol));
-    sums.close(&mut outcome, experiment, [heard, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::unsaid));
+    watcher.record.delays.write_to(&mut outcome);
+    solo.protocols().for_each(|protocol| totals.add(subject, protocol));
+    totals.close(&mut outcome, experiment, [received, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::unsaid));
     outcome
 }
 
@@ -121,7 +123,7 @@ fn live<P: Protocol, O: Overlay>(solo: &Solo<P, O>) -> impl Iterator<Item = (u32
 /// Records the state changes and packets of the nodes of a subject.
 struct Watcher<'a, S> {
     subject: &'a S,
-    truth: Truth,
+    true_average: TrueAverage,
     record: Recorder,
     /// The number of messages sent to nodes that were down.
     wasted: u64,
@@ -129,9 +131,9 @@ struct Watcher<'a, S> {
 
 impl<S: Subject> Watcher<'_, S> {
     /// Recomputes the true average over the live nodes and re-evaluates every estimate against it.
-    fn judge(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
-        self.truth = Truth::among(self.subject, live(solo).map(|(_, protocol)| protocol));
-        if self.truth.is_some() {
+    fn update_average(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
+        self.true_average = TrueAverage::compute(self.subject, live(solo).map(|(_, protocol)| protocol));
+        if self.true_average.is_some() {
             live(solo).for_each(|(node, protocol)| self.turned(solo.now(), node, None, protocol));
         }
     }
@@ -139,11 +141,11 @@ impl<S: Subject> Watcher<'_, S> {
 
 impl<S: Subject> Witness<S::Protocol> for Watcher<'_, S> {
     fn heard(&mut self, _: u32, _: u32, _: &<S::Protocol as Protocol>::Message) {
-        self.record.heard += 1;
+        self.record.received += 1;
     }
 
     fn turned(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {
-        self.record.turn_into(at.0, node, self.truth.state(self.subject, protocol) as u8, from);
+        self.record.record_state(at.0, node, self.true_average.state(self.subject, protocol) as u8, from);
     }
 
     fn wasted(&mut self, messages: u64) {

@@ -8,11 +8,11 @@ use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;
 
 /// The default number of cycles between acknowledgements. A round trip takes two.
-const EVERY: u32 = 4;
+const DEFAULT_ACK_CYCLES: u32 = 4;
 /// The default number of cycles until the first session message.
-const SESSION: u32 = 8;
+const DEFAULT_SESSION_CYCLES: u32 = 8;
 /// The default number of further session messages. The interval doubles each time, so the last is 248 cycles after the item.
-const SESSIONS: u32 = 5;
+const DEFAULT_SESSIONS: u32 = 5;
 
 /// Multicast of one item along a tree that is rooted at the origin and that each node computes locally. A hop takes one cycle.
 /// There is no failure detector, so the tree is not rebuilt around a crashed node.
@@ -40,7 +40,7 @@ impl SpanningTree {
 
 fn repair(setup: &mut Setup) -> Result<Repair, String> {
     let kind: Option<String> = setup.take("repair")?;
-    let mut cycles = |key, usual| Ok::<_, String>(CYCLE * setup.take(key)?.unwrap_or(usual));
+    let mut cycles = |key, default| Ok::<_, String>(CYCLE * setup.take(key)?.unwrap_or(default));
     let mut repair = match kind.as_deref() {
         None | Some("none") => Repair::None,
         Some("ack") => Repair::ACK,
@@ -49,10 +49,10 @@ fn repair(setup: &mut Setup) -> Result<Repair, String> {
     };
     match &mut repair {
         Repair::None => {}
-        Repair::Ack { every, .. } => *every = cycles("every", EVERY)?,
+        Repair::Ack { every, .. } => *every = cycles("every", DEFAULT_ACK_CYCLES)?,
         Repair::Nak { hop, session, sessions, .. } => {
-            (*hop, *session) = (CYCLE, cycles("session", SESSION)?);
-            *sessions = setup.take("sessions")?.unwrap_or(SESSIONS);
+            (*hop, *session) = (CYCLE, cycles("session", DEFAULT_SESSION_CYCLES)?);
+            *sessions = setup.take("sessions")?.unwrap_or(DEFAULT_SESSIONS);
         }
     }
     Ok(repair)
@@ -64,7 +64,7 @@ impl Subject for SpanningTree {
     const HOP_BY_HOP: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.places())
+        Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Tree<One> {
         Tree::new(me, Arc::clone(&self.0), One::default()).expect("the settings were validated")
@@ -88,7 +88,7 @@ impl Subject for SpanningTree {
     fn is_send(message: &Message<()>) -> bool {
         matches!(message, Message::Data(..))
     }
-    fn told(&self, tree: &Tree<One>) -> u64 {
+    fn copies_sent(&self, tree: &Tree<One>) -> u64 {
         tree.counters().data + tree.counters().repairs
     }
 }

@@ -1,64 +1,64 @@
 //! Generates the workload and the disk faults for the key-value store.
 
-use super::{BEGIN, DOINGS, FAULTS, Swarm};
+use super::{FAULT_PHASE_MS, Generator, STARTUP_MS, WORKLOAD_TAIL_MS};
 use crate::case::Act;
 
-impl Swarm {
+impl Generator {
     /// Adds puts, deletes, batches, TTLs and conditional writes. Some exceed a packet, and some wait for other nodes to persist
     /// them. There are few keys, so most are overwritten repeatedly.
     pub(super) fn database(&mut self) {
-        let keys = 1 + self.dice.below(40);
-        for _ in 0..10 + self.dice.below(80) {
-            let (at, node, key) = (self.between(0, FAULTS + DOINGS), self.node(), self.dice.below(keys));
+        let keys = 1 + self.rng.below(40);
+        for _ in 0..10 + self.rng.below(80) {
+            let (at, node, key) = (self.between(0, FAULT_PHASE_MS + WORKLOAD_TAIL_MS), self.node(), self.rng.below(keys));
             self.push(at, Act::Write { node, key, keys: 1, bytes: None, ttl_ms: 0, if_last: false, disks: 0 });
             let Some(Act::Write { keys, bytes, ttl_ms, if_last, disks, .. }) = self.script.last_mut().map(|e| &mut e.act) else {
                 continue;
             };
-            let dice = &mut self.dice;
-            let mut rolled = |of: u32| dice.below(of) == 0;
-            let (deletes, batch, mortal, large, waits) = (rolled(4), rolled(4), rolled(6), rolled(12), rolled(4));
-            *if_last = rolled(4);
+            let rng = &mut self.rng;
+            let mut roll = |odds: u32| rng.below(odds) == 0;
+            let (deletes, batch, has_ttl, large, waits) = (roll(4), roll(4), roll(6), roll(12), roll(4));
+            *if_last = roll(4);
             if !deletes {
-                *bytes = Some(self.dice.below(if large { 20_000 } else { 200 }));
+                *bytes = Some(self.rng.below(if large { 20_000 } else { 200 }));
             }
             if batch {
-                *keys = 2 + self.dice.below(8);
+                *keys = 2 + self.rng.below(8);
             }
-            if mortal {
-                *ttl_ms = 1 + u64::from(self.dice.below(120_000));
+            if has_ttl {
+                *ttl_ms = 1 + u64::from(self.rng.below(120_000));
             }
             if waits {
-                *disks = 2 + self.dice.below(self.nodes - 1);
+                *disks = 2 + self.rng.below(self.nodes - 1);
             }
         }
         if self.coin() {
             self.disks();
         }
         if self.coin() {
-            self.heels();
+            self.crashes_after_writes();
         }
     }
 
     /// Adds temporarily full disks and bit flips.
     fn disks(&mut self) {
-        for _ in 0..1 + self.dice.below(4) {
-            let (at, node, span) = (self.moment(), self.node(), self.skewed(100, 60_000));
+        for _ in 0..1 + self.rng.below(4) {
+            let (at, node, span) = (self.random_time(), self.node(), self.log_uniform(100, 60_000));
             self.push(at, Act::Disk { node, full: true });
             self.push(at + span, Act::Disk { node, full: false });
         }
-        for _ in 0..self.dice.below(4) {
-            let (at, node, bit) = (self.moment(), self.node(), self.dice.below(u32::MAX));
+        for _ in 0..self.rng.below(4) {
+            let (at, node, bit) = (self.random_time(), self.node(), self.rng.below(u32::MAX));
             self.push(at, Act::Flip { node, bit });
         }
     }
 
     /// Sets the clock of a host back, kills its process right after a write, and makes the next process write immediately. The
     /// version of the first write may have reached other nodes but not the local disk.
-    fn heels(&mut self) {
-        for _ in 0..1 + self.dice.below(6) {
-            let (at, node, key) = (self.between(BEGIN + 5_000, FAULTS - 1_000), self.node(), self.dice.below(40));
+    fn crashes_after_writes(&mut self) {
+        for _ in 0..1 + self.rng.below(6) {
+            let (at, node, key) = (self.between(STARTUP_MS + 5_000, FAULT_PHASE_MS - 1_000), self.node(), self.rng.below(40));
             let write = |bytes| Act::Write { node, key, keys: 1, bytes: Some(bytes), ttl_ms: 0, if_last: false, disks: 0 };
-            let (after, behind) = (self.between(1, 40), -(self.skewed(1_000, 86_400_000) as i64));
+            let (after, behind) = (self.between(1, 40), -(self.log_uniform(1_000, 86_400_000) as i64));
             self.push(at - 1_000, Act::Clock { node, ppm: 0, jump_ms: behind });
             self.push(at, write(8));
             self.push(at + after, Act::Kill { node, unplug: false });
@@ -71,11 +71,11 @@ impl Swarm {
 #[cfg(test)]
 mod tests {
     use crate::case::Act;
-    use crate::swarm::draw;
+    use crate::swarm::generate;
 
     #[test]
-    fn half_of_the_cases_have_a_database_and_all_else_is_as_without() {
-        let cases: Vec<_> = (0..200).map(draw).collect();
+    fn half_of_the_cases_use_the_kv_store() {
+        let cases: Vec<_> = (0..200).map(generate).collect();
         let with = cases.iter().filter(|case| case.kv).count();
         assert!((70..130).contains(&with), "{with}");
         let writes = |e: &crate::case::Entry| matches!(e.act, Act::Write { .. });

@@ -13,20 +13,20 @@ impl FromStr for Axis {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Axis, String> {
-        let wrong = || format!("invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5");
-        let (key, values) = text.split_once('=').ok_or_else(wrong)?;
+        let invalid_value = || format!("invalid axis {text:?}: expected a setting and its values, such as k=1,2 or k=1..5");
+        let (key, values) = text.split_once('=').ok_or_else(invalid_value)?;
         let mut list = Vec::new();
         for value in values.split(',') {
             match range(key, value) {
-                Some((from, to)) if to.saturating_sub(from) < super::Sweep::MOST => {
+                Some((from, to)) if to.saturating_sub(from) < super::Sweep::MAX_RUNS => {
                     list.extend((from..=to).map(|value| value.to_string()));
                 }
-                Some(_) => return Err(wrong()),
+                Some(_) => return Err(invalid_value()),
                 None => list.push(value.to_owned()),
             }
         }
         if key.is_empty() || list.is_empty() || list.iter().any(String::is_empty) {
-            return Err(wrong());
+            return Err(invalid_value());
         }
         Ok(Axis { key: key.to_owned(), values: list })
     }

@@ -4,10 +4,10 @@ use bruit_sim::sort_by_key;
 use std::collections::BTreeSet;
 
 /// The ratio of largest to smallest value from which an axis is logarithmic.
-const WIDE: f64 = 50.0;
+const LOG_SCALE_RATIO: f64 = 50.0;
 
 /// The metrics to plot, with their axis labels.
-const DRAWN: [(&str, &str); 4] = [
+const PLOTTED: [(&str, &str); 4] = [
     ("residue", "residue"),
     ("traffic", "traffic, per node"),
     ("t99", "t99, in cycles"),
@@ -25,18 +25,22 @@ pub fn picture(cells: &[Summary], x: Option<&str>, command: &str) -> Result<Pict
     let varied = varied(cells);
     let numeric = |key: &&String| varied_numbers(cells, key).is_some();
     let key = match x {
-        Some(x) => varied.iter().filter(numeric).find(|key| *key == x).ok_or_else(|| format!("cannot plot over {x}: it is not a varied numeric setting"))?,
+        Some(x) => varied
+            .iter()
+            .filter(numeric)
+            .find(|key| *key == x)
+            .ok_or_else(|| format!("cannot plot over {x}: it is not a varied numeric setting"))?,
         None => {
             let count = |key: &&String| values(cells, key).len();
             // Iterate in reverse so that the first setting wins a tie.
-            let most = varied.iter().rev().filter(numeric).max_by_key(count);
-            most.ok_or("nothing to plot: the sweep varies no numeric setting")?
+            let best = varied.iter().rev().filter(numeric).max_by_key(count);
+            best.ok_or("nothing to plot: the sweep varies no numeric setting")?
         }
     };
     let others: Vec<&String> = varied.iter().filter(|other| *other != key).collect();
     // Only an average has an error.
-    let drawn = DRAWN.iter().filter(|(name, _)| *name != "error" || cells.iter().any(|cell| cell.error.runs > 0));
-    let plots: Vec<Plot> = drawn.map(|(name, label)| plot(cells, key, &others, name, label)).collect();
+    let plotted = PLOTTED.iter().filter(|(name, _)| *name != "error" || cells.iter().any(|cell| cell.error.runs > 0));
+    let plots: Vec<Plot> = plotted.map(|(name, label)| plot(cells, key, &others, name, label)).collect();
     let names: Vec<&str> = plots.iter().map(|plot| &plot.title[..]).collect();
     Ok(Picture {
         title: format!("Over {key}: {}", names.join(", ")),
@@ -51,10 +55,10 @@ pub fn picture(cells: &[Summary], x: Option<&str>, command: &str) -> Result<Pict
 fn source(cells: &[Summary]) -> String {
     let runs = cells.iter().map(|cell| cell.runs).min().unwrap_or(0);
     let fewer = |name: &str| {
-        let drawn = cells.iter().flat_map(Summary::figures).filter(|(other, figure)| *other == name && figure.runs > 0);
-        drawn.map(|(_, figure)| figure.runs).min().filter(|least| *least < runs)
+        let plotted = cells.iter().flat_map(Summary::figures).filter(|(other, figure)| *other == name && figure.runs > 0);
+        plotted.map(|(_, figure)| figure.runs).min().filter(|min| *min < runs)
     };
-    let exceptions = DRAWN.iter().filter_map(|(name, _)| {
+    let exceptions = PLOTTED.iter().filter_map(|(name, _)| {
         Some(format!(" {name} is the mean of the runs that have one: at least {} per point.", fewer(name)?))
     });
     format!("Means of {runs} runs each, and their standard errors.{}", exceptions.collect::<String>())
@@ -85,7 +89,7 @@ fn varied_numbers(cells: &[Summary], key: &str) -> Option<Vec<f64>> {
 fn plot(cells: &[Summary], key: &str, others: &[&String], name: &str, y: &str) -> Plot {
     let xs = varied_numbers(cells, key).unwrap_or_default();
     let (low, high) = xs.iter().fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(*x), high.max(*x)));
-    let axis = if low > 0.0 && high / low >= WIDE { Axis::log10(key) } else { Axis::linear(key) };
+    let axis = if low > 0.0 && high / low >= LOG_SCALE_RATIO { Axis::log10(key) } else { Axis::linear(key) };
     let label = |cell: &Summary| {
         let words = others.iter().filter_map(|other| Some((*other, cell.setting(other)?)));
         words.map(|(key, value)| if key == "protocol" { value } else { format!("{key}={value}") }).collect::<Vec<_>>().join(" ")

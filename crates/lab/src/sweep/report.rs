@@ -7,7 +7,7 @@ use serde::Serialize;
 use std::collections::BTreeSet;
 
 /// The maximum number of runs that an error message lists.
-const NAMED: usize = 8;
+const MAX_LISTED: usize = 8;
 
 /// The mean of one metric over several runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -164,29 +164,32 @@ pub fn report(mut rows: Vec<Row>) -> Result<Vec<Summary>, String> {
     sort_by_key(&mut rows, |row| row.run);
     let Some(first) = rows.first() else { return Err("the input contains no runs".into()) };
     if let Some(other) = rows.iter().find(|row| (&row.sweep, row.of) != (&first.sweep, first.of)) {
-        return Err(format!("the rows belong to two different sweeps: one contains\n  {}\nand the other\n  {}", first.replay, other.replay));
+        return Err(format!(
+            "the rows belong to two different sweeps: one contains\n  {}\nand the other\n  {}",
+            first.replay, other.replay
+        ));
     }
-    if let Some(other) = rows.iter().find(|row| row.run >= row.of || row.of > Sweep::MOST) {
+    if let Some(other) = rows.iter().find(|row| row.run >= row.of || row.of > Sweep::MAX_RUNS) {
         return Err(format!("run {} of {} is out of range", other.run, other.of));
     }
-    let twice = rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
-    refuse(twice, first.of, "duplicated")?;
-    let there: BTreeSet<u64> = rows.iter().map(|row| row.run).collect();
-    refuse((0..first.of).filter(|run| !there.contains(run)), first.of, "missing")?;
-    let place = |row: &Row| {
+    let duplicates = rows.windows(2).filter(|pair| pair[0].run == pair[1].run).map(|pair| pair[0].run);
+    reject_runs(duplicates, first.of, "duplicated")?;
+    let present: BTreeSet<u64> = rows.iter().map(|row| row.run).collect();
+    reject_runs((0..first.of).filter(|run| !present.contains(run)), first.of, "missing")?;
+    let cell_key = |row: &Row| {
         let Row { setup, nodes, loss, crash, churn, cut, latency, horizon, .. } = row.clone();
         (setup, nodes, loss, crash, churn, cut, latency, horizon)
     };
-    Ok(rows.chunk_by(|one, next| place(one) == place(next)).map(Summary::of).collect())
+    Ok(rows.chunk_by(|one, next| cell_key(one) == cell_key(next)).map(Summary::of).collect())
 }
 
 /// Returns an error that lists `runs` and their `problem`, unless there are none.
-fn refuse(mut runs: impl Iterator<Item = u64>, of: u64, what: &str) -> Result<(), String> {
-    let named: Vec<String> = runs.by_ref().take(NAMED).map(|run| run.to_string()).collect();
+fn reject_runs(mut runs: impl Iterator<Item = u64>, of: u64, problem: &str) -> Result<(), String> {
+    let listed: Vec<String> = runs.by_ref().take(MAX_LISTED).map(|run| run.to_string()).collect();
     let more = runs.count();
-    let (count, named) = (named.len() + more, named.join(", ") + if more > 0 { ", ..." } else { "" });
+    let (count, listed) = (listed.len() + more, listed.join(", ") + if more > 0 { ", ..." } else { "" });
     match count {
         0 => Ok(()),
-        _ => Err(format!("{count} of {of} runs are {what}: {named}")),
+        _ => Err(format!("{count} of {of} runs are {problem}: {listed}")),
     }
 }

@@ -6,7 +6,7 @@ mod aggregate {
     use bruit_proto::Duration;
 
     #[test]
-    fn a_question_is_answered_exactly_with_loss_and_without() {
+    fn query_result_is_exact_with_and_without_loss() {
         for seed in 0..5 {
             let ((fast, exact), (slow, lossy)) = (once(seed, 0), once(seed, LOSS_PPM));
             assert!(exact && lossy && fast < Duration::from_millis(40) && slow < Duration::from_secs(2), "{fast:?}, {slow:?}");
@@ -22,9 +22,9 @@ mod beside {
 
     /// Checks the performance bounds for 64 nodes.
     #[test]
-    fn state_beside_membership_adds_little_and_is_known_at_once() {
+    fn endpoint_state_adds_little_traffic_and_spreads_quickly() {
         let figures = measure(&StateOptions { alone: vec![1], ..StateOptions::default() }, &|_| {});
-        let [with, alone] = &figures.settings[..] else { panic!("two settings") };
+        let [with, alone] = &figures.settings[..] else { panic!("expected two settings") };
         let added = with.idle_added_bytes_per_node_s.as_ref().and_then(|added| added.median);
         assert!(added.is_some_and(|added| added > 0.0 && added <= 20.0), "{with:?}");
         assert!(with.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= 100.0), "{with:?}");
@@ -41,7 +41,7 @@ mod quiet {
     /// In a healthy cluster, each node wakes once per period and receives one ping and one ack (SWIM section 3.1). The timeout of
     /// an answered probe causes no wake-up.
     #[test]
-    fn a_period_is_three_events() {
+    fn idle_node_processes_three_events_per_period() {
         let (nodes, periods) = (300, 20);
         let mut cluster = Cluster::new(nodes, 1);
         cluster.run(Duration::from_secs(2));
@@ -57,10 +57,10 @@ mod ring {
     use bruit_lab::bench::ring::*;
 
     #[test]
-    fn all_have_another_ring_within_the_time_of_an_event() {
-        for (loss_ppm, most) in [(0, 50.0), (50_000, 500.0)] {
+    fn ring_change_spreads_as_fast_as_an_event() {
+        for (loss_ppm, limit) in [(0, 50.0), (50_000, 500.0)] {
             let spread = switches(&Options { nodes: 64, switches: 9, loss_ppm, seed: 1 }, &mut || ());
-            assert!(spread.max.is_some_and(|slowest| slowest <= most), "{spread:?} with {loss_ppm} ppm lost");
+            assert!(spread.max.is_some_and(|slowest| slowest <= limit), "{spread:?} with {loss_ppm} ppm lost");
         }
     }
 }
@@ -71,14 +71,14 @@ mod state {
 
     /// Checks the performance bounds for 64 nodes, with three trials per setting.
     #[test]
-    fn sixty_four_nodes_cost_little_and_agree_soon() {
+    fn traffic_and_latency_of_64_nodes_are_within_bounds() {
         let figures = measure(&Options { trials: 3, ..Options::default() }, &|_| {});
         let bounds = [(1, true, 150.0), (1, false, 6_000.0), (2, false, 3_500.0), (3, false, 2_500.0)];
         for (setting, (live, spread, bound)) in figures.settings.iter().zip(bounds) {
             assert_eq!((setting.live, setting.spread), (live, spread));
             assert!(setting.set_all_ms.median.is_some_and(|ms| ms > 0.0 && ms <= bound), "{setting:?}");
             assert!(setting.largest_packet.max.is_some_and(|bytes| bytes > 500.0 && bytes <= 1_200.0), "{setting:?}");
-            let idle = setting.idle_bytes_per_node_s.max.expect("it is finite");
+            let idle = setting.idle_bytes_per_node_s.max.expect("the rate is finite");
             assert!(idle > 100.0 && idle <= 2_000.0 * f64::from(live), "{setting:?}");
         }
     }

@@ -7,12 +7,12 @@ use bruit_lab::replay;
 use bruit_lab::swarm;
 
 #[test]
-fn a_case_lives_the_same_life_each_time() {
+fn cases_are_deterministic() {
     for seed in 0..4 {
-        let case = swarm::draw(seed);
-        let lives = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
-        assert_eq!(lives[0].violation, None, "seed {seed}");
-        assert_eq!(lives[0].trace, lives[1].trace, "seed {seed}");
+        let case = swarm::generate(seed);
+        let verdicts = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
+        assert_eq!(verdicts[0].violation, None, "seed {seed}");
+        assert_eq!(verdicts[0].trace, verdicts[1].trace, "seed {seed}");
     }
 }
 
@@ -22,33 +22,33 @@ fn with_a_slow_processor(service_us: u64) -> Case {
     let slow = Entry { at_ms: 20_000, act: Act::Slow { node: 11, service_us, queue: 64, ms: 60_000 } };
     let events = (0..400).map(|i| Entry { at_ms: 20_000 + 50 * i, act: Act::Event { node: (i % 11) as u32, bytes: 64 } });
     let script = start.chain([slow]).chain(events).collect();
-    let (links, carry) = (bruit_sim::Links::default(), bruit_lab::case::Carry::Backlog);
-    let drawn = swarm::draw(1);
-    Case { nodes: 12, seeds: vec![0], links, carry, segments: 0, calm_ms: 90_000, end_ms: 200_000, script, ..drawn }
+    let (links, carry) = (bruit_sim::Links::default(), bruit_lab::case::Dissemination::Backlog);
+    let generated = swarm::generate(1);
+    Case { nodes: 12, seeds: vec![0], links, carry, segments: 0, calm_ms: 90_000, end_ms: 200_000, script, ..generated }
 }
 
 #[test]
-fn a_case_with_a_slow_processor_is_replayed_from_its_file_alike() {
+fn case_with_a_slow_processor_replays_identically_from_json() {
     let case = with_a_slow_processor(100_000);
-    let lives = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
-    assert_eq!(lives[0].violation, None);
-    assert_eq!(lives[0].trace, lives[1].trace);
-    assert_ne!(lives[0].trace, verify(&with_a_slow_processor(90_000)).trace);
-    let mut story = Vec::new();
-    assert_eq!(replay::run(&case, replay::Options::default(), &mut story).unwrap(), None);
-    let told = String::from_utf8(story).unwrap();
-    assert!(told.contains("20.000000 11 takes 100ms for each event, for 60s"), "{told}");
+    let verdicts = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
+    assert_eq!(verdicts[0].violation, None);
+    assert_eq!(verdicts[0].trace, verdicts[1].trace);
+    assert_ne!(verdicts[0].trace, verify(&with_a_slow_processor(90_000)).trace);
+    let mut output = Vec::new();
+    assert_eq!(replay::run(&case, replay::Options::default(), &mut output).unwrap(), None);
+    let text = String::from_utf8(output).unwrap();
+    assert!(text.contains("20.000000 11 takes 100ms for each event, for 60s"), "{text}");
 }
 
 #[test]
-fn the_mark_of_a_slow_processor_is_hit_by_one_that_falls_behind_alone() {
+fn slow_host_mark_is_hit_only_when_the_host_falls_behind() {
     let mark = |service| verify(&with_a_slow_processor(service)).marks.contains("host: too slow for what it was sent");
     assert_eq!([100_000, 5_000].map(mark), [true, false]);
 }
 
 /// The socket buffer of the paused node still holds packets that show the dead node as alive, long after its tombstone expired.
 #[test]
-fn who_wakes_slowly_brings_nobody_back() {
+fn slowly_resuming_node_does_not_resurrect_a_dead_member() {
     let start = (0..6).map(|node| Entry { at_ms: u64::from(node), act: Act::Start { node, wipe: false, moved: false } });
     let faults = [
         Entry { at_ms: 20_000, act: Act::Pause { node: 3, ms: 100_000 } },
@@ -57,19 +57,20 @@ fn who_wakes_slowly_brings_nobody_back() {
     ];
     let script: Vec<Entry> = start.chain(faults).collect();
     let case = |seed| {
-        let (drawn, links, carry) = (swarm::draw(1), bruit_sim::Links::default(), bruit_lab::case::Carry::Backlog);
+        let (generated, links, carry) =
+            (swarm::generate(1), bruit_sim::Links::default(), bruit_lab::case::Dissemination::Backlog);
         let (seeds, script) = (vec![0, 1, 2], script.clone());
-        Case { seed, nodes: 6, seeds, links, carry, tombstone_s: 60, calm_ms: 170_000, end_ms: 300_000, script, ..drawn }
+        Case { seed, nodes: 6, seeds, links, carry, tombstone_s: 60, calm_ms: 170_000, end_ms: 300_000, script, ..generated }
     };
     let violations: Vec<_> = (0..20).filter_map(|seed| verify(&case(seed)).violation).collect();
     assert_eq!(violations, []);
 }
 
 #[test]
-fn a_replay_ends_as_the_case_does() {
-    let mut story = Vec::new();
-    let violation = replay::run(&swarm::draw(3), replay::Options::default(), &mut story).unwrap();
-    let story = String::from_utf8(story).unwrap();
+fn replay_reports_the_verdict_of_the_case() {
+    let mut output = Vec::new();
+    let violation = replay::run(&swarm::generate(3), replay::Options::default(), &mut output).unwrap();
+    let output = String::from_utf8(output).unwrap();
     assert_eq!(violation, None);
-    assert!(story.ends_with("every invariant held\n") && story.contains("change: Up"), "{story}");
+    assert!(output.ends_with("every invariant held\n") && output.contains("change: Up"), "{output}");
 }

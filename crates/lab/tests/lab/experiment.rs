@@ -5,123 +5,130 @@ use bruit_lab::epidemic::simulate;
 use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
 
-pub(super) const QUIET: Experiment =
+pub(super) const FAULT_FREE: Experiment =
     Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
 
 fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
     let mut rounds = Vec::new();
     let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
-    (rounds, outcome.expect("a set-up in its bounds"))
+    (rounds, outcome.expect("valid setup"))
 }
 
 #[test]
-fn without_faults_it_is_the_epidemic_of_the_papers() {
+fn fault_free_rumor_matches_the_paper_model() {
     for (setup, exchange) in [("rumor:k=2", Exchange::Push), ("rumor:exchange=pull,k=2", Exchange::Pull)] {
         let stop = Stop::Counter { feedback: true, k: 2 };
-        let theirs = simulate(&Config { exchange, stop, ..Config::default() }, QUIET.nodes, QUIET.seed).expect("in its bounds");
-        let (rounds, ours) = rounds(setup, &QUIET);
-        assert_eq!((ours.traffic, ours.messages, ours.last), (theirs.traffic, theirs.messages, theirs.last));
-        assert!((ours.residue - theirs.residue).abs() < 1e-12, "{} {}", ours.residue, theirs.residue);
-        assert!(ours.over && rounds.len() as u64 == ours.cycles && rounds.iter().all(|round| round.live() == 300));
-        assert_eq!(rounds.iter().map(|round| round.messages).sum::<u64>() as f64 / 300.0, ours.messages);
+        let reference =
+            simulate(&Config { exchange, stop, ..Config::default() }, FAULT_FREE.nodes, FAULT_FREE.seed).expect("valid settings");
+        let (rounds, actual) = rounds(setup, &FAULT_FREE);
+        assert_eq!((actual.traffic, actual.messages, actual.last), (reference.traffic, reference.messages, reference.last));
+        assert!((actual.residue - reference.residue).abs() < 1e-12, "{} {}", actual.residue, reference.residue);
+        assert!(actual.over && rounds.len() as u64 == actual.cycles && rounds.iter().all(|round| round.live() == 300));
+        assert_eq!(rounds.iter().map(|round| round.messages).sum::<u64>() as f64 / 300.0, actual.messages);
     }
 }
 
 #[test]
-fn loss_costs_cycles() {
-    let slow = |loss_ppm| rounds("rumor:exchange=pull,k=5", &Experiment { loss_ppm, ..QUIET }).1.t99;
-    let (quiet, lossy) = (slow(0).expect("they know"), slow(300_000).expect("they know"));
+fn loss_slows_dissemination() {
+    let slow = |loss_ppm| rounds("rumor:exchange=pull,k=5", &Experiment { loss_ppm, ..FAULT_FREE }).1.t99;
+    let (quiet, lossy) = (slow(0).expect("the item spreads"), slow(300_000).expect("the item spreads"));
     assert!(quiet < lossy, "{quiet} {lossy}");
 }
 
 #[test]
-fn a_miss_that_is_wished_stands_for_the_other_rules() {
-    let outcome = |miss: &str, loss_ppm| rounds(miss, &Experiment { loss_ppm, ..QUIET }).1;
+fn miss_setting_determines_the_other_rules() {
+    let outcome = |miss: &str, loss_ppm| rounds(miss, &Experiment { loss_ppm, ..FAULT_FREE }).1;
     let (few, lossy) = (outcome("rumor:miss=1e-6", 0), outcome("rumor:miss=1e-6", 200_000));
     assert_eq!((few.residue, lossy.residue), (0.0, 0.0));
     assert!(lossy.traffic > few.traffic && outcome("rumor:miss=0.1", 0).residue > 0.0, "{few:?} {lossy:?}");
 }
 
 #[test]
-fn half_of_the_nodes_crash_and_count_no_more() {
-    let crash = Some("50%@3".parse().expect("a crash"));
-    let (rounds, outcome) = rounds("rumor:k=5", &Experiment { crash, ..QUIET });
+fn crashed_nodes_are_not_counted() {
+    let crash = Some("50%@3".parse().expect("valid crash"));
+    let (rounds, outcome) = rounds("rumor:k=5", &Experiment { crash, ..FAULT_FREE });
     assert_eq!((rounds[1].live(), rounds[2].live()), (300, 150));
     assert!(outcome.over && outcome.residue <= 1.0 && rounds.last().is_some_and(|last| last.live() == 150));
 }
 
 #[test]
-fn nothing_passes_between_the_halves_while_they_are_cut() {
-    let cut = |to| Some(Halves { from: 1, to });
-    let (rounds_cut, _) = rounds("rumor:exchange=pull,k=5", &Experiment { cut: cut(1001), ..QUIET });
-    assert_eq!(rounds_cut.iter().map(Round::know).max(), Some(150));
+fn partition_blocks_the_item_until_it_heals() {
+    let cut = |to| Some(Partition { from: 1, to });
+    let (rounds_cut, _) = rounds("rumor:exchange=pull,k=5", &Experiment { cut: cut(1001), ..FAULT_FREE });
+    assert_eq!(rounds_cut.iter().map(Round::informed).max(), Some(150));
     let (healed, outcome) =
-        rounds("rumor:exchange=pull,stop=counter,k=1000,feedback=true", &Experiment { cut: cut(21), ..QUIET });
-    assert!(healed[19].know() <= 150 && outcome.t99 > Some(20.0), "{outcome:?}");
+        rounds("rumor:exchange=pull,stop=counter,k=1000,feedback=true", &Experiment { cut: cut(21), ..FAULT_FREE });
+    assert!(healed[19].informed() <= 150 && outcome.t99 > Some(20.0), "{outcome:?}");
 }
 
 /// Cross-checks against `spread`, which `lab paper demers-antientropy` and `lab article` use for their measurements.
 #[test]
-fn anti_entropy_is_that_of_the_papers_and_ends_when_all_know() {
+fn anti_entropy_reaches_all_and_matches_the_paper_model() {
     for exchange in ["push", "pull", "push-pull"] {
         for compare in ["full", "recent,within=60", "peel-back", "merkle", "sketch"] {
             let setup = format!("antientropy:exchange={exchange},compare={compare}");
-            let (rounds, outcome) = rounds(&setup, &QUIET);
+            let (rounds, outcome) = rounds(&setup, &FAULT_FREE);
             assert!(outcome.over && outcome.residue == 0.0 && outcome.last == outcome.cycles as f64, "{setup}: {outcome:?}");
-            assert!(rounds.iter().all(|round| round.removed == 0 && round.messages >= 300), "{setup}: one exchange per node per cycle");
+            assert!(
+                rounds.iter().all(|round| round.removed == 0 && round.messages >= 300),
+                "{setup}: one exchange per node per cycle"
+            );
         }
     }
     let config = bruit_antientropy::Config { exchange: bruit_antientropy::Exchange::Pull, ..Default::default() };
-    let theirs = spread::Setup { nodes: 300, items: 0, loss_ppm: 0, after: 0, seed: 7 };
-    let theirs = spread::run(&config, theirs).expect("in its bounds");
-    assert_eq!(rounds("antientropy:exchange=pull", &QUIET).1.last, theirs.last as f64);
+    let reference = spread::Setup { nodes: 300, items: 0, loss_ppm: 0, after: 0, seed: 7 };
+    let reference = spread::run(&config, reference).expect("valid settings");
+    assert_eq!(rounds("antientropy:exchange=pull", &FAULT_FREE).1.last, reference.last as f64);
 }
 
 /// The origin sends to 299 peers at 8 per cycle, and each message takes one hop.
 #[test]
-fn direct_mail_serves_whom_its_sender_knows_in_its_own_time() {
-    let (_, all) = rounds("mail", &QUIET);
+fn direct_mail_reaches_known_peers_at_the_burst_rate() {
+    let (_, all) = rounds("mail", &FAULT_FREE);
     assert_eq!((all.residue, all.traffic, all.last, all.over), (0.0, 299.0 / 300.0, 38.0, true));
-    assert_eq!(rounds("mail:burst=299", &QUIET).1.last, 1.0);
-    let (_, few) = rounds("mail:known=60%", &QUIET);
+    assert_eq!(rounds("mail:burst=299", &FAULT_FREE).1.last, 1.0);
+    let (_, few) = rounds("mail:known=60%", &FAULT_FREE);
     assert!((few.residue + few.traffic - 299.0 / 300.0).abs() < 1e-12 && (0.3..0.5).contains(&few.residue), "{few:?}");
-    let crash = Some("99%@10".parse().expect("a crash"));
-    let (_, cut) = rounds("mail", &Experiment { crash, ..QUIET });
+    let crash = Some("99%@10".parse().expect("valid crash"));
+    let (_, cut) = rounds("mail", &Experiment { crash, ..FAULT_FREE });
     assert_eq!((cut.traffic, cut.messages, cut.over), (88.0 / 300.0, 80.0 / 300.0, true), "the sender is among the crashed");
 }
 
 /// Demers et al. 1987, sections 1.2 and 1.5.
 #[test]
-fn anti_entropy_serves_whom_a_rumor_or_mail_missed() {
+fn anti_entropy_reaches_nodes_that_rumor_or_mail_missed() {
     for seed in 0..10 {
-        let outcome = |setup: &str| rounds(setup, &Experiment { seed, ..QUIET }).1;
+        let outcome = |setup: &str| rounds(setup, &Experiment { seed, ..FAULT_FREE }).1;
         let (alone, backed) = (outcome("rumor:k=1"), outcome("rumor:k=1,sync-every=10"));
         assert!((0.05..0.5).contains(&alone.residue) && alone.found == 0.0, "{alone:?}");
         assert!(backed.residue == 0.0 && backed.over && backed.found > 0.0 && backed.last > alone.last, "{backed:?}");
-        let still = outcome("rumor:k=1,sync-every=10,redistribute=false");
-        assert!(still.residue == 0.0 && still.found > backed.found, "anti-entropy must deliver more: {still:?}");
+        let no_redistribution = outcome("rumor:k=1,sync-every=10,redistribute=false");
+        assert!(
+            no_redistribution.residue == 0.0 && no_redistribution.found > backed.found,
+            "anti-entropy must deliver more: {no_redistribution:?}"
+        );
         let (mail, backed) = (outcome("mail:known=60%"), outcome("mail:known=60%,sync-every=10"));
         assert!(mail.residue > 0.3 && backed.residue == 0.0 && backed.found > mail.residue - 0.01, "{mail:?} {backed:?}");
         assert_eq!(outcome("rumor:k=1,sync-every=none"), alone);
     }
-    let experiment = Experiment { latency: Some(Latency::default()), ..QUIET };
+    let experiment = Experiment { latency: Some(Latency::default()), ..FAULT_FREE };
     let timed = rounds("rumor:k=1,sync-every=10", &experiment).1;
     assert!(timed.residue == 0.0 && timed.found > 0.0, "{timed:?}");
 }
 
 #[test]
-fn a_rumor_takes_as_long_as_its_cycles() {
-    let (each, third) = (rounds("rumor:k=2", &QUIET).1, rounds("rumor:k=2,rumor-every=3", &QUIET).1);
+fn rumor_delay_scales_with_its_interval() {
+    let (each, third) = (rounds("rumor:k=2", &FAULT_FREE).1, rounds("rumor:k=2,rumor-every=3", &FAULT_FREE).1);
     assert_eq!((third.last, third.residue, third.traffic), (3.0 * each.last, each.residue, each.traffic));
-    let rare = rounds("rumor:k=1,rumor-every=4,sync-every=2,redistribute=false", &QUIET).1;
+    let rare = rounds("rumor:k=1,rumor-every=4,sync-every=2,redistribute=false", &FAULT_FREE).1;
     assert!(rare.found > 0.5, "anti-entropy is faster than the rumor: {rare:?}");
 }
 
 /// The origin sends the item to 149 of its 299 peers, whether in bursts of eight or in a single burst.
 #[test]
-fn a_root_that_crashes_in_its_loop_leaves_some_with_and_some_without() {
-    let crash = |text: &str| Some(text.parse().expect("a crash"));
-    let half = Experiment { crash: crash("root@50%"), ..QUIET };
+fn root_crash_mid_send_causes_partial_delivery() {
+    let crash = |text: &str| Some(text.parse().expect("valid crash"));
+    let half = Experiment { crash: crash("root@50%"), ..FAULT_FREE };
     for latency in [None, Some(Latency::default())] {
         let half = Experiment { latency, ..half };
         for setup in ["mail", "mail:burst=299"] {
@@ -140,32 +147,32 @@ fn a_root_that_crashes_in_its_loop_leaves_some_with_and_some_without() {
     assert!(lasting[150..].iter().all(|round| round.live() == 300) && outcome.residue < 0.6, "{outcome:?}");
     for (crash, residue) in [(crash("root@100%"), 0.0), (crash("root@0%"), 1.0)] {
         for setup in ["mail", "tree"] {
-            assert_eq!(rounds(setup, &Experiment { crash, ..QUIET }).1.residue, residue, "{setup} {crash:?}");
+            assert_eq!(rounds(setup, &Experiment { crash, ..FAULT_FREE }).1.residue, residue, "{setup} {crash:?}");
         }
     }
     for setup in ["rumor", "antientropy", "rumor:sync-every=3", "push-sum"] {
-        let refused = run(&setup.parse().expect("well formed"), &half, |_| panic!("nothing is run"));
-        assert!(refused.is_err_and(|why| why.contains("crash root@50%") && why.contains("only mail and tree do")));
+        let refused = run(&setup.parse().expect("well formed"), &half, |_| panic!("an invalid setup must not run"));
+        assert!(refused.is_err_and(|error| error.contains("crash root@50%") && error.contains("only mail and tree do")));
     }
 }
 
 #[test]
-fn nodes_that_come_are_served_by_anti_entropy_and_those_that_went_cost_it_for_ever() {
+fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
     for latency in [None, Some(Latency::default())] {
-        let churn = Experiment { churn_ppm: 10_000, horizon: 100, latency, ..QUIET };
+        let churn = Experiment { churn_ppm: 10_000, horizon: 100, latency, ..FAULT_FREE };
         let run = |setup: &str, experiment: &Experiment| {
             let (rounds, outcome) = rounds(setup, experiment);
             assert!(rounds.len() == 100 && outcome.over, "{setup}: the run lasts until the horizon");
             assert!(rounds.iter().all(|round| round.live() == 300), "{setup}: the cluster size is constant");
             outcome
         };
-        let (told, asked) = (run("rumor", &churn), run("antientropy:exchange=pull", &churn));
-        assert!(told.residue > 0.5 && asked.residue < 0.1, "late joiners miss the rumor: {told:?} {asked:?}");
+        let (rumor, pull) = (run("rumor", &churn), run("antientropy:exchange=pull", &churn));
+        assert!(rumor.residue > 0.5 && pull.residue < 0.1, "late joiners miss the rumor: {rumor:?} {pull:?}");
         // Each node contacts one peer per cycle, and 30 of the 330 table entries are departed nodes.
-        assert!((7.0..11.0).contains(&asked.wasted) && told.wasted < asked.wasted / 5.0, "{told:?} {asked:?}");
+        assert!((7.0..11.0).contains(&pull.wasted) && rumor.wasted < pull.wasted / 5.0, "{rumor:?} {pull:?}");
         let backed = run("rumor:sync-every=10", &churn);
-        assert!(backed.residue < told.residue / 2.0 && backed.wasted < asked.wasted, "{backed:?}");
-        let crash = Some("50%@100".parse().expect("a crash"));
+        assert!(backed.residue < rumor.residue / 2.0 && backed.wasted < pull.wasted, "{backed:?}");
+        let crash = Some("50%@100".parse().expect("valid crash"));
         let (half, _) = rounds("rumor", &Experiment { crash, ..churn });
         assert!((150..=153).contains(&half[99].live()), "half of the present nodes crash: {:?}", half[99]);
     }
@@ -173,12 +180,12 @@ fn nodes_that_come_are_served_by_anti_entropy_and_those_that_went_cost_it_for_ev
 
 /// 1 + 4 + 16 + 64 + 256 exceeds 300 nodes, so the tree has four hops, plus one where the ids do not divide evenly.
 #[test]
-fn a_tree_is_as_deep_as_its_fan_out_says_and_repair_serves_whom_loss_cut_off() {
-    let (_, first) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..QUIET });
+fn tree_depth_follows_fan_out_and_repair_recovers_losses() {
+    let (_, first) = rounds("tree:fan-out=4", &Experiment { seed: 300, ..FAULT_FREE });
     assert_eq!((first.residue, first.traffic, first.last, first.over), (0.0, 299.0 / 300.0, 5.0, true));
-    let (_, quiet) = rounds("tree:fan-out=4", &QUIET);
+    let (_, quiet) = rounds("tree:fan-out=4", &FAULT_FREE);
     assert!(quiet.residue == 0.0 && (4.0..=6.0).contains(&quiet.last), "origin in the middle of the id range: {quiet:?}");
-    let lossy = Experiment { loss_ppm: 100_000, ..QUIET };
+    let lossy = Experiment { loss_ppm: 100_000, ..FAULT_FREE };
     let (_, bare) = rounds("tree:fan-out=4", &lossy);
     assert!(bare.residue > 0.1 && bare.over, "{bare:?}");
     for repair in ["ack", "ack,every=10", "nak", "nak,session=4,sessions=7"] {
@@ -188,22 +195,22 @@ fn a_tree_is_as_deep_as_its_fan_out_says_and_repair_serves_whom_loss_cut_off() {
 }
 
 #[test]
-fn one_seed_is_one_world_for_all() {
-    let crash = Some("50%@1".parse().expect("a crash"));
-    for name in Alone::NAMES {
-        let (rounds, _) = rounds(name, &Experiment { crash, horizon: 20, ..QUIET });
+fn all_protocols_see_the_same_crashes() {
+    let crash = Some("50%@1".parse().expect("valid crash"));
+    for name in Standalone::NAMES {
+        let (rounds, _) = rounds(name, &Experiment { crash, horizon: 20, ..FAULT_FREE });
         assert!(!rounds.is_empty() && rounds.iter().all(|round| round.live() == 150), "{name}");
     }
 }
 
 #[test]
-fn set_ups_are_read_and_what_is_wrong_in_them_is_named() {
+fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
     let setup: Setup = "rumor:k=2,exchange=pull".parse().expect("well formed");
     assert_eq!(setup.to_string(), "rumor:exchange=pull,k=2");
     assert_eq!(setup.to_string().parse(), Ok(setup));
     assert_eq!("rumor:k=2,k=3".parse::<Setup>(), Err("k is set twice".into()));
     assert_eq!("rumor:k".parse::<Setup>(), Err("invalid setting \"k\": expected key=value".into()));
-    for (wrong, why) in [
+    for (invalid, error) in [
         (
             "humor",
             "unknown protocol \"humor\": expected one of push, pull, push-pull, gossip, anti-entropy, direct-mail, tree, flood, \
@@ -238,23 +245,23 @@ fn set_ups_are_read_and_what_is_wrong_in_them_is_named() {
         ("events:spread=glue", "invalid spread \"glue\": expected backlog, rumor, mail, tree or plumtree"),
         ("endpoint-state:live=4", "4 live peers a round; give 1, 2 or 3"),
     ] {
-        let setup = wrong.parse().expect("well formed");
-        assert_eq!(run(&setup, &QUIET, |_| panic!("nothing is run")), Err(why.into()));
+        let setup = invalid.parse().expect("well formed");
+        assert_eq!(run(&setup, &FAULT_FREE, |_| panic!("an invalid setup must not run")), Err(error.into()));
     }
     assert_eq!("root@2.5%".parse::<Crash>().map(|crash| crash.to_string()), Ok("root@2.5%".into()));
     assert_eq!(
-        QUIET.clone().set("churn", "11"),
+        FAULT_FREE.clone().set("churn", "11"),
         Err("expected the percentage of nodes that leave per cycle, between 0 and 10".into())
     );
-    assert!(["20%", "x@1", "101%@1", "NaN@1", "root@5@", "root@101"].iter().all(|wrong| wrong.parse::<Crash>().is_err()));
-    assert!(["3", "0..4", "4..4"].iter().all(|wrong| wrong.parse::<Halves>().is_err()));
+    assert!(["20%", "x@1", "101%@1", "NaN@1", "root@5@", "root@101"].iter().all(|invalid| invalid.parse::<Crash>().is_err()));
+    assert!(["3", "0..4", "4..4"].iter().all(|invalid| invalid.parse::<Partition>().is_err()));
 }
 
 /// A small cluster for the full-stack experiments.
-const FEW: Experiment = Experiment { nodes: 24, horizon: 60, ..QUIET };
+const SMALL: Experiment = Experiment { nodes: 24, horizon: 60, ..FAULT_FREE };
 
 #[test]
-fn whole_nodes_hear_of_a_change_an_event_and_a_value() {
+fn full_stack_nodes_disseminate_tags_events_and_values() {
     for setup in [
         "membership",
         "events",
@@ -264,113 +271,115 @@ fn whole_nodes_hear_of_a_change_an_event_and_a_value() {
         "events:spread=plumtree",
         "endpoint-state",
     ] {
-        let (rounds, outcome) = rounds(setup, &FEW);
+        let (rounds, outcome) = rounds(setup, &SMALL);
         assert!(outcome.over && outcome.residue == 0.0 && rounds.len() as u64 == outcome.cycles, "{setup}: {outcome:?}");
-        let (half, last) = (outcome.t50.expect("half know it"), outcome.last);
+        let (half, last) = (outcome.t50.expect("the item reaches half of the nodes"), outcome.last);
         assert!(half > 0.0 && half <= last && last < 1.0, "{setup}: the item is pushed immediately: {outcome:?}");
         assert!(outcome.traffic >= 23.0 / 24.0 && outcome.messages > outcome.traffic, "{setup}: {outcome:?}");
     }
 }
 
 #[test]
-fn a_mail_is_told_once_to_each_and_a_rumor_oftener() {
-    let copies = |setup| (rounds(setup, &FEW).1.traffic * 24.0).round();
+fn mail_sends_one_copy_per_node_and_rumor_sends_more() {
+    let copies = |setup| (rounds(setup, &SMALL).1.traffic * 24.0).round();
     assert_eq!(copies("events:spread=mail"), 23.0);
     assert!(copies("events:spread=rumor") > 30.0);
 }
 
 /// Cassandra's exchange contacts one peer per second, and SWIM sends one ping per second.
 #[test]
-fn news_that_does_not_leave_at_once_takes_rounds() {
+fn updates_without_immediate_push_take_several_rounds() {
     for (slow, fast) in [("endpoint-state:spread=false", "endpoint-state"), ("membership:gossip=false", "membership")] {
-        let last = |setup| rounds(setup, &FEW).1.last;
+        let last = |setup| rounds(setup, &SMALL).1.last;
         assert!(last(slow) > 1.0 && last(fast) < 0.5, "{slow}: {} {}", last(slow), last(fast));
     }
 }
 
 #[test]
-fn whole_nodes_live_through_the_faults_of_an_experiment() {
-    let world = Experiment { loss_ppm: 200_000, crash: Some("50%@0".parse().expect("a crash")), ..FEW };
+fn faults_apply_to_full_stack_nodes() {
+    let world = Experiment { loss_ppm: 200_000, crash: Some("50%@0".parse().expect("valid crash")), ..SMALL };
     let (half, outcome) = rounds("events", &world);
     assert!(half.iter().all(|round| round.live() == 12) && outcome.residue == 0.0, "{outcome:?}");
-    assert!(outcome.wasted > 0.0 && rounds("events", &FEW).1.wasted == 0.0);
+    assert!(outcome.wasted > 0.0 && rounds("events", &SMALL).1.wasted == 0.0);
 
-    let (cut, healed) = rounds("events", &Experiment { cut: Some(Halves { from: 1, to: 6 }), ..FEW });
-    assert!(cut[4].know() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0, "{healed:?}");
+    let (cut, healed) = rounds("events", &Experiment { cut: Some(Partition { from: 1, to: 6 }), ..SMALL });
+    assert!(cut[4].informed() <= 12 && healed.over && healed.residue == 0.0 && healed.last > 5.0, "{healed:?}");
 
-    let (_, lost) = rounds("events:spread=rumor", &Experiment { crash: Some("99%@0".parse().expect("a crash")), ..FEW });
+    let (_, lost) = rounds("events:spread=rumor", &Experiment { crash: Some("99%@0".parse().expect("valid crash")), ..SMALL });
     assert!(lost.over && lost.residue == 1.0 && lost.cycles == 1, "the origin crashed before it sent the item: {lost:?}");
 
-    let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..FEW });
+    let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..SMALL });
     assert!(churned.len() == 10 && churned.iter().all(|round| round.live() == 24), "{churned:?}");
 }
 
 #[test]
-fn a_latency_is_that_of_whole_nodes_too_and_a_seed_their_world() {
-    let slow = Experiment { latency: Some("80ms..120ms".parse().expect("a latency")), ..FEW };
-    let near = rounds("events", &FEW).1;
+fn latency_and_seed_apply_to_full_stack_nodes() {
+    let slow = Experiment { latency: Some("80ms..120ms".parse().expect("valid latency")), ..SMALL };
+    let near = rounds("events", &SMALL).1;
     assert!(rounds("events", &slow).1.last > near.last + 0.08);
-    let far = Experiment { latency: Some("8s..10s".parse().expect("a latency")), ..FEW };
+    let far = Experiment { latency: Some("8s..10s".parse().expect("valid latency")), ..SMALL };
     assert!(rounds("events", &far).1.last > 8.0, "the event arrives although the latency makes peers appear dead");
-    assert_eq!(rounds("events", &FEW).1, near);
-    assert_ne!(rounds("events", &Experiment { seed: 8, ..FEW }).1, near);
+    assert_eq!(rounds("events", &SMALL).1, near);
+    assert_ne!(rounds("events", &Experiment { seed: 8, ..SMALL }).1, near);
 }
 
 #[test]
-fn whole_nodes_are_bounded_and_have_no_loop_to_crash_in() {
-    let wrong = |world: &Experiment| run(&Setup::new("events"), world, |_| panic!("nothing is run")).expect_err("it is refused");
-    let many = wrong(&Experiment { nodes: 2_001, ..QUIET });
+fn full_stack_rejects_large_clusters_and_root_crashes() {
+    let invalid = |world: &Experiment| {
+        run(&Setup::new("events"), world, |_| panic!("an invalid setup must not run")).expect_err("the experiment is rejected")
+    };
+    let many = invalid(&Experiment { nodes: 2_001, ..FAULT_FREE });
     assert_eq!(many, "too many nodes for events, in which each node tracks all others: use at most 2000");
-    assert!(wrong(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..FEW }).contains("events has no send loop"));
+    assert!(invalid(&Experiment { crash: Some(Crash::Root { ppm: 1 }), ..SMALL }).contains("events has no send loop"));
 }
 
-mod adding {
-    use super::QUIET;
+mod aggregation {
+    use super::FAULT_FREE;
 
     use bruit_lab::experiment::Experiment;
     use bruit_lab::experiment::{Outcome, run};
 
     fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
+        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("valid setup")
     }
 
     #[test]
-    fn all_know_the_average_after_a_round_and_exactly() {
-        let lossless = outcome("aggregate:accuracy=0.0001%", &QUIET);
+    fn all_nodes_get_the_exact_average_after_one_round() {
+        let lossless = outcome("aggregate:accuracy=0.0001%", &FAULT_FREE);
         assert!(lossless.over && lossless.cycles <= 3 && lossless.error < Some(1e-9), "{lossless:?}");
-        let lossy = outcome("aggregate", &Experiment { loss_ppm: 200_000, ..QUIET });
+        let lossy = outcome("aggregate", &Experiment { loss_ppm: 200_000, ..FAULT_FREE });
         assert!(lossy.over && lossy.error < Some(0.01), "{lossy:?}");
     }
 
     /// There is no failure detector, but unresponsive nodes are skipped, so the result is the average of the survivors.
     #[test]
-    fn who_crashed_is_in_no_sum() {
-        let crash = Some("20%@5".parse().expect("a crash"));
-        let outcome = outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..QUIET });
+    fn crashed_nodes_are_excluded_from_the_average() {
+        let crash = Some("20%@5".parse().expect("valid crash"));
+        let outcome = outcome("aggregate:accuracy=0.0001%", &Experiment { crash, horizon: 40, ..FAULT_FREE });
         assert!(outcome.over && outcome.error < Some(1e-9), "{outcome:?}");
     }
 }
 
 mod averaging {
-    use super::QUIET;
+    use super::FAULT_FREE;
 
     use bruit_lab::experiment::Experiment;
-    use bruit_lab::experiment::{Halves, Latency, Outcome, Round, run};
+    use bruit_lab::experiment::{Latency, Outcome, Partition, Round, run};
 
     const ALL: [&str; 3] = ["push-sum", "push-pull-averaging", "flow-updating"];
 
     fn rounds(setup: &str, experiment: &Experiment) -> (Vec<Round>, Outcome) {
         let mut rounds = Vec::new();
         let outcome = run(&setup.parse().expect("well formed"), experiment, |round| rounds.push(*round));
-        (rounds, outcome.expect("a set-up in its bounds"))
+        (rounds, outcome.expect("valid setup"))
     }
 
     /// With 300 values from 0 to 100, the initial error is 58%, and it shrinks by a constant factor per cycle.
     #[test]
-    fn it_is_over_when_all_are_near_the_average() {
+    fn run_ends_when_all_estimates_are_within_tolerance() {
         for latency in [None, Some(Latency::default())] {
             for name in ALL {
-                let (rounds, outcome) = rounds(name, &Experiment { latency, ..QUIET });
+                let (rounds, outcome) = rounds(name, &Experiment { latency, ..FAULT_FREE });
                 assert!(outcome.over && outcome.residue == 0.0 && (8..=20).contains(&outcome.cycles), "{name}: {outcome:?}");
                 assert!(outcome.last > outcome.cycles as f64 - 1.0 && outcome.t99.is_some(), "{name}: {outcome:?}");
                 let errors: Vec<f64> = rounds.iter().filter_map(|round| round.error).collect();
@@ -381,37 +390,37 @@ mod averaging {
     }
 
     #[test]
-    fn loss_keeps_estimates_off_for_ever_but_for_flows() {
-        let lossy = Experiment { loss_ppm: 200_000, horizon: 300, ..QUIET };
-        let ends = ALL.map(|name| rounds(&format!("{name}:accuracy=0.01%"), &lossy).1);
-        assert_eq!(ends.map(|outcome| outcome.over), [false, false, true], "{ends:?}");
+    fn only_flow_updating_converges_under_loss() {
+        let lossy = Experiment { loss_ppm: 200_000, horizon: 300, ..FAULT_FREE };
+        let outcomes = ALL.map(|name| rounds(&format!("{name}:accuracy=0.01%"), &lossy).1);
+        assert_eq!(outcomes.map(|outcome| outcome.over), [false, false, true], "{outcomes:?}");
     }
 
     /// The target is the average over the surviving nodes.
     #[test]
-    fn only_flows_forget_who_crashed() {
-        let crash = Some("50%@5".parse().expect("a crash"));
+    fn only_flow_updating_converges_after_crashes() {
+        let crash = Some("50%@5".parse().expect("valid crash"));
         for latency in [None, Some(Latency::default())] {
-            let world = Experiment { crash, latency, horizon: 300, ..QUIET };
-            let ends = ALL.map(|name| rounds(&format!("{name}:accuracy=0.1%"), &world).1);
-            assert_eq!(ends.map(|outcome| outcome.over), [false, false, true], "{ends:?}");
+            let world = Experiment { crash, latency, horizon: 300, ..FAULT_FREE };
+            let outcomes = ALL.map(|name| rounds(&format!("{name}:accuracy=0.1%"), &world).1);
+            assert_eq!(outcomes.map(|outcome| outcome.over), [false, false, true], "{outcomes:?}");
         }
     }
 
     #[test]
-    fn halves_that_were_cut_off_find_the_average_of_both() {
-        let cut = Some(Halves { from: 1, to: 31 });
+    fn estimates_converge_after_a_partition_heals() {
+        let cut = Some(Partition { from: 1, to: 31 });
         for name in ["push-pull-averaging", "flow-updating"] {
-            let (rounds, outcome) = rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..QUIET });
-            assert!(rounds[29].know() == 0 && outcome.over, "{name}: {outcome:?}");
+            let (rounds, outcome) = rounds(&format!("{name}:accuracy=0.1%"), &Experiment { cut, ..FAULT_FREE });
+            assert!(rounds[29].informed() == 0 && outcome.over, "{name}: {outcome:?}");
         }
     }
 
     #[test]
-    fn while_nodes_come_and_go_it_lasts_to_its_horizon() {
+    fn run_with_churn_lasts_until_the_horizon() {
         for latency in [None, Some(Latency::default())] {
             for name in ALL {
-                let (rounds, outcome) = rounds(name, &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..QUIET });
+                let (rounds, outcome) = rounds(name, &Experiment { churn_ppm: 10_000, horizon: 60, latency, ..FAULT_FREE });
                 assert!(rounds.len() == 60 && rounds.iter().all(|round| round.live() == 300), "{name}: {outcome:?}");
                 assert!(outcome.error > Some(0.01) && outcome.error < Some(0.5), "{name}: {outcome:?}");
             }
@@ -420,23 +429,23 @@ mod averaging {
 }
 
 mod flooding {
-    use super::QUIET;
+    use super::FAULT_FREE;
 
     use bruit_lab::experiment::Experiment;
     use bruit_lab::experiment::{Outcome, run};
 
     fn outcome(setup: &str, experiment: &Experiment) -> Outcome {
-        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("a set-up in its bounds")
+        run(&setup.parse().expect("well formed"), experiment, |_| {}).expect("valid setup")
     }
 
-    /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a random node (Kermarrec, Massoulié,
-    /// Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
+    /// With fan-out f, the residue r satisfies r = exp(-f (1 - r)), because each copy goes to a random node (Kermarrec,
+    /// Massoulié, Ganesh 2003, "Probabilistic reliable dissemination in large-scale systems").
     #[test]
-    fn a_flood_misses_whom_nobody_picked() {
-        let world = Experiment { nodes: 10_000, ..QUIET };
-        for (fan_out, least, most) in [(2, 0.17, 0.23), (4, 0.014, 0.026), (8, 0.0, 0.001)] {
+    fn flood_residue_matches_the_formula() {
+        let world = Experiment { nodes: 10_000, ..FAULT_FREE };
+        for (fan_out, min, max) in [(2, 0.17, 0.23), (4, 0.014, 0.026), (8, 0.0, 0.001)] {
             let outcome = outcome(&format!("flood:fan-out={fan_out}"), &world);
-            assert!(outcome.over && (least..most).contains(&outcome.residue), "{fan_out}: {outcome:?}");
+            assert!(outcome.over && (min..max).contains(&outcome.residue), "{fan_out}: {outcome:?}");
             assert!((outcome.traffic - f64::from(fan_out) * (1.0 - outcome.residue)).abs() < 0.1, "{outcome:?}");
         }
     }
@@ -444,7 +453,7 @@ mod flooding {
 
 mod catalog {
     use bruit_lab::experiment::*;
-    use bruit_lab::experiment::{Experiment, Known, Setup};
+    use bruit_lab::experiment::{Experiment, Runnable, Setup};
 
     const EXPERIMENT: Experiment =
         Experiment { nodes: 20, seed: 1, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 100 };
@@ -482,17 +491,17 @@ mod catalog {
     }
 
     #[test]
-    fn each_setting_that_is_explained_is_one() {
+    fn every_documented_setting_is_accepted() {
         for entry in CATALOG {
-            let read = |text: String| Known::new(&text.parse::<Setup>()?, &EXPERIMENT).map(drop);
+            let read = |text: String| Runnable::new(&text.parse::<Setup>()?, &EXPERIMENT).map(drop);
             assert_eq!(read(entry.name.to_owned()), Ok(()));
-            assert!(entry.alias.is_none_or(|alias| alias == entry.stands_for.0), "{}", entry.name);
+            assert!(entry.alias.is_none_or(|alias| alias == entry.expands_to.0), "{}", entry.name);
             for setting in entry.settings {
                 // Names such as `push` already imply the `exchange` setting.
-                let said = entry.stands_for.1.split('=').next().filter(|key| !key.is_empty());
+                let implied = entry.expands_to.1.split('=').next().filter(|key| !key.is_empty());
                 let given: Vec<&str> = example(setting.key, entry.name)
                     .split(',')
-                    .filter(|part| said.is_none_or(|key| !part.starts_with(key)))
+                    .filter(|part| implied.is_none_or(|key| !part.starts_with(key)))
                     .collect();
                 let text = format!("{}:{}", entry.name, given.join(","));
                 assert!(given.iter().any(|part| part.starts_with(setting.key)), "{text}");
@@ -502,13 +511,14 @@ mod catalog {
     }
 
     #[test]
-    fn whatever_can_be_run_is_in_the_catalog() {
-        let named: Vec<&str> = CATALOG.iter().map(|entry| entry.stands_for.0).collect();
-        assert!(Known::names().iter().all(|name| named.contains(name)));
-        for (typed, is) in [("push:k=2", "rumor:exchange=push,k=2"), ("gossip", "rumor"), ("direct-mail:burst=2", "mail:burst=2")]
+    fn every_subject_is_in_the_catalog() {
+        let named: Vec<&str> = CATALOG.iter().map(|entry| entry.expands_to.0).collect();
+        assert!(Runnable::names().iter().all(|name| named.contains(name)));
+        for (typed, expanded) in
+            [("push:k=2", "rumor:exchange=push,k=2"), ("gossip", "rumor"), ("direct-mail:burst=2", "mail:burst=2")]
         {
-            let setup: Setup = typed.parse().expect("a set-up");
-            assert_eq!((setup.to_string().as_str(), setup.spelled().as_str()), (is, typed));
+            let setup: Setup = typed.parse().expect("valid setup");
+            assert_eq!((setup.to_string().as_str(), setup.display_name().as_str()), (expanded, typed));
         }
     }
 }

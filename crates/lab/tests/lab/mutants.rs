@@ -2,25 +2,25 @@
 #![cfg(feature = "mutants")]
 
 use bruit_lab::case::Case;
-use bruit_lab::case::{Act, Carry, Entry};
+use bruit_lab::case::{Act, Dissemination, Entry};
 use bruit_lab::check::verify;
 use bruit_lab::swarm;
 
 /// An event is sent to a partitioned node, which never receives it.
 #[test]
-fn a_report_that_is_not_true_is_seen() {
+fn false_delivery_report_is_caught() {
     let start = (0..8).map(|node| Entry { at_ms: 10, act: Act::Start { node, wipe: false, moved: false } });
     let cut = Entry { at_ms: 30_000, act: Act::Cut { side: vec![3] } };
     let event = |node| Entry { at_ms: 30_100, act: Act::Event { node, bytes: 64 } };
     let script: Vec<Entry> = start.chain([cut]).chain([0, 1, 2, 4].map(event)).collect();
     let case = |mutant: &str| {
-        let case = swarm::draw(1);
-        let (links, carry, mutant) = (bruit_sim::Links::default(), Carry::Backlog, mutant.into());
+        let case = swarm::generate(1);
+        let (links, carry, mutant) = (bruit_sim::Links::default(), Dissemination::Backlog, mutant.into());
         let (seeds, script) = (vec![0], script.clone());
         Case { nodes: 8, seeds, links, carry, calm_ms: 40_000, end_ms: 60_000, mutant, script, ..case }
     };
-    let seen = verify(&case("told counts as covered")).violation;
-    assert_eq!(seen.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
+    let violation = verify(&case("told counts as covered")).violation;
+    assert_eq!(violation.map(|violation| violation.invariant), Some(bruit_lab::check::Invariant::D4));
     assert_eq!(verify(&case("")).violation, None);
 }
 

@@ -43,21 +43,21 @@ fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
     let before = world.offered_bytes();
     world.run(span);
     let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
-    let deaths = world.told().iter().filter(|told| is_death(&told.event)).count();
+    let deaths = world.told().iter().filter(|emitted| is_death(&emitted.event)).count();
     ((world.offered_bytes() - before) * 8 / span.as_millis() as u64, deaths)
 }
 
 #[track_caller]
 fn assert_recovers(world: &mut World<Full>) {
     let step = Duration::from_secs(3);
-    let course: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
-    let course = format!("kbit/s and deaths, every {step:?}: {course:?}");
+    let history: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
+    let history = format!("kbit/s and deaths, every {step:?}: {history:?}");
     for i in 0..NODES {
         let alive = world.protocol(i).swim().members().filter(|member| member.status == Status::Alive).count();
-        assert_eq!(alive, NODES as usize, "members alive at node {i}; {course}");
+        assert_eq!(alive, NODES as usize, "members alive at node {i}; {history}");
     }
     let (kbit, deaths) = observe(world, Duration::from_secs(10));
-    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths; {course}");
+    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths; {history}");
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn peers_that_were_paused_leave_no_slowdown_behind() {
 
 /// A round trip of two seconds is twice the probe period.
 #[test]
-fn high_latency_kills_nobody_and_a_crash_is_still_detected() {
+fn high_latency_causes_no_false_deaths_and_a_crash_is_still_detected() {
     let mut world = formed(5);
     world.set_links(Links { floor_us: 1_000_000, ..Links::default() });
     assert_eq!(observe(&mut world, Duration::from_secs(60)).1, 0);

@@ -9,12 +9,12 @@ use bruit_lab::swarm;
 
 /// A script of several hundred actions shrinks to little more than two node starts and one event.
 #[test]
-fn a_failing_case_becomes_small_and_fails_alike() {
-    let drawn = Case { mutant: "event delivered twice".into(), ..swarm::draw(1) };
-    let found = verify(&drawn).violation.expect("it is caught");
-    let (small, violation) = smallest(drawn, found, 300);
+fn shrunk_case_is_small_and_fails_the_same_way() {
+    let generated = Case { mutant: "event delivered twice".into(), ..swarm::generate(1) };
+    let found = verify(&generated).violation.expect("the mutant is caught");
+    let (small, violation) = smallest(generated, found, 300);
     assert_eq!(violation.invariant, Invariant::D2);
     assert!(small.script.len() <= 6 && small.nodes <= 36, "{}", small.text());
-    let replayed = Case::parse(&small.text()).expect("it is a file");
+    let replayed = Case::parse(&small.text()).expect("the shrunk case is valid");
     assert_eq!(verify(&replayed).violation, Some(violation));
 }

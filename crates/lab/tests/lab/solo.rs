@@ -12,19 +12,19 @@ const NODES: u32 = 3_000;
 fn epidemic(links: &Links, shards: u32) -> Solo<Rumor<One>, Complete> {
     let stop = Stop::Counter { feedback: true, k: 4 };
     let config = Arc::new(Config { exchange: Exchange::PushPull, stop, ..Config::default() });
-    let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("settings in their bounds");
+    let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("valid settings");
     let mut solo = Solo::over(7, links.clone(), Complete(NODES), shards, node);
     solo.command(0, |rumor, cx| rumor.start(cx, ()));
     solo
 }
 
-fn known(solo: &Solo<Rumor<One>, Complete>) -> usize {
+fn informed(solo: &Solo<Rumor<One>, Complete>) -> usize {
     solo.protocols().filter(|rumor| bruit_kit::Set::has(rumor.set(), ())).count()
 }
 
 /// Time order, node order, reverse node order, and two or three threads all produce the same state, with every kind of link.
 #[test]
-fn the_order_inside_a_bucket_changes_nothing() {
+fn result_is_independent_of_order_within_a_bucket() {
     let plain = Links { loss_ppm: 10_000, ..Links::default() };
     let burst = Some(Burst { loss_ppm: 500_000, length: 5, every: 50 });
     let bandwidth = Some(Bandwidth { kbit: 64, queue: 200 });
@@ -45,7 +45,7 @@ fn the_order_inside_a_bucket_changes_nothing() {
             } else {
                 solo.run_on_threads(span)
             }
-            (solo.state_hash(), solo.events(), known(&solo))
+            (solo.state_hash(), solo.events(), informed(&solo))
         };
         let seen = run(Order::Nodes, 1);
         assert!(seen.2 > NODES as usize * 9 / 10, "{} nodes have the rumor", seen.2);
@@ -57,11 +57,11 @@ fn the_order_inside_a_bucket_changes_nothing() {
 
 /// Shards that run sequentially on one thread behave like a single shard, and the tap sees all of their messages.
 #[test]
-fn shards_are_one_world() {
+fn sharding_does_not_change_the_result() {
     let run = |shards| {
         let mut solo = epidemic(&Links::default(), shards);
-        let (heard, count) = std::sync::mpsc::channel();
-        solo.tap(move |_, _, _| heard.send(()).expect("the test listens"));
+        let (sender, count) = std::sync::mpsc::channel();
+        solo.tap(move |_, _, _| sender.send(()).expect("the receiver is alive"));
         solo.run(Duration::from_secs(1));
         (solo.state_hash(), solo.events(), count.try_iter().count())
     };
@@ -69,7 +69,7 @@ fn shards_are_one_world() {
 }
 
 #[test]
-fn the_hash_sees_one_node_and_one_seed() {
+fn state_hash_reflects_a_change_at_one_node() {
     let hash = |start| {
         let mut solo = epidemic(&Links::default(), 1);
         if start {
@@ -82,13 +82,13 @@ fn the_hash_sees_one_node_and_one_seed() {
 
 /// A short uplink queue drops some replies when a node answers many peers.
 #[test]
-fn a_narrow_way_out_is_felt() {
+fn limited_uplink_slows_dissemination() {
     let wide = Links::default();
     let narrow = Links { bandwidth: Some(Bandwidth { kbit: 1, queue: 40 }), ..wide.clone() };
     let after = |links: &Links| {
         let mut solo = epidemic(links, 1);
         solo.run(Duration::from_secs(2));
-        (known(&solo), solo.events())
+        (informed(&solo), solo.events())
     };
     let (wide, narrow) = (after(&wide), after(&narrow));
     assert!(narrow.0 < wide.0 && narrow.1 < wide.1, "{narrow:?} {wide:?}");
@@ -96,20 +96,20 @@ fn a_narrow_way_out_is_felt() {
 
 /// A node that is down neither receives nor sends. Its overdue timers fire when it is up again.
 #[test]
-fn who_is_off_is_silent_and_goes_on_when_it_is_on_again() {
+fn stopped_node_is_silent_and_resumes_when_restarted() {
     let mut solo = epidemic(&Links::default(), 1);
     solo.set_up(0, false);
     solo.run(Duration::from_secs(5));
-    assert_eq!(known(&solo), 1, "the origin must not send while it is down, although its timer is set");
+    assert_eq!(informed(&solo), 1, "the origin must not send while it is down, although its timer is set");
     solo.set_up(0, true);
     solo.run(Duration::from_secs(60));
-    assert!(known(&solo) > NODES as usize * 9 / 10, "{} nodes have the rumor", known(&solo));
+    assert!(informed(&solo) > NODES as usize * 9 / 10, "{} nodes have the rumor", informed(&solo));
 }
 
 /// A stalled process neither sends nor receives. Afterwards it suspects the member that it was about to probe, unless it detects
 /// the stall.
 #[test]
-fn a_process_stands_at_what_it_sends_and_finds_its_deadlines_passed() {
+fn stalled_process_suspects_a_peer_unless_it_detects_the_stall() {
     for noticed in [false, true] {
         let mut solo = bruit_lab::members::solo(8, 3, bruit_swim::Config::memberlist(bruit_swim::Profile::Lan));
         solo.run(Duration::from_secs(2));
@@ -117,16 +117,16 @@ fn a_process_stands_at_what_it_sends_and_finds_its_deadlines_passed() {
         solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, noticed });
         // Let the messages in flight arrive.
         solo.run(Duration::from_millis(3));
-        let (heard, messages) = std::sync::mpsc::channel();
+        let (sender, messages) = std::sync::mpsc::channel();
         solo.tap(move |from, to, _| {
             if from == 0 || to == 0 {
-                heard.send(()).expect("the test listens");
+                sender.send(()).expect("the receiver is alive");
             }
         });
         let (suspects, suspected) = std::sync::mpsc::channel();
         solo.listen(move |_, by, event| {
             if matches!(event, bruit_swim::Event::Suspected { .. }) && by == 0 {
-                suspects.send(()).expect("the test listens");
+                suspects.send(()).expect("the receiver is alive");
             }
         });
         solo.run(Duration::from_millis(2_990));

@@ -4,18 +4,18 @@ use bruit_lab::experiment::{Experiment, Setup};
 use bruit_lab::sweep::report::report;
 use bruit_lab::sweep::*;
 
-const WORLD: Experiment =
+const BASE: Experiment =
     Experiment { nodes: 60, seed: 5, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
 
 fn sweep(setups: &[&str], axes: &[&str], runs: u64) -> Result<Sweep, String> {
     let setups: Vec<Setup> = setups.iter().map(|setup| setup.parse().expect("well formed")).collect();
     let axes = axes.iter().map(|axis| axis.parse()).collect::<Result<Vec<Axis>, String>>()?;
-    Sweep::new(&setups, &WORLD, &axes, runs)
+    Sweep::new(&setups, &BASE, &axes, runs)
 }
 
 fn rows(sweep: &Sweep, shard: &str, threads: usize) -> Vec<Row> {
     let mut rows = Vec::new();
-    sweep.run(&sweep.share(shard.parse().expect("a shard")), threads, |row| {
+    sweep.run(&sweep.runs_in(shard.parse().expect("valid shard")), threads, |row| {
         rows.push(row);
         true
     });
@@ -23,8 +23,8 @@ fn rows(sweep: &Sweep, shard: &str, threads: usize) -> Vec<Row> {
 }
 
 #[test]
-fn cells_are_the_product_and_each_run_is_that_of_its_command() {
-    let sweep = sweep(&["rumor", "rumor:exchange=pull"], &["loss=0,10", "k=1..3"], 2).expect("a sweep");
+fn cells_are_the_product_of_the_axes_and_rows_are_reproducible() {
+    let sweep = sweep(&["rumor", "rumor:exchange=pull"], &["loss=0,10", "k=1..3"], 2).expect("valid sweep");
     assert_eq!((sweep.cells().len(), sweep.len()), (12, 24));
     let rows = rows(&sweep, "0/1", 2);
     assert_eq!(rows.iter().map(|row| row.run).collect::<Vec<_>>(), (0..24).collect::<Vec<_>>());
@@ -33,15 +33,15 @@ fn cells_are_the_product_and_each_run_is_that_of_its_command() {
     assert_eq!(commands[3], "bruit lab run gossip:k=2 --nodes 60 --loss 0% --horizon 1000 --seed 6");
     assert_eq!(commands[23], "bruit lab run pull:k=3 --nodes 60 --loss 10% --horizon 1000 --seed 6");
     for row in &rows {
-        let Cell { setup, experiment } = row.cell().expect("as it was written");
+        let Cell { setup, experiment } = row.cell().expect("valid row");
         assert_eq!(experiment.command(&setup), row.replay);
         assert_eq!(bruit_lab::experiment::run(&setup, &experiment, |_| {}), Ok(row.outcome()), "{}", row.replay);
     }
 }
 
 #[test]
-fn neither_threads_nor_shards_change_a_row() {
-    let sweep = sweep(&["rumor", "tree:repair=ack"], &["loss=0,20", "crash=none,10%@2", "churn=0,1"], 3).expect("a sweep");
+fn rows_are_independent_of_threads_and_shards() {
+    let sweep = sweep(&["rumor", "tree:repair=ack"], &["loss=0,20", "crash=none,10%@2", "churn=0,1"], 3).expect("valid sweep");
     let one = rows(&sweep, "0/1", 1);
     assert_eq!(one, rows(&sweep, "0/1", 3));
     let commands = one.iter().map(|row| row.cell().map(|cell| cell.command()));
@@ -53,55 +53,68 @@ fn neither_threads_nor_shards_change_a_row() {
 }
 
 #[test]
-fn it_stops_when_told_and_tells_of_no_row_after() {
-    let sweep = sweep(&["rumor"], &["k=1..5"], 10).expect("a sweep");
-    let mut told = Vec::new();
-    sweep.run(&sweep.share(Shard::default()), 3, |row| {
-        told.push(row.run);
-        told.len() < 7
+fn no_row_is_emitted_after_the_callback_stops_the_sweep() {
+    let sweep = sweep(&["rumor"], &["k=1..5"], 10).expect("valid sweep");
+    let mut received = Vec::new();
+    sweep.run(&sweep.runs_in(Shard::default()), 3, |row| {
+        received.push(row.run);
+        received.len() < 7
     });
-    assert_eq!(told, (0..7).collect::<Vec<_>>());
+    assert_eq!(received, (0..7).collect::<Vec<_>>());
 }
 
 #[test]
-fn a_report_is_of_each_run_once() {
-    let sweep = sweep(&["rumor"], &["loss=0,100", "k=1"], 4).expect("a sweep");
+fn report_requires_each_run_exactly_once() {
+    let sweep = sweep(&["rumor"], &["loss=0,100", "k=1"], 4).expect("valid sweep");
     let rows = rows(&sweep, "0/1", 1);
-    let cells = report(rows.clone()).expect("whole");
+    let cells = report(rows.clone()).expect("all rows are present");
     let mean = rows[..4].iter().map(|row| row.traffic).sum::<f64>() / 4.0;
     let quiet = cells[0].traffic;
-    assert!((quiet.mean.expect("a mean") - mean).abs() < 1e-12 && quiet.runs == 4 && quiet.error > Some(0.0), "{quiet:?}");
+    assert!(
+        (quiet.mean.expect("the cell has a mean") - mean).abs() < 1e-12 && quiet.runs == 4 && quiet.error > Some(0.0),
+        "{quiet:?}"
+    );
     let lossy = cells[1].t99;
     assert_eq!((lossy.mean, lossy.runs, cells[1].loss, cells[1].unfinished), (None, 0, 100.0, 0), "total loss ends the run");
-    let same = report(rows.iter().map(|row| Row { traffic: 0.99, ..row.clone() }).collect()).expect("whole");
+    let same = report(rows.iter().map(|row| Row { traffic: 0.99, ..row.clone() }).collect()).expect("all rows are present");
     assert_eq!((same[0].traffic.mean, same[0].traffic.error), (Some(0.99), Some(0.0)));
     let without = |gone: &[u64]| rows.iter().filter(|row| !gone.contains(&row.run)).cloned().collect::<Vec<_>>();
     assert_eq!(report(without(&[0, 3, 7])), Err("3 of 8 runs are missing: 0, 3, 7".into()));
     assert_eq!(report([rows.clone(), without(&[1])].concat()), Err("7 of 8 runs are duplicated: 0, 2, 3, 4, 5, 6, 7".into()));
     assert_eq!(report(Vec::new()), Err("the input contains no runs".into()));
     let other = Row { sweep: "another".into(), ..rows[0].clone() };
-    assert!(report([rows.clone(), vec![other]].concat()).is_err_and(|why| why.starts_with("the rows belong to two different sweeps")));
+    assert!(
+        report([rows.clone(), vec![other]].concat())
+            .is_err_and(|error| error.starts_with("the rows belong to two different sweeps"))
+    );
     let beyond = Row { run: 8, ..rows[0].clone() };
     assert_eq!(report([rows, vec![beyond]].concat()), Err("run 8 of 8 is out of range".into()));
 }
 
 #[test]
-fn a_picture_is_over_the_setting_with_the_most_numbers() {
-    let sweep = sweep(&["rumor"], &["exchange=push,pull", "k=1..3"], 2).expect("a sweep");
-    let cells = report(rows(&sweep, "0/1", 1)).expect("whole");
-    let drawn = picture(&cells, None, "bruit lab report").expect("k differs");
-    let curves: Vec<(&str, Vec<f64>)> =
-        drawn.plots[0].curves.iter().map(|curve| (&curve.name[..], curve.points.iter().map(|point| point.x).collect())).collect();
+fn plot_uses_the_numeric_setting_with_the_most_values() {
+    let sweep = sweep(&["rumor"], &["exchange=push,pull", "k=1..3"], 2).expect("valid sweep");
+    let cells = report(rows(&sweep, "0/1", 1)).expect("all rows are present");
+    let plotted = picture(&cells, None, "bruit lab report").expect("k differs");
+    let curves: Vec<(&str, Vec<f64>)> = plotted.plots[0]
+        .curves
+        .iter()
+        .map(|curve| (&curve.name[..], curve.points.iter().map(|point| point.x).collect()))
+        .collect();
     assert_eq!(curves, [("exchange=push", vec![1.0, 2.0, 3.0]), ("exchange=pull", vec![1.0, 2.0, 3.0])]);
-    assert_eq!(picture(&cells, Some("exchange"), "").err(), Some("cannot plot over exchange: it is not a varied numeric setting".into()));
+    assert_eq!(
+        picture(&cells, Some("exchange"), "").err(),
+        Some("cannot plot over exchange: it is not a varied numeric setting".into())
+    );
 }
 
 #[test]
-fn a_picture_says_on_how_many_runs_its_points_stand() {
-    let sweep = sweep(&["rumor:k=3"], &["nodes=60,80"], 4).expect("a sweep");
+fn plot_caption_states_the_sample_size() {
+    let sweep = sweep(&["rumor:k=3"], &["nodes=60,80"], 4).expect("valid sweep");
     let mut rows = rows(&sweep, "0/1", 1);
     rows.iter_mut().for_each(|row| row.t99 = Some(5.0));
-    let source = |rows: &[Row]| picture(&report(rows.to_vec()).expect("whole"), None, "").expect("nodes differ").source;
+    let source =
+        |rows: &[Row]| picture(&report(rows.to_vec()).expect("all rows are present"), None, "").expect("nodes differ").source;
     assert_eq!(source(&rows), "Means of 4 runs each, and their standard errors.");
     rows[5].t99 = None;
     let fewer = " t99 is the mean of the runs that have one: at least 3 per point.";
@@ -109,8 +122,8 @@ fn a_picture_says_on_how_many_runs_its_points_stand() {
 }
 
 #[test]
-fn what_cannot_be_swept_is_named() {
-    for (setups, axes, runs, why) in [
+fn invalid_sweeps_are_rejected_with_a_reason() {
+    for (setups, axes, runs, error) in [
         (&["rumor", "mail"][..], &["k=1"][..], 1, "mail:k=1: mail has no setting k"),
         (&["rumor"], &["nodes=1"], 1, "invalid value \"1\" for nodes"),
         (&["rumor"], &["loss=0,0"], 1, "duplicate cell: bruit lab run gossip --nodes 60 --loss 0% --horizon 1000 --seed 5"),
@@ -121,10 +134,10 @@ fn what_cannot_be_swept_is_named() {
         (&["rumor"], &["k=1,"], 1, "invalid axis \"k=1,\": expected a setting and its values, such as k=1,2 or k=1..5"),
         (&["rumor"], &["k=5..1"], 1, "invalid axis \"k=5..1\": expected a setting and its values, such as k=1,2 or k=1..5"),
     ] {
-        assert_eq!(sweep(setups, axes, runs).err(), Some(why.to_owned()));
+        assert_eq!(sweep(setups, axes, runs).err(), Some(error.to_owned()));
     }
     assert!(sweep(&["rumor"], &["cut=none,3..8"], 1).is_ok_and(|sweep| sweep.len() == 2));
-    assert!(["1", "1/1", "2/1", "-1/2", "0/0"].iter().all(|wrong| wrong.parse::<Shard>().is_err()));
+    assert!(["1", "1/1", "2/1", "-1/2", "0/0"].iter().all(|invalid| invalid.parse::<Shard>().is_err()));
     let name = |axes: &[&str], runs| sweep(&["rumor"], axes, runs).map(|sweep| sweep.name().to_owned());
     assert!(name(&["k=1..2"], 2) == name(&["k=1,2"], 2) && name(&["k=1..2"], 2) != name(&["k=1..2"], 3));
 }

@@ -1,5 +1,5 @@
 use crate::cli::{Ppm, percent};
-use bruit_lab::experiment::{Churn, Crash, Experiment, Halves, Latency, Setup};
+use bruit_lab::experiment::{Churn, Crash, Experiment, Latency, Partition, Setup};
 use clap::{Args, ValueEnum};
 use std::ops::RangeInclusive;
 
@@ -24,7 +24,7 @@ pub(crate) struct CompareOptions {
     churn: Option<Churn>,
     /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive). Protocols only.
     #[arg(long, value_name = "FROM..TO")]
-    cut: Option<Halves>,
+    cut: Option<Partition>,
     /// The message latency; see `lab run`. Protocols only.
     #[arg(long)]
     latency: Option<Latency>,

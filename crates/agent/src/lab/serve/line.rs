@@ -3,7 +3,7 @@
 
 use super::run_query::Scenario;
 use bruit_lab::experiment::Outcome;
-use bruit_lab::experiment::timed::Course;
+use bruit_lab::experiment::timed::CycleTrace;
 use serde::Serialize;
 
 /// The placeholder for a missing number: a change without a sender, or a packet that never arrives.
@@ -38,10 +38,10 @@ struct End<'a> {
 
 pub(super) fn head(scenario: &Scenario) -> String {
     let command = scenario.experiment.command(&scenario.setup);
-    line(&Head { nodes: scenario.experiment.places(), command })
+    line(&Head { nodes: scenario.experiment.slots(), command })
 }
 
-pub(super) fn cycle(course: &Course) -> String {
+pub(super) fn cycle(course: &CycleTrace) -> String {
     let node = |node: Option<u32>| node.map_or(NONE, i64::from);
     let time = |us: u64| i64::try_from(us).unwrap_or(i64::MAX);
     let changes = course.changes.iter().flat_map(|c| [time(c.at_us), c.node.into(), c.now.into(), node(c.from)]);

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use bruit_http::{Problem, Query};
-use bruit_lab::experiment::Known;
+use bruit_lab::experiment::Runnable;
 use futures_util::stream;
 use std::convert::Infallible;
 use tokio::sync::mpsc;
@@ -40,7 +40,7 @@ pub(super) async fn run(State(permits): State<Permits>, Query(query): Query<RunQ
 /// Runs the scenario and sends its lines until the receiver is dropped. Sends one error instead if the setup is invalid.
 fn simulate(scenario: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
     let Scenario { setup, experiment, .. } = scenario;
-    let subject = match Known::new(setup, experiment) {
+    let subject = match Runnable::new(setup, experiment) {
         Ok(subject) => subject,
         Err(error) => {
             let _ = lines.blocking_send(Err(error));
@@ -52,7 +52,7 @@ fn simulate(scenario: &Scenario, lines: &mpsc::Sender<Result<String, String>>) {
         is_connected = is_connected && lines.blocking_send(line).is_ok();
         is_connected
     };
-    let outcome = subject.watch_timed(experiment, |course| {
+    let outcome = subject.run_timed(experiment, |course| {
         (course.round.cycle > 0 || send(Ok(line::head(scenario)))) && send(Ok(line::cycle(course)))
     });
     send(Ok(line::end(&outcome)));

@@ -51,7 +51,7 @@ fn table(cells: &[Summary]) -> Vec<String> {
     let one_horizon = cells.windows(2).all(|pair| pair[0].horizon == pair[1].horizon);
     for cell in cells {
         let Summary { setup, nodes, loss, churn, horizon, runs, .. } = cell;
-        let name = setup.parse::<Setup>().map_or_else(|_| setup.clone(), |setup| setup.spelled());
+        let name = setup.parse::<Setup>().map_or_else(|_| setup.clone(), |setup| setup.display_name());
         let mut line = vec![name, nodes.to_string(), format!("{loss}%")];
         line.push(if *churn == 0.0 { none() } else { format!("{churn}%") });
         line.extend(cell.faults());

@@ -48,7 +48,7 @@ impl Run<'_> {
     }
 
     pub(super) fn on_process_end(&mut self, node: u32) {
-        let Some(process) = self.known[node as usize].as_ref().filter(|_| self.world.is_up(node)) else { return };
+        let Some(process) = self.processes[node as usize].as_ref().filter(|_| self.world.is_up(node)) else { return };
         let disk = &mut self.disks[node as usize];
         disk.member_since = disk.member_since.or(process.member_since);
         disk.missed += self.world.protocol(node).events().missed();
@@ -70,15 +70,16 @@ impl Run<'_> {
 
     /// Checks that a restarted node counts every undelivered event as missed (D5).
     pub(super) fn check_losses_counted(&self) -> Result<(), Violation> {
-        let live: Vec<_> = self.members().filter_map(|(node, known)| Some((self.process(node), known.member_since?))).collect();
+        let live: Vec<_> =
+            self.members().filter_map(|(node, process)| Some((self.process(node), process.member_since?))).collect();
         for node in live.iter().map(|member| member.0.0).filter(|node| self.is_reliable(*node)) {
             let disk = &self.disks[node as usize];
             let Some(since) = disk.member_since else { continue };
-            let lost = self.book.detectable_losses(since, &disk.delivered, &live);
+            let lost = self.event_log.detectable_losses(since, &disk.delivered, &live);
             let missed = disk.missed + self.world.protocol(node).events().missed();
             if missed < lost {
-                let what = format!("did not deliver {lost} events across restarts, but counts only {missed} as missed");
-                return Err(self.violation(Invariant::D5, Some(node), what));
+                let message = format!("did not deliver {lost} events across restarts, but counts only {missed} as missed");
+                return Err(self.violation(Invariant::D5, Some(node), message));
             }
         }
         Ok(())
@@ -89,7 +90,11 @@ impl Run<'_> {
         for (owner, process) in self.members() {
             let copy_at = |node: u32| self.world.protocol(node).state().map(|state| state.endpoint(process.id));
             if let Some((node, _)) = self.members().find(|(node, _)| copy_at(*node) != copy_at(owner)) {
-                return Err(self.violation(Invariant::S1, Some(node), format!("has different state than node {owner} publishes")));
+                return Err(self.violation(
+                    Invariant::S1,
+                    Some(node),
+                    format!("has different state than node {owner} publishes"),
+                ));
             }
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The invariants of the hash ring: R1 to R4.
 
 use super::Run;
-use crate::case::Slots;
+use crate::case::CrashPolicy;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
 use bruit_proto::{PeerId, Restored};
@@ -14,83 +14,85 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a node may still receive requests after it has left the ring.
-const SWITCH: Duration = Duration::from_millis(500);
+const HANDOVER_GRACE: Duration = Duration::from_millis(500);
 
 /// The ring state that the checker tracks during a run.
 pub(super) struct Rings {
     config: Config,
     /// The latest snapshot of each host. It is cached because computing one takes milliseconds.
-    shares: BTreeMap<u32, Shares>,
+    snapshots: BTreeMap<u32, Shares>,
     /// The version of every ring computed so far, keyed by its owners and their zones.
     versions: BTreeMap<Vec<(PeerId, Option<String>)>, u64>,
     /// The time of the latest status command on each host.
-    stepped: BTreeMap<u32, Duration>,
+    last_command: BTreeMap<u32, Duration>,
 }
 
-fn config(slots: Slots) -> Config {
-    let on_crash = if slots == Slots::Hold { OnCrash::Hold } else { OnCrash::Move };
+fn config(slots: CrashPolicy) -> Config {
+    let on_crash = if slots == CrashPolicy::Hold { OnCrash::Hold } else { OnCrash::Move };
     // Scripts change the tag `value`.
     Config { zone: "value".into(), on_crash, serves: None }
 }
 
 /// Makes a node a member of the ring, as an agent with `ring = "joining"`.
-pub(super) fn add(full: Full, slots: Slots, restored: &Restored) -> Full {
+pub(super) fn add(full: Full, slots: CrashPolicy, restored: &Restored) -> Full {
     let full = full.with_state(Arc::default(), restored);
     full.with_ring(Arc::new(config(slots)), Some(Standing::Joining), restored, Box::new(|_| {}))
 }
 
 impl Rings {
-    pub(super) fn new(slots: Slots) -> Rings {
-        Rings { config: config(slots), shares: BTreeMap::new(), versions: BTreeMap::new(), stepped: BTreeMap::new() }
+    pub(super) fn new(slots: CrashPolicy) -> Rings {
+        Rings { config: config(slots), snapshots: BTreeMap::new(), versions: BTreeMap::new(), last_command: BTreeMap::new() }
     }
 }
 
 impl Run<'_> {
     /// Returns the ring status that the process on a host publishes.
-    fn standing(&self, node: u32) -> Option<Standing> {
+    fn published_status(&self, node: u32) -> Option<Standing> {
         self.world.is_up(node).then(|| self.world.protocol(node).sharer(id(node))).flatten().map(|me| me.standing)
     }
 
     /// Returns the ring status that the process on a host was last commanded to take.
-    fn wanted(&self, node: u32) -> Option<Standing> {
+    fn commanded_status(&self, node: u32) -> Option<Standing> {
         self.world.is_up(node).then(|| self.world.protocol(node).ring_control()).flatten().map(|control| control.role().wanted)
     }
 
     /// Checks that every member has its commanded ring status (R4).
-    pub(super) fn commands_have_taken_effect(&mut self) -> Result<(), Violation> {
-        let Some(node) = self.members().map(|member| member.0).find(|node| self.standing(*node) != self.wanted(*node)) else {
+    pub(super) fn check_ring_status(&mut self) -> Result<(), Violation> {
+        let Some(node) =
+            self.members().map(|member| member.0).find(|node| self.published_status(*node) != self.commanded_status(*node))
+        else {
             return Ok(());
         };
-        let text = format!("has ring status {:?} instead of {:?}", self.standing(node), self.wanted(node));
-        Err(self.violation(Invariant::R4, Some(node), text))
+        let message = format!("has ring status {:?} instead of {:?}", self.published_status(node), self.commanded_status(node));
+        Err(self.violation(Invariant::R4, Some(node), message))
     }
 
-    pub(super) fn step_in_ring(&mut self, node: u32) {
-        let (can_act, standing) = (self.can_act(node), self.wanted(node));
+    pub(super) fn advance_ring_status(&mut self, node: u32) {
+        let (can_act, status) = (self.can_act(node), self.commanded_status(node));
         let Some(rings) = self.rings.as_mut().filter(|_| can_act) else { return };
-        let next = match standing {
+        let next = match status {
             None | Some(Standing::Left) => Standing::Joining,
             Some(Standing::Joining) => Standing::Ready,
             Some(Standing::Ready) => Standing::Leaving,
             Some(Standing::Leaving) => Standing::Left,
         };
-        rings.stepped.insert(node, self.world.now());
+        rings.last_command.insert(node, self.world.now());
         // A node that is leaving the cluster refuses the command.
         _ = self.world.command(node, |full, cx| full.command_ring(cx, next, None));
     }
 
     /// Returns the ring snapshot of a running node, and checks that equal owners always produce the same ring (R1).
-    fn shares(&mut self, node: u32) -> Result<Shares, Violation> {
-        let Rings { config, shares, versions, .. } = self.rings.as_mut().expect("the case has a ring");
-        let shares = shares.entry(node).or_insert_with(|| Shares::of_nobody(id(node)));
+    fn snapshot(&mut self, node: u32) -> Result<Shares, Violation> {
+        let Rings { config, snapshots, versions, .. } = self.rings.as_mut().expect("the case has a ring");
+        let snapshot = snapshots.entry(node).or_insert_with(|| Shares::of_nobody(id(node)));
         let sharers = self.world.protocol(node).sharers(config);
-        if shares.sharers() != sharers {
-            *shares = shares.next(sharers, config);
+        if snapshot.sharers() != sharers {
+            *snapshot = snapshot.next(sharers, config);
         }
         let owner = |sharer: &Sharer| (sharer.record.id(), sharer.record.tags().get(&config.zone).map(str::to_owned));
-        let owners = shares.sharers().iter().filter(|sharer| sharer.owns()).map(owner).collect();
-        if *versions.entry(owners).or_insert(shares.version()) == shares.version() {
-            return Ok(shares.clone());
+        let owners = snapshot.sharers().iter().filter(|sharer| sharer.owns()).map(owner).collect();
+        if *versions.entry(owners).or_insert(snapshot.version()) == snapshot.version() {
+            return Ok(snapshot.clone());
         }
         Err(self.violation(Invariant::R1, Some(node), "computed a different ring from the same owners".into()))
     }
@@ -98,18 +100,20 @@ impl Run<'_> {
     /// Routes a request and checks that an owner serves it (R3). Forwarding takes no virtual time, so the request is exposed to
     /// any disagreement between the rings of the nodes.
     pub(super) fn request(&mut self, mut at: u32, key: u32) -> Result<(), Violation> {
-        let Some(rings) = self.rings.as_ref().filter(|_| self.agreed_after.is_some() && self.can_act(at)) else { return Ok(()) };
-        let switches = |node: u32| rings.stepped.get(&node).is_some_and(|at| self.world.now() < *at + SWITCH);
-        let owns = |node: u32| self.standing(node).is_some_and(Standing::owns);
-        if !(0..self.case.nodes).any(|node| owns(node) && !switches(node)) {
+        let Some(rings) = self.rings.as_ref().filter(|_| self.converged_after.is_some() && self.can_act(at)) else {
+            return Ok(());
+        };
+        let is_switching = |node: u32| rings.last_command.get(&node).is_some_and(|at| self.world.now() < *at + HANDOVER_GRACE);
+        let owns = |node: u32| self.published_status(node).is_some_and(Standing::owns);
+        if !(0..self.case.nodes).any(|node| owns(node) && !is_switching(node)) {
             return Ok(());
         }
-        let may_serve = |node: &u32| owns(*node) || (self.standing(*node) == Some(Standing::Left) && switches(*node));
+        let may_serve = |node: &u32| owns(*node) || (self.published_status(*node) == Some(Standing::Left) && is_switching(*node));
         let servers: Vec<u32> = (0..self.case.nodes).filter(may_serve).collect();
         let mut forwarded = 0;
         // Visit the first node and follow at most two forwards.
         for _ in 0..3 {
-            let hops = self.shares(at)?.hops(key.to_be_bytes(), forwarded).unwrap_or_default();
+            let hops = self.snapshot(at)?.hops(key.to_be_bytes(), forwarded).unwrap_or_default();
             match hops.first() {
                 Some(Hop { route: Route::Here, .. }) if servers.contains(&at) => return Ok(()),
                 Some(Hop { route: Route::To(owner), forwards }) => {
@@ -123,28 +127,32 @@ impl Run<'_> {
     }
 
     /// Checks that all members have the same ring and that exactly one running owner serves each slot (R2).
-    pub(super) fn one_acts_for_each_slot(&mut self) -> Result<(), Violation> {
+    pub(super) fn check_slot_ownership(&mut self) -> Result<(), Violation> {
         let members: Vec<u32> = self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
-        let mut serving: Vec<PeerId> =
-            members.iter().filter(|node| self.standing(**node).is_some_and(Standing::owns)).map(|node| id(*node)).collect();
+        let mut serving: Vec<PeerId> = members
+            .iter()
+            .filter(|node| self.published_status(**node).is_some_and(Standing::owns))
+            .map(|node| id(*node))
+            .collect();
         serving.sort_unstable();
-        let (mut acting, mut version) = (vec![0; SLOTS.into()], None);
+        let (mut server_counts, mut version) = (vec![0; SLOTS.into()], None);
         for node in members {
-            let shares = self.shares(node)?;
-            let known = shares.sharers().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
-            if !known.eq(serving.iter().copied()) {
+            let snapshot = self.snapshot(node)?;
+            let active_owners =
+                snapshot.sharers().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
+            if !active_owners.eq(serving.iter().copied()) {
                 return Err(self.violation(Invariant::R2, Some(node), "its ring owners differ from the running owners".into()));
             }
-            if *version.get_or_insert(shares.version()) != shares.version() {
+            if *version.get_or_insert(snapshot.version()) != snapshot.version() {
                 return Err(self.violation(Invariant::R2, Some(node), "has a different ring than the first member".into()));
             }
-            let (Ok(ring), me) = (shares.ring(), id(node)) else { continue };
-            for (slot, acting) in (0..SLOTS).zip(&mut acting) {
-                *acting += u32::from(ring.owners(slot).find(|owner| serving.binary_search(owner).is_ok()) == Some(me));
+            let (Ok(ring), me) = (snapshot.ring(), id(node)) else { continue };
+            for (slot, count) in (0..SLOTS).zip(&mut server_counts) {
+                *count += u32::from(ring.owners(slot).find(|owner| serving.binary_search(owner).is_ok()) == Some(me));
             }
         }
-        match acting.iter().position(|acting| *acting != 1).filter(|_| !serving.is_empty()) {
-            Some(slot) => Err(self.violation(Invariant::R2, None, format!("{} nodes serve slot {slot}", acting[slot]))),
+        match server_counts.iter().position(|count| *count != 1).filter(|_| !serving.is_empty()) {
+            Some(slot) => Err(self.violation(Invariant::R2, None, format!("{} nodes serve slot {slot}", server_counts[slot]))),
             None => Ok(()),
         }
     }

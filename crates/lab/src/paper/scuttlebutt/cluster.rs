@@ -1,5 +1,5 @@
 use super::precise::Precise;
-use crate::bench::state::{BORN, id, knows_all, node, until};
+use crate::bench::state::{BASE_GENERATION, id, node, sees_all_alive, until};
 use bruit_proto::{Context, PeerId, Protocol, Rng};
 use bruit_sim::Solo;
 use bruit_state::{Config, Order, Round, State};
@@ -105,9 +105,9 @@ impl Cluster<State> {
             ..Config::phi()
         });
         let n = setup.participants;
-        let hosts = (0..n).map(|i| node(id(i), &config, BORN)).collect();
+        let hosts = (0..n).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
         let mut solo = Solo::new(seed, hosts);
-        until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| knows_all(state, n)))?;
+        until(&mut solo, POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, n)))?;
         Cluster::settled(setup, solo, seed)
     }
 }

@@ -1,10 +1,10 @@
 //! Experiments with full-stack nodes, which run the same protocols as the library in a simulated [`World`]. The cluster forms
 //! before the item is injected.
 
-use super::item::{Entered, Item};
+use super::item::{Injected, Item};
 use super::population::Population;
 use super::recorder::Recorder;
-use super::timed::{Course, Packet};
+use super::timed::{CycleTrace, Packet};
 use super::{Experiment, Outcome, Round, Setup};
 use crate::cluster;
 use bruit_proto::Protocol;
@@ -19,15 +19,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum cluster size. It is limited because every node stores the full member list.
-const NODES: u32 = 2_000;
+const MAX_NODES: u32 = 2_000;
 /// The time limit for the cluster to form.
-const PATIENCE: Duration = Duration::from_secs(300);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// The time that a newly formed cluster is given to reach a steady state.
-const SETTLE: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The approximate number of events sent beforehand to build the Plumtree.
-const EARLIER: u32 = 10;
+const WARM_UP_EVENTS: u32 = 10;
 /// The polling interval while nodes emit no events. It is the resolution of the time at which a node stops being infective.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// An experiment with full-stack nodes. The item is a tag change (`membership`), an event (`events`) or a state value
 /// (`endpoint-state`). Failure detection, digests and repair run alongside.
@@ -43,7 +43,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// only the first condition applies. Traffic counts the copies of the item received in datagrams, messages counts all messages
 /// received in datagrams, and wasted counts the datagrams sent to nodes that were down. All three start at the injection.
 #[derive(Clone, Debug)]
-pub struct Whole {
+pub struct FullStack {
     item: Item,
     core: CoreConfig,
     /// Full or partial membership.
@@ -51,7 +51,7 @@ pub struct Whole {
     state: Option<Arc<state::Config>>,
 }
 
-impl Whole {
+impl FullStack {
     /// The names of the full-stack subjects.
     pub const NAMES: [&str; 3] = ["membership", "events", "endpoint-state"];
 
@@ -59,10 +59,10 @@ impl Whole {
     ///
     /// # Errors
     /// Returns an error if a setting is unknown or malformed, or if there are too many nodes.
-    pub(super) fn new(mut setup: Setup, experiment: &Experiment) -> Result<Whole, String> {
-        if experiment.places() > NODES {
+    pub(super) fn new(mut setup: Setup, experiment: &Experiment) -> Result<FullStack, String> {
+        if experiment.slots() > MAX_NODES {
             let name = &setup.name;
-            return Err(format!("too many nodes for {name}, in which each node tracks all others: use at most {NODES}"));
+            return Err(format!("too many nodes for {name}, in which each node tracks all others: use at most {MAX_NODES}"));
         }
         let (mut core, mut membership, mut state) = (CoreConfig::default(), Membership::Full, None);
         let item = match setup.name.as_str() {
@@ -74,7 +74,7 @@ impl Whole {
             "events" => {
                 match setup.take::<String>("spread")?.as_deref() {
                     Some("plumtree") => membership = Membership::Partial,
-                    way => core.spread = spread(way, core.swim.gossip_every)?,
+                    name => core.spread = spread(name, core.swim.gossip_every)?,
                 }
                 Item::Event
             }
@@ -82,13 +82,13 @@ impl Whole {
                 let mut config = state::Config::default();
                 config.spread = setup.take("spread")?.unwrap_or(config.spread);
                 config.round.live = setup.take("live")?.unwrap_or(config.round.live);
-                config.check().map_err(|bad| bad.to_string())?;
+                config.check().map_err(|error| error.to_string())?;
                 state = Some(Arc::new(config));
                 Item::Value
             }
         };
         setup.finish()?;
-        Ok(Whole { item, core, membership, state })
+        Ok(FullStack { item, core, membership, state })
     }
 
     /// Runs the experiment. Calls `on_cycle` after each cycle of one second, and stops if it returns `false`. The default latency
@@ -96,29 +96,29 @@ impl Whole {
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
-    pub(super) fn watch(&self, experiment: &Experiment, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
+    pub(super) fn watch(&self, experiment: &Experiment, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
         assert!(experiment.nodes >= 2, "an experiment needs at least two nodes");
-        Run::begin(self, experiment).live(each)
+        Run::begin(self, experiment).run_to_end(on_cycle)
     }
 
     /// Returns a converged cluster whose links have no loss yet. It is formed with data centre latency, because some of the
     /// accepted latencies are too high for a cluster to form.
     fn formed(&self, experiment: &Experiment) -> World<Full> {
-        let (n, seed, near) = (experiment.places(), experiment.seed, Links::default());
+        let (n, seed, lan) = (experiment.slots(), experiment.seed, Links::default());
         let mut world = match &self.state {
-            None => cluster::cluster_of(self.membership, n, seed, near, self.core.clone()),
-            Some(state) => cluster::with_state(n, seed, near, self.core.clone(), state.clone()),
+            None => cluster::cluster_with_membership(self.membership, n, seed, lan, self.core.clone()),
+            Some(state) => cluster::with_state(n, seed, lan, self.core.clone(), state.clone()),
         };
-        cluster::form(&mut world, experiment.nodes, PATIENCE).expect("nodes in one data centre form a cluster");
+        cluster::form(&mut world, experiment.nodes, JOIN_TIMEOUT).expect("nodes in one data centre form a cluster");
         world.set_links(Links { loss_ppm: 0, ..links(experiment) });
-        world.run(SETTLE);
+        world.run(SETTLE_TIME);
         if self.membership == Membership::Partial {
             // Plumtree builds its tree from earlier broadcasts, so send some.
-            for node in (0..experiment.nodes).step_by((experiment.nodes / EARLIER).max(1) as usize) {
-                Item::Event.enter(&mut world, node);
+            for node in (0..experiment.nodes).step_by((experiment.nodes / WARM_UP_EVENTS).max(1) as usize) {
+                Item::Event.inject(&mut world, node);
                 world.run(CYCLE);
             }
-            world.run(SETTLE);
+            world.run(SETTLE_TIME);
         }
         world
     }
@@ -140,7 +140,7 @@ fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
 }
 
 /// Partitions the lower half of the nodes from the upper half.
-fn divide(world: &mut World<Full>) {
+fn partition_halves(world: &mut World<Full>) {
     world.partition(&(0..world.len() / 2).collect::<Vec<_>>());
 }
 
@@ -159,90 +159,93 @@ struct Run<'a> {
     endless: bool,
     world: World<Full>,
     population: Population,
-    entered: Entered,
+    injected: Injected,
     /// The time of the injection.
     start: Duration,
-    seen: Rc<RefCell<Observed>>,
+    observed: Rc<RefCell<Observed>>,
     /// The number of datagrams sent to stopped nodes before the injection.
     unheard: u64,
 }
 
 impl<'a> Run<'a> {
-    fn begin(whole: &Whole, experiment: &'a Experiment) -> Run<'a> {
-        let mut world = whole.formed(experiment);
-        let (origin, start, places) = (experiment.origin(), world.now(), experiment.places());
+    fn begin(full_stack: &FullStack, experiment: &'a Experiment) -> Run<'a> {
+        let mut world = full_stack.formed(experiment);
+        let (origin, start, slots) = (experiment.origin(), world.now(), experiment.slots());
         world.set_links(links(experiment));
         if experiment.is_cut(1) {
-            divide(&mut world);
+            partition_halves(&mut world);
         }
-        let seen = Observed { record: Recorder::new(places), messages: 0, copies: 0, from: vec![None; places as usize] };
-        let seen = Rc::new(RefCell::new(seen));
-        let (flights, zero) = (seen.clone(), start.as_micros() as u64);
+        let observed = Observed { record: Recorder::new(slots), messages: 0, copies: 0, from: vec![None; slots as usize] };
+        let observed = Rc::new(RefCell::new(observed));
+        let (flights, zero) = (observed.clone(), start.as_micros() as u64);
         world.flights(move |left, arrives, from, to| {
             let packet = Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
         });
-        let entered = whole.item.enter(&mut world, origin);
-        let tap = seen.clone();
-        world.tap(move |_, from, to, packet| tap.borrow_mut().hear(&entered, from, to, packet));
+        let injected = full_stack.item.inject(&mut world, origin);
+        let tap = observed.clone();
+        world.tap(move |_, from, to, packet| tap.borrow_mut().record_packet(&injected, from, to, packet));
         let (population, unheard) = (Population::new(experiment), world.total_traffic().unheard);
-        Run { experiment, endless: whole.state.is_some(), world, population, entered, start, seen, unheard }
+        Run { experiment, endless: full_stack.state.is_some(), world, population, injected, start, observed, unheard }
     }
 
-    fn live(&mut self, each: &mut dyn FnMut(&Course) -> bool) -> Outcome {
+    fn run_to_end(&mut self, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
         let mut outcome = Outcome::default();
         for cycle in 0..=self.experiment.horizon {
             if cycle > 0 {
                 self.cut(cycle);
-                self.pass(cycle);
+                self.run_cycle(cycle);
             }
             self.population.crashed(cycle).into_iter().for_each(|node| self.world.kill(node));
-            self.turn_over(cycle);
-            self.look();
-            let course = self.seen.borrow_mut().record.close(cycle);
-            outcome.see(&course.round);
-            outcome.over = self.is_over(&course.round);
-            if !each(&course) || outcome.over {
+            self.apply_churn(cycle);
+            self.poll();
+            let trace = self.observed.borrow_mut().record.close(cycle);
+            outcome.record(&trace.round);
+            outcome.over = self.is_over(&trace.round);
+            if !on_cycle(&trace) || outcome.over {
                 break;
             }
         }
-        let seen = self.seen.borrow();
-        seen.record.delays.tell(&mut outcome);
+        let observed = self.observed.borrow();
+        observed.record.delays.write_to(&mut outcome);
         let per_node = |count: u64| count as f64 / f64::from(self.experiment.nodes);
-        (outcome.traffic, outcome.messages) = (per_node(seen.copies), per_node(seen.messages));
+        (outcome.traffic, outcome.messages) = (per_node(observed.copies), per_node(observed.messages));
         outcome.wasted = per_node(self.world.total_traffic().unheard - self.unheard);
         outcome
     }
 
-    /// Returns whether the item has reached all nodes and stopped spreading, or is lost. With churn, only the horizon ends the run.
+    /// Returns whether the item has reached all nodes and stopped spreading, or is lost. With churn, only the horizon ends the
+    /// run.
     fn is_over(&self, round: &Round) -> bool {
         if self.experiment.churn_ppm > 0 {
             return round.cycle >= self.experiment.horizon;
         }
-        let quiet_at = Duration::from_micros(self.seen.borrow().record.changed_us) + self.world.links().longest();
-        let lost = round.know() == 0 && self.world.now() > self.start + quiet_at;
+        let quiet_at = Duration::from_micros(self.observed.borrow().record.changed_us) + self.world.links().longest();
+        let lost = round.informed() == 0 && self.world.now() > self.start + quiet_at;
         lost || round.susceptible == 0 && (self.endless || round.infective == 0)
     }
 
     /// Runs until the end of `cycle`.
-    fn pass(&mut self, cycle: u64) {
+    fn run_cycle(&mut self, cycle: u64) {
         let end = self.start + CYCLE * cycle as u32;
         while self.world.now() < end {
-            let mut looked = false;
-            let span = LOOK.min(end - self.world.now());
-            self.world.run_until(span, |_| std::mem::replace(&mut looked, true));
-            self.look();
+            let mut polled = false;
+            let span = POLL_INTERVAL.min(end - self.world.now());
+            self.world.run_until(span, |_| std::mem::replace(&mut polled, true));
+            self.poll();
         }
     }
 
     /// Records the current state of every node.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let at_us = (self.world.now() - self.start).as_micros() as u64;
-        let seen = &mut *self.seen.borrow_mut();
-        for (node, from) in (0..).zip(&mut seen.from) {
+        let observed = &mut *self.observed.borrow_mut();
+        for (node, from) in (0..).zip(&mut observed.from) {
             match self.world.is_up(node) {
-                true => seen.record.turn_into(at_us, node, self.entered.state(self.world.protocol(node)) as u8, from.take()),
-                false => seen.record.crash(at_us, node),
+                true => {
+                    observed.record.record_state(at_us, node, self.injected.state(self.world.protocol(node)) as u8, from.take())
+                }
+                false => observed.record.crash(at_us, node),
             }
         }
         self.world.told();
@@ -250,30 +253,32 @@ impl<'a> Run<'a> {
 
     fn cut(&mut self, cycle: u64) {
         match (self.experiment.is_cut(cycle - 1), self.experiment.is_cut(cycle)) {
-            (false, true) => divide(&mut self.world),
+            (false, true) => partition_halves(&mut self.world),
             (true, false) => self.world.heal(),
             _ => {}
         }
     }
 
     /// Applies churn: kills some nodes, and joins as many new ones through a running node.
-    fn turn_over(&mut self, cycle: u64) {
-        for (leaves, joins) in self.population.turn_over(cycle) {
+    fn apply_churn(&mut self, cycle: u64) {
+        for (leaves, joins) in self.population.apply_churn(cycle) {
             self.world.kill(leaves);
             self.world.start(joins);
-            let there = (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
-            if let Some(there) = there { cluster::join(&mut self.world, joins, &[there]); }
+            let contact = (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
+            if let Some(contact) = contact {
+                cluster::join(&mut self.world, joins, &[contact]);
+            }
         }
     }
 }
 
 impl Observed {
-    fn hear(&mut self, item: &Entered, from: u32, to: u32, packet: &[u8]) {
+    fn record_packet(&mut self, item: &Injected, from: u32, to: u32, packet: &[u8]) {
         let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return };
         let all = messages::<<Full as Protocol>::Message>(body);
         let copies = all.iter().filter(|message| item.is_copy(message)).count() as u64;
         self.messages += all.len() as u64;
-        self.record.heard += all.len() as u64;
+        self.record.received += all.len() as u64;
         if copies > 0 {
             self.copies += copies;
             self.from[to as usize] = Some(from);

@@ -2,10 +2,10 @@
 
 use super::Run;
 use crate::case::Act;
-use crate::check::data::Data;
+use crate::check::kv_model::KvModel;
 use crate::check::violation::{Invariant, Violation};
 use crate::check::watch::Watcher;
-use crate::cluster::{copy, id};
+use crate::cluster::{id, restore_replica};
 use bruit_kit::Order::Place;
 use bruit_kit::{Ledger, Span, Version};
 use bruit_kv::{Ack, Event, Expected, Kv, Name, Order, Row, Stage, SyncState};
@@ -14,41 +14,50 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// How long a write waits for acknowledgements from other nodes.
-const WAIT: Duration = Duration::from_secs(5);
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which the operator looks for conflicting databases in the fault-free phase, in milliseconds.
-const OPERATOR: u64 = 2_000;
+const OPERATOR_INTERVAL_MS: u64 = 2_000;
 
 /// The state of all simulated clients.
-pub(super) struct Users {
-    ear: Sender<(u32, Event)>,
-    heard: Receiver<(u32, Event)>,
-    pub(super) data: Data,
+pub(super) struct KvClients {
+    sender: Sender<(u32, Event)>,
+    receiver: Receiver<(u32, Event)>,
+    pub(super) model: KvModel,
     /// One watcher per host.
     watchers: Vec<Watcher>,
     /// Hosts whose incomplete copy the operator has just accepted.
     accepted: BTreeSet<u32>,
     /// Hosts whose clock was changed.
-    set: BTreeSet<u32>,
+    clock_changed: BTreeSet<u32>,
     /// Hosts with a bit flip on disk since their last start.
     damaged: BTreeSet<u32>,
     /// A violation found during a write, to be reported when events are next collected.
-    wrong: Option<Violation>,
+    pending_violation: Option<Violation>,
 }
 
-impl Users {
-    pub(super) fn new(hosts: u32) -> Users {
-        let (ear, heard) = channel();
+impl KvClients {
+    pub(super) fn new(hosts: u32) -> KvClients {
+        let (sender, receiver) = channel();
         let watchers = (0..hosts).map(|_| Watcher::default()).collect();
-        let (data, set, damaged) = (Data::default(), BTreeSet::new(), BTreeSet::new());
-        Users { ear, heard, data, watchers, accepted: BTreeSet::new(), set, damaged, wrong: None }
+        let (model, clock_changed, damaged) = (KvModel::default(), BTreeSet::new(), BTreeSet::new());
+        KvClients {
+            sender,
+            receiver,
+            model,
+            watchers,
+            accepted: BTreeSet::new(),
+            clock_changed,
+            damaged,
+            pending_violation: None,
+        }
     }
 
-    pub(super) fn ear(&self) -> Sender<(u32, Event)> {
-        self.ear.clone()
+    pub(super) fn sender(&self) -> Sender<(u32, Event)> {
+        self.sender.clone()
     }
 
     pub(super) fn clock_set(&mut self, host: u32) {
-        self.set.insert(host);
+        self.clock_changed.insert(host);
     }
 
     pub(super) fn disk_damaged(&mut self, host: u32) {
@@ -59,7 +68,7 @@ impl Users {
     pub(super) fn started(&mut self, host: u32, wiped: bool, at: Duration) -> bool {
         let lost = self.damaged.remove(&host) || wiped;
         if lost {
-            self.data.lost(host, at);
+            self.model.lost(host, at);
         }
         lost
     }
@@ -74,61 +83,64 @@ impl Run<'_> {
     pub(super) fn write(&mut self, act: &Act) {
         let Act::Write { node, key, keys, bytes, ttl_ms, if_last, disks } = act else { return };
         let Some(kv) = self.kv(*node) else { return };
-        let order = |key: u32| {
-            let text = format!("key/{key:03}");
-            let last = self.users.data.last(&text).map_or(Expected::Nothing, Expected::Version);
-            let value = bytes.map(|bytes| (0..bytes).map(|i| (self.next as u32 + key + i) as u8).collect());
+        let mutation = |key: u32| {
+            let name = format!("key/{key:03}");
+            let last = self.clients.model.last(&name).map_or(Expected::Nothing, Expected::Version);
+            let value = bytes.map(|bytes| (0..bytes).map(|i| (self.next_action as u32 + key + i) as u8).collect());
             let ttl = (*ttl_ms > 0 && value.is_some()).then(|| Duration::from_millis(*ttl_ms));
-            Order { key: text, value, ttl, only_if: if_last.then_some(last) }
+            Order { key: name, value, ttl, only_if: if_last.then_some(last) }
         };
-        let mut orders: Vec<Order> = (*key..key + keys).map(order).collect();
+        let mut mutations: Vec<Order> = (*key..key + keys).map(mutation).collect();
         // A batch delete includes only the keys that exist at this node.
-        orders.retain(|order| order.value.is_some() || *keys == 1 || kv.base().row(&order.key).is_some());
-        let before = orders.iter().filter_map(|order| kv.base().row(&order.key)).map(Row::stamp).max();
-        let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: WAIT });
-        let taken = self.world.command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &orders, ack)));
-        if let Some(Ok(taken)) = taken {
-            let alone = self.known[*node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
-            let found = self.users.data.accepted(self.process(*node), self.world.now(), &orders, taken, alone);
-            let is_later = before.is_none_or(|before| before < taken.stamp);
-            let earlier = || (Invariant::K4, format!("overwrote {before:?} with {:?}, which is not newer", taken.stamp));
-            let wrong = found
+        mutations.retain(|mutation| mutation.value.is_some() || *keys == 1 || kv.base().row(&mutation.key).is_some());
+        let before = mutations.iter().filter_map(|mutation| kv.base().row(&mutation.key)).map(Row::stamp).max();
+        let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
+        let receipt = self.world.command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
+        if let Some(Ok(receipt)) = receipt {
+            let has_unique_name = self.processes[*node as usize].as_ref().is_some_and(|process| self.holders(process.id) == 1);
+            let result = self.clients.model.accepted(self.process(*node), self.world.now(), &mutations, receipt, has_unique_name);
+            let is_later = before.is_none_or(|before| before < receipt.stamp);
+            let earlier = || (Invariant::K4, format!("overwrote {before:?} with {:?}, which is not newer", receipt.stamp));
+            let violation = result
                 .and(is_later.then_some(()).ok_or_else(earlier))
                 .err()
-                .map(|(invariant, what)| self.violation(invariant, Some(*node), what));
-            self.users.wrong = self.users.wrong.take().or(wrong);
+                .map(|(invariant, message)| self.violation(invariant, Some(*node), message));
+            self.clients.pending_violation = self.clients.pending_violation.take().or(violation);
         }
     }
 
     /// Drains and checks the events that the replicas emitted.
-    pub(super) fn hear_of_data(&mut self) -> Result<(), Violation> {
-        let heard: Vec<(u32, Event)> = self.users.heard.try_iter().collect();
-        for (node, event) in heard {
-            self.note(Some((self.world.now(), node)), || format!("{event:?}"));
+    pub(super) fn check_kv_events(&mut self) -> Result<(), Violation> {
+        let events: Vec<(u32, Event)> = self.clients.receiver.try_iter().collect();
+        for (node, event) in events {
+            self.log_line(Some((self.world.now(), node)), || format!("{event:?}"));
             match event {
                 Event::Written { id: write, safe, .. } => {
                     let (process, hosts, world) = (self.process(node), self.case.nodes, &mut self.world);
-                    let hosts = (hosts, self.users.damaged.len());
-                    let found = self.users.data.written(process, write, safe, hosts, |host| copy(id(host), world.disk(host)));
-                    found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))?;
+                    let hosts = (hosts, self.clients.damaged.len());
+                    let result = self
+                        .clients
+                        .model
+                        .written(process, write, safe, hosts, |host| restore_replica(id(host), world.disk(host)));
+                    result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
                 }
-                Event::Changed(_) => self.users.watchers[node as usize].told(),
-                Event::Whole => self.is_whole(node)?,
+                Event::Changed(_) => self.clients.watchers[node as usize].notify(),
+                Event::Whole => self.check_synced(node)?,
                 Event::Apart(_) => {}
             }
         }
-        self.users.wrong.take().map_or(Ok(()), Err)
+        self.clients.pending_violation.take().map_or(Ok(()), Err)
     }
 
     /// Records which writes the replica of a newly started process must obtain.
-    pub(super) fn begins(&mut self, node: u32) {
+    pub(super) fn on_replica_start(&mut self, node: u32) {
         let up = |other: &u32| *other != node && self.world.is_up(*other);
         let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
         let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::base).collect();
-        self.users.data.begins(node, &others);
-        self.users.accepted.remove(&node);
+        self.clients.model.on_replica_start(node, &others);
+        self.clients.accepted.remove(&node);
         if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
-            self.users.data.comes_back(kv);
+            self.clients.model.on_synced_without_bootstrap(kv);
         }
     }
 
@@ -153,11 +165,11 @@ impl Run<'_> {
     ///
     /// It is compared with the other readable replicas of its database: the running ones, or else those on disks. If there are
     /// none, it has created the database, and is compared with its seeds.
-    fn is_whole(&mut self, node: u32) -> Result<(), Violation> {
+    fn check_synced(&mut self, node: u32) -> Result<(), Violation> {
         // Messages for one of two processes with the same name may reach the other.
-        let is_unique = self.known[node as usize].as_ref().is_some_and(|known| self.holders(known.id) == 1);
+        let is_unique = self.processes[node as usize].as_ref().is_some_and(|process| self.holders(process.id) == 1);
         let Some(database) = self.kv(node).filter(|kv| kv.state().is_readable()).map(Kv::id) else { return Ok(()) };
-        if self.users.accepted.remove(&node) || !is_unique {
+        if self.clients.accepted.remove(&node) || !is_unique {
             return Ok(());
         }
         let hosts = self.case.nodes;
@@ -165,7 +177,7 @@ impl Run<'_> {
         let is_replica = |kv: &&Kv| kv.id() == database && kv.state().is_readable();
         let mut disks: Vec<(u32, Kv)> = Vec::new();
         if !others().filter_map(|other| self.kv(other)).any(|kv| is_replica(&kv)) {
-            disks = others().map(|host| (host, copy(id(host), self.world.disk(host)))).collect();
+            disks = others().map(|host| (host, restore_replica(id(host), self.world.disk(host)))).collect();
         }
         let running = others().filter_map(|other| self.kv(other));
         let mut witnesses: Vec<&Kv> = running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
@@ -174,8 +186,8 @@ impl Run<'_> {
             witnesses.extend(seeds.map(|(_, kv)| kv));
         }
         let (Some(kv), false) = (self.kv(node), witnesses.is_empty()) else { return Ok(()) };
-        let found = self.users.data.is_whole(node, kv, &witnesses.into_iter().map(Kv::base).collect::<Vec<_>>());
-        found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
+        let result = self.clients.model.check_synced(node, kv, &witnesses.into_iter().map(Kv::base).collect::<Vec<_>>());
+        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
     /// Returns whether a replica is waiting for data that no running node has, which only the operator can resolve.
@@ -190,90 +202,90 @@ impl Run<'_> {
     }
 
     /// Updates the known locations of writes before the process on `node` ends, since the host may never restart.
-    pub(super) fn may_go(&mut self, node: u32) {
+    pub(super) fn locate_writes(&mut self, node: u32) {
         let up: Vec<u32> = (0..self.case.nodes).filter(|host| *host != node && self.world.is_up(*host)).collect();
         let world = &mut self.world;
-        self.users.data.may_go(node, &up, |host| copy(id(host), world.disk(host)));
+        self.clients.model.locate_writes(node, &up, |host| restore_replica(id(host), world.disk(host)));
     }
 
     /// Lets the watcher on `node` read pending changes, which checks K3, K4 and K5.
-    pub(super) fn watch(&mut self, node: u32) -> Result<(), Violation> {
-        let life = self.world.life(node);
+    pub(super) fn poll_watcher(&mut self, node: u32) -> Result<(), Violation> {
+        let generation = self.world.life(node);
         let Some(kv) = self.world.protocol(node).kv() else { return Ok(()) };
-        let Users { watchers, data, set, .. } = &mut self.users;
-        let found = watchers[node as usize].read(life, kv.base(), data, set.contains(&node));
-        found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))
+        let KvClients { watchers, model, clock_changed, .. } = &mut self.clients;
+        let result = watchers[node as usize].read(generation, kv.base(), model, clock_changed.contains(&node));
+        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
     /// Checks that the replica has not changed without notifying its watcher (K3), and that its size is bounded (K6).
-    pub(super) fn measure(&self, node: u32) -> Result<(), Violation> {
+    pub(super) fn check_replica_size(&self, node: u32) -> Result<(), Violation> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
-        let found = self.users.watchers[node as usize].is_true(kv.base());
-        found.map_err(|(invariant, what)| self.violation(invariant, Some(node), what))?;
-        let (base, keys, waiting) = (kv.base(), self.users.data.keys(), self.users.data.waiting());
-        let (has, holds, most) = (base.len() + base.gone(), kv.holds(), 2 * self.case.nodes as usize + waiting);
-        if has <= keys && holds <= most {
+        let result = self.clients.watchers[node as usize].check_matches(kv.base());
+        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+        let (base, keys, waiting) = (kv.base(), self.clients.model.keys(), self.clients.model.waiting());
+        let (stored, tracked, limit) = (base.len() + base.gone(), kv.holds(), 2 * self.case.nodes as usize + waiting);
+        if stored <= keys && tracked <= limit {
             return Ok(());
         }
-        let what = format!("has {has} keys of {keys} written, and tracks {holds} other entries with a limit of {most}");
-        Err(self.violation(Invariant::K6, Some(node), what))
+        let message = format!("has {stored} keys of {keys} written, and tracks {tracked} other entries with a limit of {limit}");
+        Err(self.violation(Invariant::K6, Some(node), message))
     }
 
     /// Acts as the operator after the faults: merges independent databases, and accepts a replica that has no bootstrap source.
-    pub(super) fn operate(&mut self, before: Duration) {
-        let turn = |at: Duration| at.as_millis() as u64 / OPERATOR;
-        if !self.calm || turn(before) == turn(self.world.now()) {
+    pub(super) fn run_operator(&mut self, before: Duration) {
+        let turn = |at: Duration| at.as_millis() as u64 / OPERATOR_INTERVAL_MS;
+        if !self.is_fault_free || turn(before) == turn(self.world.now()) {
             return;
         }
         let has_conflict = |kv: &Kv| kv.state().is_readable() && kv.apart().next().is_some();
-        let is_apart = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
+        let needs_merge = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
         let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
-        let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(is_apart)) else { return };
-        self.note(None, || format!("operator runs merge at node {node}"));
+        let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
+        self.log_line(None, || format!("operator runs merge at node {node}"));
         let _ = self.world.command(node, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
-            self.users.accepted.insert(node);
-            self.users.data.comes_back(kv);
+            self.clients.accepted.insert(node);
+            self.clients.model.on_synced_without_bootstrap(kv);
         }
     }
 
     /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2). Keys that ever had a TTL are excluded
     /// from the comparison, because each node expires and purges them by its own clock.
-    pub(super) fn all_hold_the_same(&self, members: &[u32]) -> Result<(), Violation> {
-        let copies: Vec<(u32, &Kv)> = members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
-        let Some((first, one)) = copies.first() else { return Ok(()) };
-        let lasting = |kv: &'_ Kv| -> Vec<Row> {
-            let rows = kv.base().scan("", None).filter(|row| !self.users.data.ends(row.key()));
+    pub(super) fn check_replicas_equal(&self, members: &[u32]) -> Result<(), Violation> {
+        let replicas: Vec<(u32, &Kv)> = members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
+        let Some((first, reference)) = replicas.first() else { return Ok(()) };
+        let permanent_rows = |kv: &'_ Kv| -> Vec<Row> {
+            let rows = kv.base().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
             rows.cloned().collect()
         };
-        let (rows, ending) = (lasting(one), self.users.data.ending());
-        for (node, kv) in &copies {
-            let what = if kv.stage() != Stage::Whole || !kv.is_ready() {
+        let (rows, ttl_keys) = (permanent_rows(reference), self.clients.model.ttl_keys());
+        for (node, kv) in &replicas {
+            let message = if kv.stage() != Stage::Whole || !kv.is_ready() {
                 format!("is {} and not ready", kv.state())
-            } else if kv.id() != one.id() {
+            } else if kv.id() != reference.id() {
                 format!("has a different database than node {first}")
-            } else if let Some(key) = differing(kv, one).find(|key| !ending.contains(key)) {
+            } else if let Some(key) = differing_keys(kv, reference).find(|key| !ttl_keys.contains(key)) {
                 format!("has a different version of {key:?} than node {first}")
-            } else if !lasting(kv).iter().map(told).eq(rows.iter().map(told)) {
+            } else if !permanent_rows(kv).iter().map(row_contents).eq(rows.iter().map(row_contents)) {
                 format!("has different values than node {first}")
             } else {
                 continue;
             };
-            return Err(self.violation(Invariant::K1, Some(*node), what));
+            return Err(self.violation(Invariant::K1, Some(*node), message));
         }
-        let bases: Vec<_> = copies.iter().map(|(node, kv)| (*node, kv.base())).collect();
-        self.users.data.is_kept(&bases).map_err(|(node, what)| self.violation(Invariant::K2, Some(node), what))
+        let bases: Vec<_> = replicas.iter().map(|(node, kv)| (*node, kv.base())).collect();
+        self.clients.model.check_durable(&bases).map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
     }
 }
 
 /// Returns the keys that have different versions in the two replicas, or that only one of them has.
-fn differing(one: &Kv, other: &Kv) -> impl Iterator<Item = Name> {
+fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = Name> {
     let versions = |kv: &Kv| -> BTreeSet<Version<Name>> { kv.base().versions(Place, Span::ALL).collect() };
-    let (one, other) = (versions(one), versions(other));
-    let differing: Vec<Name> = one.symmetric_difference(&other).map(|version| version.key).collect();
-    differing.into_iter()
+    let (reference, other) = (versions(reference), versions(other));
+    let keys: Vec<Name> = reference.symmetric_difference(&other).map(|version| version.key).collect();
+    keys.into_iter()
 }
 
-fn told(row: &Row) -> (&str, bruit_kv::Stamp, &[u8]) {
+fn row_contents(row: &Row) -> (&str, bruit_kv::Stamp, &[u8]) {
     (row.key(), row.stamp(), row.value())
 }

@@ -1,38 +1,38 @@
-use super::timed::Course;
-use super::{Alone, CATALOG, Crash, Experiment, Outcome, Round, Setup, Whole};
+use super::timed::CycleTrace;
+use super::{CATALOG, Crash, Experiment, FullStack, Outcome, Round, Setup, Standalone};
 
 /// A validated [`Setup`] that is ready to run.
 #[derive(Clone, Debug)]
-pub enum Known {
+pub enum Runnable {
     /// A protocol that runs on its own.
-    Alone(Alone),
+    Standalone(Standalone),
     /// A protocol that runs within full-stack nodes.
-    Whole(Whole),
+    FullStack(FullStack),
 }
 
-impl Known {
+impl Runnable {
     /// Validates `setup` for `experiment`.
     ///
     /// # Errors
     /// Returns an error if the protocol is unknown, a setting is invalid, or the protocol does not support the experiment.
-    pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Known, String> {
+    pub fn new(setup: &Setup, experiment: &Experiment) -> Result<Runnable, String> {
         let name = setup.name.as_str();
-        if Alone::NAMES.contains(&name) {
-            return Alone::new(setup, experiment).map(Known::Alone);
+        if Standalone::NAMES.contains(&name) {
+            return Standalone::new(setup, experiment).map(Runnable::Standalone);
         }
-        if !Whole::NAMES.contains(&name) {
+        if !FullStack::NAMES.contains(&name) {
             let names = CATALOG.map(|entry| entry.name).join(", ");
             return Err(format!("unknown protocol {name:?}: expected one of {names}"));
         }
         match experiment.crash {
-            Some(crash @ Crash::Root { .. }) => Err(crash.misplaced(name)),
-            _ => Whole::new(setup.clone(), experiment).map(Known::Whole),
+            Some(crash @ Crash::Root { .. }) => Err(crash.unsupported_message(name)),
+            _ => FullStack::new(setup.clone(), experiment).map(Runnable::FullStack),
         }
     }
 
     /// Returns the names of all subjects.
     pub fn names() -> Vec<&'static str> {
-        [&Alone::NAMES[..], &Whole::NAMES].concat()
+        [&Standalone::NAMES[..], &FullStack::NAMES].concat()
     }
 
     /// Runs the experiment, as a timed simulation if [`is_timed`](Self::is_timed) and otherwise in synchronous cycles. Calls
@@ -40,12 +40,14 @@ impl Known {
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
-    pub fn watch(&self, experiment: &Experiment, mut each: impl FnMut(&Round)) -> Outcome {
+    pub fn watch(&self, experiment: &Experiment, mut on_cycle: impl FnMut(&Round)) -> Outcome {
         match self {
-            Known::Alone(alone) if !self.is_timed(experiment) => alone.subject().in_cycles(experiment, &mut each),
-            _ => self.watch_timed(experiment, |course| {
-                if course.round.cycle > 0 {
-                    each(&course.round);
+            Runnable::Standalone(standalone) if !self.is_timed(experiment) => {
+                standalone.subject().in_cycles(experiment, &mut on_cycle)
+            }
+            _ => self.run_timed(experiment, |trace| {
+                if trace.round.cycle > 0 {
+                    on_cycle(&trace.round);
                 }
                 true
             }),
@@ -59,17 +61,17 @@ impl Known {
     ///
     /// # Panics
     /// Panics if there are fewer than two nodes.
-    pub fn watch_timed(&self, experiment: &Experiment, mut each: impl FnMut(&Course) -> bool) -> Outcome {
+    pub fn run_timed(&self, experiment: &Experiment, mut on_cycle: impl FnMut(&CycleTrace) -> bool) -> Outcome {
         match self {
-            Known::Alone(alone) => alone.subject().timed(experiment, &mut each),
-            Known::Whole(whole) => whole.watch(experiment, &mut each),
+            Runnable::Standalone(standalone) => standalone.subject().timed(experiment, &mut on_cycle),
+            Runnable::FullStack(full_stack) => full_stack.watch(experiment, &mut on_cycle),
         }
     }
 
     /// Returns a warning if the results of `experiment` are easy to misinterpret.
     pub fn caveat(&self, experiment: &Experiment) -> Option<&'static str> {
         let crash = matches!(experiment.crash, Some(Crash::Nodes { .. }));
-        (crash && matches!(self, Known::Alone(Alone::Tree(_)))).then_some(
+        (crash && matches!(self, Runnable::Standalone(Standalone::Tree(_)))).then_some(
             "this tree runs without a failure detector, so nodes below a crashed one stay unreachable with any repair mode; \
              `events:spread=tree` runs full-stack nodes, where membership reports the crash",
         )
@@ -77,14 +79,14 @@ impl Known {
 
     /// Returns whether the item is an average, in which case outcomes have an [error](Outcome::error).
     pub fn estimates(&self) -> bool {
-        matches!(self, Known::Alone(alone) if alone.estimates())
+        matches!(self, Runnable::Standalone(standalone) if standalone.estimates())
     }
 
     /// Returns whether `experiment` runs as a timed simulation. Full-stack nodes and tree aggregation always do.
     pub fn is_timed(&self, experiment: &Experiment) -> bool {
         match self {
-            Known::Alone(alone) => experiment.latency.is_some() || alone.is_timed(),
-            Known::Whole(_) => true,
+            Runnable::Standalone(standalone) => experiment.latency.is_some() || standalone.is_timed(),
+            Runnable::FullStack(_) => true,
         }
     }
 }

@@ -12,17 +12,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// The captured packets: sending host, receiving host and bytes.
-type Heard = Rc<RefCell<Vec<(u32, u32, Vec<u8>)>>>;
+type Capture = Rc<RefCell<Vec<(u32, u32, Vec<u8>)>>>;
 
 fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-fn tapped(world: &mut World<Full>) -> Heard {
-    let heard = Heard::default();
-    let tape = Rc::clone(&heard);
-    world.tap(move |_, from, to, bytes| tape.borrow_mut().push((from, to, bytes.to_vec())));
-    heard
+fn start_capture(world: &mut World<Full>) -> Capture {
+    let capture = Capture::default();
+    let sink = Rc::clone(&capture);
+    world.tap(move |_, from, to, bytes| sink.borrow_mut().push((from, to, bytes.to_vec())));
+    capture
 }
 
 /// Starts hosts `0..n` and waits for membership to converge.
@@ -33,8 +33,8 @@ fn form(world: &mut World<Full>, n: u32) {
     assert!(formed.is_some(), "the cluster did not form");
 }
 
-fn say(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("a short event");
+fn send_event(world: &mut World<Full>, i: u32) {
+    world.command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all())).expect("the event is within the size limit");
 }
 
 fn delivered(world: &mut World<Full>) -> usize {
@@ -42,24 +42,24 @@ fn delivered(world: &mut World<Full>) -> usize {
 }
 
 /// Asserts that no two packets have the same session and counter, which make up the nonce.
-fn assert_no_pair_repeats(heard: &Heard) {
-    let heard = heard.borrow();
-    let pairs: BTreeSet<&[u8]> = heard.iter().map(|x| &x.2[1..15]).collect();
-    assert!(heard.len() > 100 && pairs.len() == heard.len(), "{} pairs in {} packets", pairs.len(), heard.len());
+fn assert_nonces_are_unique(capture: &Capture) {
+    let capture = capture.borrow();
+    let pairs: BTreeSet<&[u8]> = capture.iter().map(|x| &x.2[1..15]).collect();
+    assert!(capture.len() > 100 && pairs.len() == capture.len(), "{} pairs in {} packets", pairs.len(), capture.len());
 }
 
 #[test]
-fn a_recorded_run_replayed_at_whoever_restarted_and_at_a_stranger_tells_them_nothing() {
+fn replayed_packets_have_no_effect_on_running_restarted_or_new_nodes() {
     let mut world = cluster(6, 1, Links::default(), CoreConfig::default(), Some(Mode::Require));
-    let heard = tapped(&mut world);
+    let capture = start_capture(&mut world);
     form(&mut world, 5);
-    (0..5).for_each(|i| say(&mut world, i));
+    (0..5).for_each(|i| send_event(&mut world, i));
     world.run(seconds(5));
     assert_eq!(delivered(&mut world), 25);
-    assert!(heard.borrow().iter().all(|x| x.2[0] & 0x80 != 0), "found a plaintext packet");
-    assert_no_pair_repeats(&heard);
+    assert!(capture.borrow().iter().all(|x| x.2[0] & 0x80 != 0), "found a plaintext packet");
+    assert_nonces_are_unique(&capture);
 
-    let recorded = heard.borrow().clone();
+    let recorded = capture.borrow().clone();
     replay(&mut world, &recorded, 0);
     world.run(seconds(5));
     assert_eq!(world.told(), [], "a replayed event was delivered again");
@@ -84,11 +84,11 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 }
 
 #[test]
-fn of_two_copies_of_one_node_one_is_told_and_no_pair_of_session_and_counter_repeats() {
+fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
     let make = move |birth: Birth<'_>| full(&birth, &config, &name(birth.node.min(3)), Some(seal(birth.seed, Mode::Require)));
     let mut world = World::new(5, 2, Links::default(), make);
-    let heard = tapped(&mut world);
+    let capture = start_capture(&mut world);
     form(&mut world, 4);
     world.start(4);
     join(&mut world, 4, &[0]);
@@ -96,54 +96,54 @@ fn of_two_copies_of_one_node_one_is_told_and_no_pair_of_session_and_counter_repe
     let taken: Vec<u32> =
         world.told().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken))).map(|t| t.node).collect();
     assert_eq!(taken, [4]);
-    assert_no_pair_repeats(&heard);
+    assert_nonces_are_unique(&capture);
 }
 
 #[test]
-fn a_cluster_under_traffic_goes_from_open_to_permissive_to_required_node_by_node() {
+fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     const N: u32 = 6;
     let mut world = cluster(N, 3, Links::default(), CoreConfig::default(), None);
     form(&mut world, N);
-    let heard = tapped(&mut world);
-    let mut said = 0;
+    let capture = start_capture(&mut world);
+    let mut sent = 0;
     for mode in [Mode::Permissive, Mode::Require] {
         for i in 0..N {
             let seal = seal(world.protocol(i).swim().me().record.session(), mode);
             world.entry(i, |node, _| node.reseal("", Some(seal)));
             for from in 0..N {
-                say(&mut world, from);
-                said += 1;
+                send_event(&mut world, from);
+                sent += 1;
                 world.run(Duration::from_millis(200));
             }
         }
         world.run(seconds(2));
     }
     world.run(seconds(10));
-    let told = world.told();
-    let down = told.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. }))).count();
-    let delivered = told.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
-    assert_eq!((down, delivered), (0, said * N as usize));
-    heard.borrow_mut().clear();
-    (0..N).for_each(|i| say(&mut world, i));
+    let emitted = world.told();
+    let down = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. }))).count();
+    let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
+    assert_eq!((down, delivered), (0, sent * N as usize));
+    capture.borrow_mut().clear();
+    (0..N).for_each(|i| send_event(&mut world, i));
     world.run(seconds(5));
-    assert!(heard.borrow().iter().all(|x| x.2[0] & 0x80 != 0));
-    assert_no_pair_repeats(&heard);
+    assert!(capture.borrow().iter().all(|x| x.2[0] & 0x80 != 0));
+    assert_nonces_are_unique(&capture);
 }
 
 #[test]
-fn a_flood_of_a_hundred_thousand_packets_at_a_member_of_a_sealed_cluster_costs_it_nothing_but_counters() {
+fn flood_of_corrupted_packets_only_increments_counters() {
     let mut world = cluster(4, 4, Links::default(), CoreConfig::default(), Some(Mode::Require));
-    let heard = tapped(&mut world);
+    let capture = start_capture(&mut world);
     form(&mut world, 4);
     world.told();
-    let (recorded, from) = (heard.borrow().clone(), world.address(1));
+    let (recorded, from) = (capture.borrow().clone(), world.address(1));
     let before = world.node(0).counters().clone();
-    let mut dice = bruit_proto::Rng::seeded(1);
+    let mut rng = bruit_proto::Rng::seeded(1);
     for n in 0..100_000 {
         // Corrupt one byte of a recorded packet, so that the session and key id are usually valid.
         let (_, _, mut bytes) = recorded[n % recorded.len()].clone();
-        let i = dice.below(bytes.len() as u32) as usize;
-        bytes[i] ^= 1 + dice.below(255) as u8;
+        let i = rng.below(bytes.len() as u32) as usize;
+        bytes[i] ^= 1 + rng.below(255) as u8;
         world.entry(0, |node, now| node.receive(now, from, &bytes));
         if n % 1_000 == 0 {
             world.run(Duration::from_millis(100));
@@ -152,10 +152,10 @@ fn a_flood_of_a_hundred_thousand_packets_at_a_member_of_a_sealed_cluster_costs_i
     let after = world.node(0).counters().clone();
     assert!(after.rejections() - before.rejections() >= 100_000);
     world.run(seconds(10));
-    say(&mut world, 0);
+    send_event(&mut world, 0);
     world.run(seconds(5));
-    let told = world.told();
-    let delivered = told.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
-    let quiet = told.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
-    assert_eq!((delivered, quiet), (4, told.len() - 4), "{told:?}");
+    let emitted = world.told();
+    let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
+    let quiet = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
+    assert_eq!((delivered, quiet), (4, emitted.len() - 4), "{emitted:?}");
 }

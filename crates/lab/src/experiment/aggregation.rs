@@ -6,19 +6,19 @@ use bruit_sim::cycles::Complete;
 use std::sync::Arc;
 
 /// The name of the gauge that every node publishes.
-const NUMBER: &str = "value";
+const GAUGE: &str = "value";
 
 /// Tree aggregation: one node registers a standing query, which is evaluated every second and whose result is sent to all nodes.
 /// As in [gossip averaging](super::GossipAveraging), each node has a value derived from the seed, and the item is the average.
 #[derive(Clone, Debug)]
-pub struct Adding {
+pub struct TreeAggregation {
     seed: u64,
     within: f64,
     config: Arc<Config>,
     record: Arc<Record>,
 }
 
-impl Adding {
+impl TreeAggregation {
     /// Parses the settings.
     ///
     /// # Errors
@@ -28,29 +28,29 @@ impl Adding {
         let default = Config::default();
         let config = Config { fan_out: setup.take("fan-out")?.unwrap_or(default.fan_out), ..default };
         setup.finish()?;
-        config.check().map_err(|why| why.to_string())?;
+        config.check().map_err(|error| error.to_string())?;
         // The query selects no group of nodes, so all nodes can share one record.
         let record = Record::new("node", 1, vec![([10, 0, 0, 1], 7946).into()], Tags::default());
         let record = Arc::new(record.expect("the record is within the size limits"));
-        Ok(Adding { seed: experiment.seed, within, config: Arc::new(config), record })
+        Ok(TreeAggregation { seed: experiment.seed, within, config: Arc::new(config), record })
     }
 }
 
-impl Subject for Adding {
+impl Subject for TreeAggregation {
     type Protocol = Aggregate;
     type Overlay = Complete;
     const ENDLESS: bool = true;
 
     fn overlay(&self, experiment: &Experiment) -> Complete {
-        Complete(experiment.places())
+        Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Aggregate {
         let mut node = Aggregate::at(me, self.record.clone(), self.config.clone()).expect("the settings were validated");
-        node.set(Time::ZERO, NUMBER, value(self.seed, me)).expect("the value is in range");
+        node.set(Time::ZERO, GAUGE, value(self.seed, me)).expect("the value is in range");
         node
     }
     fn begin(&self, node: &mut Aggregate, cx: &mut Context<'_, Aggregate>) {
-        node.keep(cx, Question::of(NUMBER).expect("the gauge name is valid")).expect("there is no other standing query");
+        node.keep(cx, Question::of(GAUGE).expect("the gauge name is valid")).expect("there is no other standing query");
     }
     fn state(&self, _: &Aggregate) -> State {
         State::Infective
@@ -61,7 +61,7 @@ impl Subject for Adding {
         let average = node.found().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);
         Some(Estimate { value: own, average, within: self.within })
     }
-    fn told(&self, node: &Aggregate) -> u64 {
+    fn copies_sent(&self, node: &Aggregate) -> u64 {
         node.counters().sent
     }
 }

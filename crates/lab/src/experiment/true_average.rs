@@ -2,15 +2,15 @@ use super::{Estimate, State, Subject};
 
 /// The true average of the values of the live nodes, or `None` if the subject does not compute an average.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Truth(Option<f64>);
+pub(super) struct TrueAverage(Option<f64>);
 
-impl Truth {
+impl TrueAverage {
     /// Computes the average over the nodes in `live`.
-    pub(super) fn among<'p, S: Subject>(subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> Truth
+    pub(super) fn compute<'p, S: Subject>(subject: &S, live: impl Iterator<Item = &'p S::Protocol>) -> TrueAverage
     where
         S::Protocol: 'p,
     {
-        Truth(mean(live.map_while(|protocol| Some(subject.estimate(protocol)?.value))))
+        TrueAverage(mean(live.map_while(|protocol| Some(subject.estimate(protocol)?.value))))
     }
 
     /// Returns whether the item is an average.
@@ -20,13 +20,13 @@ impl Truth {
 
     /// Returns the epidemic state of a node. A node whose estimate is outside the tolerance is susceptible.
     pub(super) fn state<S: Subject>(self, subject: &S, protocol: &S::Protocol) -> State {
-        let is_off = |average: f64| {
-            let off = subject
+        let is_inaccurate = |average: f64| {
+            let inaccurate = subject
                 .estimate(protocol)
-                .map(|Estimate { average: seen, within, .. }| (seen - average).abs() > within * average.abs());
-            off == Some(true)
+                .map(|Estimate { average: estimate, within, .. }| (estimate - average).abs() > within * average.abs());
+            inaccurate == Some(true)
         };
-        if self.0.is_some_and(is_off) { State::Susceptible } else { subject.state(protocol) }
+        if self.0.is_some_and(is_inaccurate) { State::Susceptible } else { subject.state(protocol) }
     }
 
     /// Returns the root mean square error of the estimates of the nodes in `live`, relative to the average.

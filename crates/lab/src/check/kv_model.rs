@@ -1,0 +1,263 @@
+//! A model of all writes to the key-value store and of their durability guarantees, for invariants K1, K2 and K5.
+
+use super::events::Process;
+use super::violation::Invariant;
+use bruit_kit::{Set, Version};
+use bruit_kv::{Accepted, Base, Kv, Name, Order, Row, Safe, Stamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long after a write the run polls closely for its acknowledgement.
+const ACK_POLL_WINDOW: Duration = Duration::from_millis(100);
+
+/// One version of a key.
+#[derive(Debug)]
+struct KeyVersion {
+    /// The value, or `None` for a delete.
+    value: Option<Vec<u8>>,
+    /// Whether the value has a TTL.
+    has_ttl: bool,
+}
+
+/// A write, with the hosts whose disks are known to contain it.
+#[derive(Debug)]
+struct TrackedWrite {
+    at: Duration,
+    stamp: Stamp,
+    keys: Vec<String>,
+    disks: BTreeSet<u32>,
+}
+
+/// A write that a process must have once it is synced, because all other synced replicas had it when the process started.
+#[derive(Debug)]
+struct RequiredWrite {
+    /// The index of the write in [`KvModel::durable`].
+    index: usize,
+    /// The ids of databases in which a replica has since restarted without the write. Such a replica may serve as the bootstrap
+    /// source and then catch up before the check runs.
+    missed_in: BTreeSet<u64>,
+}
+
+/// The record of every write in a run.
+#[derive(Debug, Default)]
+pub(super) struct KvModel {
+    versions: BTreeMap<String, BTreeMap<Stamp, KeyVersion>>,
+    /// The process that issued each version.
+    issuers: BTreeMap<Stamp, Process>,
+    /// The time, number of mutations and size in bytes of each write.
+    sizes: Vec<(Duration, u64, u64)>,
+    /// The writes that await their acknowledgement, by process and write id.
+    waiting: BTreeMap<(Process, u32), TrackedWrite>,
+    /// The writes that were acknowledged as persisted.
+    durable: Vec<TrackedWrite>,
+    /// For each host, the writes that its process must have once it is synced.
+    required: BTreeMap<u32, Vec<RequiredWrite>>,
+    /// The time and host of each disk loss.
+    lost: Vec<(Duration, u32)>,
+}
+
+type CheckResult = Result<(), (Invariant, String)>;
+
+impl KvModel {
+    /// Records a write that a node accepted, and checks that its version is unique (K5).
+    ///
+    /// There are two exemptions. Processes with the same name issue versions as one writer, and a host that lost its disk may
+    /// have no record of the last versions that it issued.
+    pub(super) fn accepted(
+        &mut self,
+        by: Process,
+        at: Duration,
+        mutations: &[Order],
+        accepted_write: Accepted,
+        has_unique_name: bool,
+    ) -> CheckResult {
+        let Accepted { id, stamp } = accepted_write;
+        let before = self.issuers.insert(stamp, by);
+        for mutation in mutations {
+            let version = KeyVersion { value: mutation.value.clone(), has_ttl: mutation.ttl.is_some() };
+            self.versions.entry(mutation.key.clone()).or_default().insert(stamp, version);
+        }
+        let bytes: usize =
+            mutations.iter().map(|mutation| mutation.key.len() + mutation.value.as_ref().map_or(0, Vec::len)).sum();
+        self.sizes.push((at, mutations.len() as u64, bytes as u64));
+        let keys = mutations.iter().map(|mutation| mutation.key.clone()).collect();
+        self.waiting.insert((by, id), TrackedWrite { at, stamp, keys, disks: BTreeSet::new() });
+        match before {
+            Some(other) if has_unique_name && !self.lost.iter().any(|lost| lost.1 == by.0) => {
+                Err((Invariant::K5, format!("version {stamp:?} was already used for a write by {other:?}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the latest version of `key` that any node has written.
+    pub(super) fn last(&self, key: &str) -> Option<Stamp> {
+        self.versions.get(key)?.last_key_value().map(|entry| *entry.0)
+    }
+
+    /// Returns the number of mutations since `at` and their total size in bytes.
+    pub(super) fn since(&self, at: Duration) -> (u64, u64) {
+        let recent = self.sizes.iter().rev().take_while(|size| size.0 >= at);
+        recent.fold((0, 0), |sum, size| (sum.0 + size.1, sum.1 + size.2))
+    }
+
+    /// Checks that `row` was written with this value and version (K5).
+    pub(super) fn check_written(&self, row: &Row) -> CheckResult {
+        let version = self.versions.get(row.key()).and_then(|versions| versions.get(&row.stamp()));
+        if version.is_some_and(|version| version.value.as_deref() == Some(row.value())) {
+            return Ok(());
+        }
+        Err((Invariant::K5, format!("{row:?} was never written")))
+    }
+
+    /// Checks that a write is on as many disks as its acknowledgement reports (K2).
+    ///
+    /// `disk` returns the replica that a process would restore from the disk of a host. `damaged` is the number of hosts with a
+    /// flipped bit that their process has not encountered yet. Their logs are only readable up to that bit, so they count as
+    /// lost.
+    pub(super) fn written(
+        &mut self,
+        by: Process,
+        id: u32,
+        safe: Safe,
+        (hosts, damaged): (u32, usize),
+        disk: impl FnMut(u32) -> Kv,
+    ) -> CheckResult {
+        let Some(mut write) = self.waiting.remove(&(by, id)) else { return Ok(()) };
+        if safe.disks == 0 {
+            return Ok(());
+        }
+        // Check the writer's disk first, which is usually enough.
+        let others = (0..hosts).filter(|host| *host != by.0);
+        write.find_on_disks([by.0].into_iter().chain(others), safe.disks as usize, disk);
+        let lost = damaged + self.lost.iter().filter(|lost| lost.0 >= write.at).count();
+        let (found, reported) = (write.disks.len(), safe.disks as usize);
+        let (stamp, holds) = (write.stamp, found + lost >= reported);
+        self.durable.push(write);
+        if holds {
+            Ok(())
+        } else {
+            Err((Invariant::K2, format!("{stamp:?} was acknowledged as stored on {reported} disks, but is on {found}")))
+        }
+    }
+
+    /// Records that `host` lost its disk.
+    pub(super) fn lost(&mut self, host: u32, at: Duration) {
+        self.lost.push((at, host));
+        self.durable.iter_mut().for_each(|write| _ = write.disks.remove(&host));
+    }
+
+    /// Searches the disks of the running hosts `up` for writes that are only known to be on `host`, whose process is ending.
+    /// The host may never restart, or may restart without its disk.
+    pub(super) fn locate_writes(&mut self, host: u32, up: &[u32], disk: impl FnMut(u32) -> Kv) {
+        let is_only_here =
+            |write: &&mut TrackedWrite| write.disks.contains(&host) && !up.iter().any(|up| write.disks.contains(up));
+        let mut only_here: Vec<&mut TrackedWrite> = self.durable.iter_mut().filter(is_only_here).collect();
+        if only_here.is_empty() {
+            return;
+        }
+        let disks: Vec<(u32, Kv)> = up.iter().copied().zip(up.iter().copied().map(disk)).collect();
+        for write in &mut only_here {
+            let holders: Vec<u32> = disks.iter().filter(|(_, kv)| write.is_in(kv.base())).map(|disk| disk.0).collect();
+            write.disks.extend(holders);
+        }
+    }
+
+    /// Checks that each write persisted by one of `members` is present at all of them, or was overwritten by a later write (K2).
+    /// Applies after the fault-free phase.
+    pub(super) fn check_durable(&self, members: &[(u32, &Base)]) -> Result<(), (u32, String)> {
+        for write in self.durable.iter().filter(|write| members.iter().any(|member| write.disks.contains(&member.0))) {
+            for (node, base) in members {
+                if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp)) {
+                    let (has, disks) = (base.row(key).map(Row::stamp), &write.disks);
+                    return Err((
+                        *node,
+                        format!("{key} has version {has:?}, but {:?} is stored on disks {disks:?}", write.stamp),
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_current(&self, base: &Base, key: &str, stamp: Stamp) -> bool {
+        match base.row(key) {
+            Some(row) => row.stamp() >= stamp,
+            None => self.versions[key].range(stamp..).any(|(_, version)| version.value.is_none() || version.has_ttl),
+        }
+    }
+
+    /// Returns whether `key` was ever written with a TTL.
+    pub(super) fn has_ttl(&self, key: &str) -> bool {
+        self.versions.get(key).is_some_and(|versions| versions.values().any(|version| version.has_ttl))
+    }
+
+    /// Returns the hashes of all keys that were ever written with a TTL.
+    pub(super) fn ttl_keys(&self) -> BTreeSet<Name> {
+        self.versions.keys().filter(|key| self.has_ttl(key)).map(|key| Name::of(key)).collect()
+    }
+
+    /// Returns whether a recent write still awaits its acknowledgement.
+    pub(super) fn has_recent_pending_write(&self, now: Duration) -> bool {
+        self.waiting.values().any(|write| write.at + ACK_POLL_WINDOW > now)
+    }
+
+    /// Records the writes that the process starting on `host` must obtain: those present in all of the synced replicas `others`.
+    pub(super) fn on_replica_start(&mut self, host: u32, others: &[&Base]) {
+        let is_everywhere = |write: &TrackedWrite| !others.is_empty() && others.iter().all(|other| write.is_in(other));
+        let writes = self.durable.iter().enumerate().filter(|write| is_everywhere(write.1));
+        self.required.insert(host, writes.map(|(index, _)| RequiredWrite { index, missed_in: BTreeSet::new() }).collect());
+    }
+
+    /// Records that `kv` counts as synced without bootstrapping, although it may lack the writes made while it was down.
+    pub(super) fn on_synced_without_bootstrap(&mut self, kv: &Kv) {
+        for required in self.required.values_mut().flatten().filter(|required| !self.durable[required.index].is_in(kv.base())) {
+            required.missed_in.insert(kv.id());
+        }
+    }
+
+    /// Checks that a replica which reports being synced is complete (K1). It must have each write that all synced replicas had
+    /// when it started and that all of `others` have now. A replica that restarted meanwhile only has the data from before it
+    /// stopped.
+    pub(super) fn check_synced(&self, host: u32, kv: &Kv, others: &[&Base]) -> CheckResult {
+        let required = self.required.get(&host).into_iter().flatten().filter(|required| !required.missed_in.contains(&kv.id()));
+        match required
+            .map(|required| &self.durable[required.index])
+            .find(|write| !write.is_in(kv.base()) && others.iter().all(|other| write.is_in(other)))
+        {
+            None => Ok(()),
+            Some(write) => {
+                Err((Invariant::K1, format!("reports being synced but lacks {:?}, which all other replicas had", write.stamp)))
+            }
+        }
+    }
+
+    /// Returns the number of unacknowledged writes, including those whose process has ended.
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Returns the number of distinct keys ever written.
+    pub(super) fn keys(&self) -> usize {
+        self.versions.len()
+    }
+}
+
+impl TrackedWrite {
+    fn is_in(&self, base: &Base) -> bool {
+        let version = |key: &String| Version::new(Name::of(key), self.stamp.at).by(self.stamp.by);
+        self.keys.iter().all(|key| base.has(version(key)))
+    }
+
+    /// Searches the disks of `hosts` for this write, until `count` of them are known to contain it.
+    fn find_on_disks(&mut self, hosts: impl Iterator<Item = u32>, count: usize, mut disk: impl FnMut(u32) -> Kv) {
+        for host in hosts {
+            if self.disks.len() >= count {
+                break;
+            }
+            if self.is_in(disk(host).base()) {
+                self.disks.insert(host);
+            }
+        }
+    }
+}
