@@ -1,4 +1,4 @@
-//! What this node's user says: checked, held back until the clock is the cluster's, then news like any other.
+//! Publishes local events: validates them, defers them until the Lamport clock is synced, and starts their dissemination.
 
 use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
@@ -10,28 +10,30 @@ use bruit_kit::Lamport;
 use bruit_proto::{Context, Duration};
 use std::sync::Arc;
 
-/// Events held back until this node has joined: 64, a packet or two of them.
-const MAX_HELD: usize = 64;
-/// How long they are held back at most.
-const HOLD: Duration = Duration::from_secs(1);
+/// Maximum number of events deferred while the node is joining. 64 events fill a packet or two.
+const MAX_DEFERRED: usize = 64;
+/// Maximum time for which an event is deferred.
+const DEFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Spread> Events<S> {
-    /// Says an event to all, or to the nodes that `filter` names, this one included.
+    /// Broadcasts an event to all nodes that match `filter`, including the local node, and returns its id.
     ///
-    /// A node that has peers but has not heard yet that it knows what they know holds it back, for a second at most: said
-    /// with a clock that is far behind, it would be below everybody's window.
+    /// If the node has peers but has not synced its Lamport clock with them yet, the event is deferred for up to one second. An
+    /// event stamped by a lagging clock could fall below the floor of the peers' windows and be discarded.
     ///
     /// # Errors
-    /// [`Refused`] when it is too large, or when too much is held back already.
+    /// Returns [`Refused`] if the event exceeds a size limit, its name is empty, or too many events are already deferred.
     pub fn event(&mut self, cx: &mut Context<'_, Self>, name: &str, payload: &[u8], filter: Filter) -> Result<EventId, Refused> {
-        self.say(cx, name, payload, filter, Wait::No)
+        self.submit(cx, name, payload, filter, Wait::No)
     }
 
-    /// As [`event`](Events::event), and those who deliver it are reported back: [`Event::Covered`](crate::Event::Covered) tells of more of them,
-    /// [`covered`](Events::covered) who they are, until [`forget`](Events::forget) or [`Events::COVERED_FOR`] ends it.
+    /// Broadcasts an event like [`event`](Events::event), and tracks its coverage: the set of nodes that have delivered it.
+    ///
+    /// [`Event::Covered`](crate::Event::Covered) is emitted whenever the coverage grows, and [`covered`](Events::covered) returns
+    /// it. Tracking ends with [`cancel_coverage`](Events::cancel_coverage) or after [`Events::COVERAGE_TIMEOUT`].
     ///
     /// # Errors
-    /// As [`event`](Events::event).
+    /// Returns [`Refused`] in the same cases as [`event`](Events::event).
     pub fn event_covered(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -39,11 +41,12 @@ impl<S: Spread> Events<S> {
         payload: &[u8],
         filter: Filter,
     ) -> Result<EventId, Refused> {
-        let wait = self.way_to_wait(cx.peers.cluster_size());
-        self.say(cx, name, payload, filter, wait)
+        let wait = self.coverage_mode(cx.peers.cluster_size());
+        self.submit(cx, name, payload, filter, wait)
     }
 
-    fn say(
+    /// Validates an event and assigns its id, then publishes or defers it.
+    fn submit(
         &mut self,
         cx: &mut Context<'_, Self>,
         name: &str,
@@ -63,50 +66,51 @@ impl<S: Spread> Events<S> {
         if event.size() > UserEvent::MAX_SIZE {
             return Err(Refused::Size(event.size()));
         }
-        if self.held.len() >= MAX_HELD {
+        if self.deferred.len() >= MAX_DEFERRED {
             return Err(Refused::Joining);
         }
         self.serial = id.serial;
-        self.held.push(event);
+        self.deferred.push(event);
         if self.joined || cx.peers.is_empty() {
-            self.release(cx);
+            self.publish_deferred(cx);
         } else {
-            self.hold(cx);
+            self.defer(cx);
         }
         Ok(id)
     }
 
-    /// Asks somebody for the clock.
-    fn hold(&mut self, cx: &mut Context<'_, Self>) {
-        if self.held.len() == 1 {
-            cx.set(Timer::Release, HOLD);
+    /// Starts the deferral timeout, and a repair session with a random peer to obtain the cluster's clock.
+    fn defer(&mut self, cx: &mut Context<'_, Self>) {
+        if self.deferred.len() == 1 {
+            cx.set(Timer::Release, DEFER_TIMEOUT);
         }
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
         if let Some(peer) = out.first() {
-            self.ask(cx, *peer);
+            self.start_session(cx, *peer);
         }
     }
 
-    /// This node's clock is the cluster's.
-    pub(crate) fn has_joined(&mut self, cx: &mut Context<'_, Self>) {
+    /// Records that the local clock is synced with the cluster's, and publishes the deferred events.
+    pub(crate) fn mark_joined(&mut self, cx: &mut Context<'_, Self>) {
         if !std::mem::replace(&mut self.joined, true) {
             self.store.losses.join(self.clock.now());
             if !self.has_join_marker() {
                 self.record_join(cx);
             }
         }
-        if !self.held.is_empty() {
+        if !self.deferred.is_empty() {
             cx.cancel(Timer::Release);
-            self.release(cx);
+            self.publish_deferred(cx);
         }
     }
 
-    fn release(&mut self, cx: &mut Context<'_, Self>) {
-        for mut event in std::mem::take(&mut self.held) {
+    /// Assigns Lamport times to the deferred events and disseminates them.
+    fn publish_deferred(&mut self, cx: &mut Context<'_, Self>) {
+        for mut event in std::mem::take(&mut self.deferred) {
             event.stamp.ltime = self.clock.tick();
             self.counters.said += 1;
-            self.learn(cx, Arc::new(event), Arrival::default(), Transport::Told);
+            self.receive_event(cx, Arc::new(event), Arrival::default(), Transport::Direct);
         }
     }
 }

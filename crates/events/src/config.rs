@@ -2,54 +2,67 @@ use crate::user_event::UserEvent;
 use std::fmt;
 use std::time::Duration;
 
-/// The settings of events.
+/// Configuration of the [`Events`](crate::Events) protocol.
 ///
-/// Nodes of one cluster may differ in any, but windows should agree: each event that only the larger one still holds is
-/// a difference that costs a conversation.
+/// Settings may differ between nodes, but window sizes should match: each event that only the larger window still holds causes
+/// a digest mismatch, which costs a repair session.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The largest payload that [`event`](crate::Events::event) takes, in bytes. 512 is Serf's `UserEventSizeLimit`;
-    /// at most [`UserEvent::MAX_PAYLOAD`]. Larger ones of others are relayed and delivered nonetheless.
+    /// Maximum payload size that [`event`](crate::Events::event) accepts, in bytes. Defaults to 512, like Serf's
+    /// `UserEventSizeLimit`, and must not exceed [`UserEvent::MAX_PAYLOAD`]. Larger events from peers are still relayed and
+    /// delivered.
     pub payload: usize,
-    /// How many events are kept, for de-duplication and repair; [`Config::MAX_WINDOW`], 4,096, unless said, which is the most.
-    /// What some node still lacks when so many later ones have been said is lost there, so it bounds how fast events may be said:
-    /// see [`Events::pause`](crate::Events::pause).
+    /// Maximum number of events stored for deduplication and repair. Defaults to the upper limit, [`Config::MAX_WINDOW`] (4,096).
+    ///
+    /// An event that is evicted before it reaches a node is lost to that node, so the window limits the sustainable event rate.
+    /// See [`Events::throttle_delay`](crate::Events::throttle_delay).
     pub window: usize,
-    /// How many bytes of events, encoded, are kept: 1 MiB unless said, 4,096 events of 256 bytes. Some 200 bytes an event come on
-    /// top in memory.
+    /// Maximum total encoded size of the stored events, in bytes. Defaults to 1 MiB, or 4,096 events of 256 bytes. Each event
+    /// takes about 200 more bytes in memory.
     pub window_bytes: usize,
-    /// Whether a joiner delivers what was said before it joined, as far as the others still keep it.
+    /// Whether a joining node delivers the events that were sent before it joined and that its peers still store.
     pub replay: bool,
-    /// How long nothing new must have come before a digest that differs means that something is missing, and how long
-    /// between checks of the ring neighbours. 150 ms: news goes through a thousand nodes of a LAN in ten steps of some
-    /// milliseconds. A smaller value checks in vain while news is on its way, a larger one closes gaps later.
+    /// Time without new events after which a digest mismatch indicates a missing event. This is also the interval between checks
+    /// of the ring neighbours.
+    ///
+    /// Defaults to 150 ms: on a LAN, an event reaches a thousand nodes in ten hops of a few milliseconds each. A lower value
+    /// causes needless checks while events are in flight, and a higher one delays repair.
     pub quiet: Duration,
-    /// How long a conversation may take, the dial included.
+    /// Timeout of a repair session, including the time to connect.
     pub deadline: Duration,
-    /// The shortest time between two conversations of ours.
+    /// Minimum interval between outbound repair sessions.
     pub every: Duration,
-    /// The longest such time: it doubles with each conversation that failed or found nothing.
+    /// Maximum interval between outbound repair sessions. The interval doubles after each one that fails or transfers nothing.
     pub every_max: Duration,
 }
 
-/// The caller's mistake: a setting is out of its bounds.
+/// The error returned when a [`Config`] value is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadConfig {
     /// `payload` is above [`UserEvent::MAX_PAYLOAD`].
     Payload(usize),
     /// `window` is zero or above [`Config::MAX_WINDOW`].
-    Window(usize),
-    /// `window_bytes` does not hold one event of the largest size, or is above [`Config::MAX_WINDOW_BYTES`].
+    DedupWindow(usize),
+    /// `window_bytes` is below [`UserEvent::MAX_SIZE`] or above [`Config::MAX_WINDOW_BYTES`].
     WindowBytes(usize),
 }
 
 impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadConfig::Payload(n) => write!(f, "event payloads of {n} bytes; allow at most {}", UserEvent::MAX_PAYLOAD),
-            BadConfig::Window(n) => write!(f, "window of {n} events; give 1 to {}", Config::MAX_WINDOW),
+            BadConfig::Payload(n) => {
+                write!(f, "invalid event payload limit of {n} bytes: must be at most {}", UserEvent::MAX_PAYLOAD)
+            }
+            BadConfig::DedupWindow(n) => {
+                write!(f, "invalid event window of {n} events: must be between 1 and {}", Config::MAX_WINDOW)
+            }
             BadConfig::WindowBytes(n) => {
-                write!(f, "window of {n} bytes; give {} to {}", UserEvent::MAX_SIZE, Config::MAX_WINDOW_BYTES)
+                write!(
+                    f,
+                    "invalid event window of {n} bytes: must be between {} and {}",
+                    UserEvent::MAX_SIZE,
+                    Config::MAX_WINDOW_BYTES
+                )
             }
         }
     }
@@ -58,21 +71,21 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// The most events that may be kept: the prints of 4,096 take 16 KiB, a quarter of the largest frame.
+    /// Upper limit of [`window`](Config::window). The fingerprints of 4,096 events take 16 KiB, a quarter of the largest frame.
     pub const MAX_WINDOW: usize = 4_096;
-    /// The most bytes of events that may be kept: 4 MiB, 4,096 events of the largest size.
+    /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the maximum size.
     pub const MAX_WINDOW_BYTES: usize = 4 << 20;
 
-    /// Checks the bounds.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// [`BadConfig`] names the setting that is out of them.
+    /// Returns a [`BadConfig`] for the first value that is out of range.
     pub fn check(&self) -> Result<(), BadConfig> {
         if self.payload > UserEvent::MAX_PAYLOAD {
             return Err(BadConfig::Payload(self.payload));
         }
         if !(1..=Config::MAX_WINDOW).contains(&self.window) {
-            return Err(BadConfig::Window(self.window));
+            return Err(BadConfig::DedupWindow(self.window));
         }
         if !(UserEvent::MAX_SIZE..=Config::MAX_WINDOW_BYTES).contains(&self.window_bytes) {
             return Err(BadConfig::WindowBytes(self.window_bytes));

@@ -1,52 +1,52 @@
-/// What happened so far, in whole numbers that only grow.
+/// Monotonic counters of the [`Events`](crate::Events) protocol, since the start of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Counters {
-    /// Events said here.
+    /// Events published by the local node.
     pub said: u64,
-    /// Events that were news here, own ones included.
+    /// Distinct events added to the window, including local ones.
     pub news: u64,
-    /// Events that were news here and came by a group.
+    /// Events first received by IP multicast.
     pub overheard: u64,
-    /// Events delivered here.
+    /// Events delivered to the application.
     pub delivered: u64,
-    /// Copies that were no news.
+    /// Received copies of events that were already in the window.
     pub duplicates: u64,
-    /// Copies below the window: seen long ago, or too late.
+    /// Received copies below the floor of the window: old duplicates, or events that arrived too late.
     pub old: u64,
-    /// Copies whose Lamport time was out of bounds.
+    /// Copies rejected because their Lamport time was too far ahead.
     pub too_far: u64,
-    /// Copies sent at once to whoever should know.
+    /// Copies relayed immediately after an event was first received or published.
     pub relayed: u64,
-    /// Copies sent in the spare room of packets.
+    /// Copies piggybacked on other packets.
     pub piggybacked: u64,
-    /// Copies sent because a digest differed.
+    /// Copies pushed in response to a digest mismatch.
     pub pushed: u64,
-    /// Copies sent in conversations.
+    /// Copies sent in repair sessions.
     pub repaired: u64,
-    /// Ring neighbours asked whether the last news reached them.
+    /// Checks sent to ring neighbours.
     pub checked: u64,
-    /// Digests heard that were not ours.
+    /// Received digests that did not match the local digest.
     pub differing: u64,
-    /// Conversations begun here.
+    /// Outbound repair sessions started.
     pub asked: u64,
-    /// Conversations of others that were answered here.
+    /// Inbound repair sessions accepted.
     pub answered: u64,
-    /// Conversations of others turned away: there were too many.
+    /// Inbound repair sessions refused because too many were active.
     pub turned_away: u64,
-    /// Conversations begun here that failed.
+    /// Outbound repair sessions that failed.
     pub failed: u64,
-    /// Reports sent of who has an event.
+    /// Coverage reports sent.
     pub reported: u64,
-    /// Reports heard of who has an event.
+    /// Coverage reports received.
     pub reports: u64,
-    /// Waits, and reports, that there was no room for.
+    /// Coverage trackers and coverage reports dropped because a capacity limit was reached.
     pub covers_dropped: u64,
-    /// Events that fell out of the window.
+    /// Events evicted from the window.
     pub evicted: u64,
-    /// Events dropped from what waits to be sent: there were too many.
+    /// Events dropped from the retransmit queue because it was full.
     pub backlog_dropped: u64,
-    /// Rows of an earlier process that could not be read.
+    /// Persisted rows that could not be decoded at startup.
     pub unreadable: u64,
-    /// Batches that the disk lost; what was in them is written again.
+    /// Batches that could not be persisted. Their changes are retried.
     pub unsaved: u64,
 }

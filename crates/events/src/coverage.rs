@@ -1,95 +1,98 @@
-//! Who has an event whose origin waits: reports up the infection tree, confirmed one by one.
+//! Coverage tracking: informs the origin of an event which nodes have delivered it, using acknowledged reports that are
+//! aggregated up the infection tree.
 
-use crate::cover::{Cover, Holders, MAX_IDS, MAX_NAMED};
+use crate::bitmap::{from_bits, to_bits, view, view_digest};
+use crate::coverage_tracker::{CoverageTracker, Holders, MAX_IDS, MAX_NAMED};
 use crate::events::{Event, Events, Timer};
 use crate::id::EventId;
 use crate::message::{Answer, Have, Message, Report};
-use crate::ranks::{of_bits, to_bits, view, view_digest};
 use crate::spread::Spread;
 use crate::store::Arrival;
 use crate::user_event::{UserEvent, Wait};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Events that are covered at once: 32, of at most 2 x 2,000 ids of 8 bytes, so a MiB at the very most, and at few nodes.
-const MAX_COVERS: usize = 32;
-/// Steps in which news goes through a thousand nodes, and reports back: what [`Config::quiet`](crate::Config::quiet) is for.
-const STEPS: u32 = 10;
-/// Steps until a report is repeated; a round trip is one or two.
-const REPEAT: u32 = 3;
-/// The longest pause before a repetition.
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Maximum number of events tracked at once. A tracker holds up to 2 x 2,000 ids of 8 bytes, so 32 trackers take at most 1 MiB,
+/// and few nodes come close to that.
+const MAX_TRACKERS: usize = 32;
+/// The number of hops that an event or a report needs to cross a thousand nodes. [`Config::quiet`](crate::Config::quiet) is sized
+/// for this many, which gives an estimate of the time per hop.
+const MAX_HOPS: u32 = 10;
+/// Retransmission timeout of a report, in hop times. A round trip takes one or two.
+const RETRANSMIT_HOPS: u32 = 3;
+/// Upper limit of the retransmission timeout.
+const MAX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the origin of a waited-for event knows: who has delivered it.
+/// The nodes that have delivered an event, as reported to its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Covered {
-    /// These nodes.
+    /// The ids of the nodes.
     Named(BTreeSet<PeerId>),
-    /// So many, in a cluster too large to name them.
+    /// The number of nodes, in a cluster that is too large to track their ids.
     Counted(u32),
 }
 
 impl<S: Spread> Events<S> {
-    /// For how long who has an event is reported; it is the longest that one can wait for.
-    pub const COVERED_FOR: Duration = Duration::from_secs(60);
+    /// The time for which coverage is tracked, and thus the longest that a caller can wait for it.
+    pub const COVERAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// Who has delivered this event, at its origin and while it is waited for; nothing of others.
+    /// Returns the nodes that have delivered an event, or `None` unless the event is local and its coverage is being tracked.
     pub fn covered(&self, id: EventId) -> Option<Covered> {
-        let cover = self.covers.iter().find(|cover| cover.id == id && id.origin == self.me && !cover.over)?;
-        Some(match &cover.known {
+        let tracker = self.trackers.iter().find(|tracker| tracker.id == id && id.origin == self.me && !tracker.finished)?;
+        Some(match &tracker.known {
             Holders::Named(named) => Covered::Named(named.clone()),
             counted => Covered::Counted(counted.count()),
         })
     }
 
-    /// This node waits for it no more; whoever reports is told so, and falls silent.
-    pub fn forget(&mut self, id: EventId) {
-        self.covers.iter_mut().filter(|cover| cover.id == id).for_each(Cover::end);
-        // An event that is still held back has no cover yet, and must not get one.
-        self.held.iter_mut().filter(|event| event.stamp.id == id).for_each(|event| event.wait = Wait::No);
+    /// Stops tracking the coverage of an event. Nodes that still send reports are answered with [`Answer::Over`] and stop too.
+    pub fn cancel_coverage(&mut self, id: EventId) {
+        self.trackers.iter_mut().filter(|tracker| tracker.id == id).for_each(CoverageTracker::end);
+        // A deferred event has no tracker yet, and must not get one when it is published.
+        self.deferred.iter_mut().filter(|event| event.stamp.id == id).for_each(|event| event.wait = Wait::No);
     }
 
-    /// How far news is covered: named in small clusters.
-    pub(crate) fn way_to_wait(&self, peers: u32) -> Wait {
+    /// Chooses between named and counted coverage for a cluster with this many peers.
+    pub(crate) fn coverage_mode(&self, peers: u32) -> Wait {
         if (peers as usize) < MAX_NAMED { Wait::Named } else { Wait::Counted }
     }
 
-    /// An event came that somebody waits for; `here`: this node delivered it.
-    pub(crate) fn cover(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival, here: bool) {
-        let me = Some(self.me).filter(|_| here);
+    /// Starts tracking a new event if its origin requested coverage. `delivered` is whether the local node is a recipient.
+    pub(crate) fn track_coverage(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival, delivered: bool) {
+        let me = Some(self.me).filter(|_| delivered);
         let known = match event.wait {
-            // An own event that comes back was said by an earlier process: nobody waits.
+            // A local event that arrives from a peer was published before a restart, so no caller is waiting for it.
             _ if event.stamp.id.origin == self.me && arrival.via.is_some() => return,
             Wait::No => return,
             Wait::Named => Holders::Named(me.into_iter().collect()),
-            Wait::Counted => Holders::Counted { here, children: BTreeMap::new() },
+            Wait::Counted => Holders::Counted { delivered, children: BTreeMap::new() },
         };
         self.expire(cx.now);
-        if self.covers.len() >= MAX_COVERS {
-            // First what is over, then what its receiver knows all of, then the oldest.
+        if self.trackers.len() >= MAX_TRACKERS {
+            // Evict a finished tracker, or else a fully acknowledged one, or else the oldest.
             let me = self.me;
-            let spare = |cover: &Cover| !cover.is_behind() && cover.id.origin != me;
-            let over = self.covers.iter().position(|cover| cover.over);
-            let first = over.or_else(|| self.covers.iter().position(spare)).unwrap_or(0);
-            self.covers.remove(first);
+            let is_acked = |tracker: &CoverageTracker| !tracker.has_unacked() && tracker.id.origin != me;
+            let finished = self.trackers.iter().position(|tracker| tracker.finished);
+            let victim = finished.or_else(|| self.trackers.iter().position(is_acked)).unwrap_or(0);
+            self.trackers.remove(victim);
             self.counters.covers_dropped += 1;
         }
-        // A node at depth h waits for those below it: log2 n is deeper than any of them.
+        // Wait for the reports of the subtree first, assuming that the tree is at most log2(n) deep.
         let depth = (cx.peers.cluster_size() + 1).ilog2().saturating_sub(u32::from(arrival.hop)).max(1);
-        let (id, wait) = (event.stamp.id, self.step() * depth);
-        self.covers.push(Cover::new(id, cx.now, arrival.hop, arrival.via, known, wait));
-        if id.origin == self.me && here {
+        let (id, wait) = (event.stamp.id, self.hop_time() * depth);
+        self.trackers.push(CoverageTracker::new(id, cx.now, arrival.hop, arrival.via, known, wait));
+        if id.origin == self.me && delivered {
             cx.notify(Event::Covered(id));
         }
-        self.wake_covers(cx);
+        self.schedule_reports(cx);
     }
 
-    /// The fault of taking a copy that was sent for one that came.
-    pub(crate) fn count_told(&mut self, id: EventId, told: &[PeerId]) {
+    /// Fault injection for mutation tests: counts a copy as delivered as soon as it is sent. Does nothing otherwise.
+    pub(crate) fn count_sent_as_covered(&mut self, id: EventId, recipients: &[PeerId]) {
         if mutant("told counts as covered")
-            && let Some(cover) = self.covers.iter_mut().find(|cover| cover.id == id)
+            && let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == id)
         {
-            cover.add(told.iter().copied());
+            tracker.add(recipients.iter().copied());
         }
     }
 
@@ -99,120 +102,123 @@ impl<S: Spread> Events<S> {
         };
         self.counters.reports += 1;
         let (id, seq) = (report.id, report.seq);
-        let answer = self.note(cx, peer, report);
+        let answer = self.merge_report(cx, peer, report);
         cx.send(peer, Message::Answer { id, seq, answer });
     }
 
-    fn note(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, report: Report) -> Answer {
-        let (now, step, me) = (cx.now, self.step(), self.me);
-        let Some(cover) = self.covers.iter_mut().find(|cover| cover.id == report.id) else { return Answer::NotMine };
-        if cover.over {
+    /// Merges a peer's report into the tracker of its event, and returns the answer to send.
+    fn merge_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, report: Report) -> Answer {
+        let (now, hop_time, me) = (cx.now, self.hop_time(), self.me);
+        let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == report.id) else { return Answer::NotMine };
+        if tracker.finished {
             return Answer::Over;
         }
-        // Who is no nearer to the origin than the sender could send it in a circle.
-        if (cover.hop, me) >= (report.hop, peer) {
+        // Accepting a report from a node that is at least as close to the origin could create a cycle.
+        if (tracker.hop, me) >= (report.hop, peer) {
             return Answer::NotMine;
         }
-        let (news, fits) = match report.have {
-            Have::Count(count) => cover.add_count(peer, count),
-            Have::Ids(ids) => cover.add(ids),
+        let (grew, fits) = match report.have {
+            Have::Count(count) => tracker.add_count(peer, count),
+            Have::Ids(ids) => tracker.add(ids),
             Have::Bits { view: digest, bits } => {
                 let view = view(cx.peers, me);
-                match of_bits(&view, &bits).filter(|_| view_digest(&view) == digest) {
-                    Some(ids) => cover.add(ids),
+                match from_bits(&view, &bits).filter(|_| view_digest(&view) == digest) {
+                    Some(ids) => tracker.add(ids),
                     None => return Answer::OtherView,
                 }
             }
         };
         self.counters.covers_dropped += u64::from(!fits);
-        if news {
+        if grew {
             if report.id.origin == me {
                 cx.notify(Event::Covered(report.id));
-            } else if cover.due <= now {
-                cover.due = now + step;
+            } else if tracker.due <= now {
+                tracker.due = now + hop_time;
             }
-            self.wake_covers(cx);
+            self.schedule_reports(cx);
         }
         if fits { Answer::Taken } else { Answer::NotMine }
     }
 
     pub(crate) fn on_answer(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId, seq: u32, answer: Answer) {
-        let step = self.step();
-        let Some(cover) = self.covers.iter_mut().find(|cover| cover.id == id && cover.is_asked(from.peer, seq)) else {
+        let hop_time = self.hop_time();
+        let Some(tracker) = self.trackers.iter_mut().find(|tracker| tracker.id == id && tracker.expects_ack(from.peer, seq))
+        else {
             return;
         };
         match answer {
             Answer::Taken => {
-                cover.confirm(from.peer, seq);
-                cover.due = cx.now + step;
+                tracker.on_ack(from.peer, seq);
+                tracker.due = cx.now + hop_time;
             }
             Answer::OtherView => {
-                cover.spell = true;
-                cover.due = cx.now;
+                tracker.send_ids = true;
+                tracker.due = cx.now;
             }
             Answer::NotMine if from.peer != Some(id.origin) => {
                 let mut out = Vec::new();
                 cx.pick(1, &|_| false, &mut out);
-                cover.turn_away(|| out.pop());
-                cover.due = cx.now + cover.pause(step);
+                tracker.reroute(|| out.pop());
+                tracker.due = cx.now + tracker.backoff(hop_time);
             }
-            // An origin that knows nothing of it was restarted.
-            Answer::Over | Answer::NotMine => cover.end(),
+            // An origin that answers `NotMine` has restarted and lost its tracker.
+            Answer::Over | Answer::NotMine => tracker.end(),
         }
-        self.wake_covers(cx);
+        self.schedule_reports(cx);
     }
 
-    /// Some covers are due.
-    pub(crate) fn report(&mut self, cx: &mut Context<'_, Self>) {
+    /// Sends the reports that are due.
+    pub(crate) fn send_reports(&mut self, cx: &mut Context<'_, Self>) {
         self.expire(cx.now);
-        let (now, step) = (cx.now, self.step());
-        let mut covers = std::mem::take(&mut self.covers);
-        for cover in covers.iter_mut().filter(|cover| cover.is_behind() && cover.due <= now) {
+        let (now, hop_time) = (cx.now, self.hop_time());
+        let mut trackers = std::mem::take(&mut self.trackers);
+        for tracker in trackers.iter_mut().filter(|tracker| tracker.has_unacked() && tracker.due <= now) {
             let mut out = Vec::new();
             cx.pick(1, &|_| false, &mut out);
-            cover.due = cx.now + cover.pause(step * REPEAT).min(MAX_PAUSE);
-            let Some((to, what)) = cover.next(|| out.pop()) else { continue };
-            let have = self.have(cx, cover, what);
+            tracker.due = cx.now + tracker.backoff(hop_time * RETRANSMIT_HOPS).min(MAX_RETRANSMIT_TIMEOUT);
+            let Some((to, holders)) = tracker.next_report(|| out.pop()) else { continue };
+            let have = self.encode_report(cx, tracker, holders);
             self.counters.reported += 1;
-            cx.send(to, Message::Report(Report { id: cover.id, hop: cover.hop, seq: cover.seq, have }));
+            cx.send(to, Message::Report(Report { id: tracker.id, hop: tracker.hop, seq: tracker.seq, have }));
         }
-        self.covers = covers;
-        self.wake_covers(cx);
+        self.trackers = trackers;
+        self.schedule_reports(cx);
     }
 
-    /// In the shortest way that the receiver can read. Ids when they take no more than the bitmap: nobody needs our view then.
-    fn have(&self, cx: &Context<'_, Self>, cover: &mut Cover, what: Holders) -> Have {
-        let Holders::Named(ids) = &what else {
-            let count = what.count();
-            cover.sent(what);
+    /// Encodes a report in the shortest form that the receiver can decode, and records it as in flight. Ids are preferred at
+    /// equal size, because they do not depend on the member list.
+    fn encode_report(&self, cx: &Context<'_, Self>, tracker: &mut CoverageTracker, holders: Holders) -> Have {
+        let Holders::Named(ids) = &holders else {
+            let count = holders.count();
+            tracker.record_sent(holders);
             return Have::Count(count);
         };
         let bytes = (cx.peers.len() as usize + 1).div_ceil(8) + 4;
-        if !cover.spell && 8 * ids.len() > bytes && bytes <= MAX_NAMED / 8 + 4 {
+        if !tracker.send_ids && 8 * ids.len() > bytes && bytes <= MAX_NAMED / 8 + 4 {
             let view = view(cx.peers, self.me);
             let bits = to_bits(&view, ids);
-            let said = of_bits(&view, &bits).expect("our own");
-            if !said.is_empty() {
-                cover.sent(Holders::Named(said));
+            let encoded = from_bits(&view, &bits).expect("the bitmap was built from this view");
+            if !encoded.is_empty() {
+                tracker.record_sent(Holders::Named(encoded));
                 return Have::Bits { view: view_digest(&view), bits };
             }
         }
-        let some: BTreeSet<PeerId> = ids.iter().copied().take(MAX_IDS).collect();
-        let list = some.iter().copied().collect();
-        cover.sent(Holders::Named(some));
+        let batch: BTreeSet<PeerId> = ids.iter().copied().take(MAX_IDS).collect();
+        let list = batch.iter().copied().collect();
+        tracker.record_sent(Holders::Named(batch));
         Have::Ids(list)
     }
 
-    fn step(&self) -> Duration {
-        self.config.quiet / STEPS
+    fn hop_time(&self) -> Duration {
+        self.config.quiet / MAX_HOPS
     }
 
     fn expire(&mut self, now: Time) {
-        self.covers.retain(|cover| now.since(cover.begun) < Self::COVERED_FOR);
+        self.trackers.retain(|tracker| now.since(tracker.started) < Self::COVERAGE_TIMEOUT);
     }
 
-    fn wake_covers(&self, cx: &mut Context<'_, Self>) {
-        match self.covers.iter().filter(|cover| cover.is_behind()).map(|cover| cover.due).min() {
+    fn schedule_reports(&self, cx: &mut Context<'_, Self>) {
+        match self.trackers.iter().filter(|tracker| tracker.has_unacked()).map(|tracker| tracker.due).min() {
             Some(due) => cx.set(Timer::Cover, due.since(cx.now)),
             None => cx.cancel(Timer::Cover),
         }

@@ -1,73 +1,80 @@
+//! Set reconciliation: finds the events that only one side of a repair session has.
+
 use crate::id::Stamp;
 use crate::message::{Hello, Reply};
 use crate::store::Store;
 use std::collections::BTreeSet;
 
-/// How many prints a [`Hello`] lists before it sums up the rest: 32, in 150 bytes of a first segment.
-const RECENT: usize = 32;
+/// The number of recent events that a [`Hello`] lists individually. With 32, it takes about 150 bytes of the first segment.
+const RECENT_EVENTS: usize = 32;
 
-/// What still differs between two stores, both ways, as one session finds out.
+/// The state of one repair session: the differences found between the local store and the peer's.
+///
+/// Both sides split their stores at a Lamport time. Recent events are compared by fingerprint. Older events are compared by
+/// digest, and by fingerprint only if the digests differ.
 ///
 /// ```text
-///   opener                               other
-///   Hello: recent prints, older sum -->
-///                                   <--  Reply: what I lack of them [, prints of the older part]
-///                                   <--  events that the opener lacks of the recent part
-///   Want: what I lack of the rest   -->
-///   events that the other lacks     -->
-///   close                           <--  events that the opener wants; close
+///   initiator                                     responder
+///   Hello: recent fingerprints, older digest -->
+///                                            <--  Reply: recent events wanted [, older fingerprints]
+///                                            <--  recent events that the initiator lacks
+///   Want: older events wanted                -->
+///   events that the responder lacks          -->
+///   close                                    <--  events that the initiator wants; close
 /// ```
 #[derive(Debug, Default)]
 pub(crate) struct Difference {
-    /// Prints of what the other side has said that it holds, and I lack.
+    /// Fingerprints of the events that the peer has and the local node has not received yet.
     pub(crate) lacking: BTreeSet<u32>,
     salt: u32,
+    /// The Lamport time at which the recent events start.
     since: u64,
 }
 
 impl Difference {
-    /// Prints are salted anew in each session: two events that look the same in one do not in the next.
+    /// Creates the initiator's state. A fresh salt per session ensures that a fingerprint collision does not repeat.
     pub(crate) fn salted(salt: u32) -> Difference {
         Difference { salt, ..Difference::default() }
     }
 
-    /// The opener's first word.
+    /// Builds the initiator's first message.
     pub(crate) fn hello(&mut self, store: &Store, clock: u64) -> Hello {
-        let edge = store.stamps().rev().nth(RECENT - 1);
-        self.since = edge.map_or(0, |stamp| stamp.ltime);
-        let recent = self.recent(store).map(|stamp| stamp.print(self.salt)).collect();
+        let oldest_recent = store.stamps().rev().nth(RECENT_EVENTS - 1);
+        self.since = oldest_recent.map_or(0, |stamp| stamp.ltime);
+        let recent = self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
         let older = store.digest_before(self.since);
         Hello { clock, floor: store.floor(), salt: self.salt, since: self.since, recent, older }
     }
 
-    /// The other side's answer, and what the opener lacks; the floors have met already.
+    /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors must already be merged.
     pub(crate) fn reply(&mut self, store: &Store, clock: u64, hello: &Hello) -> (Reply, Vec<Stamp>) {
         (self.salt, self.since) = (hello.salt, hello.since);
-        let (mut lacks, want) = self.compare(self.recent(store), &hello.recent);
-        lacks.reverse();
+        let (mut missing_at_peer, want) = self.compare(self.recent(store), &hello.recent);
+        missing_at_peer.reverse();
         let differs = store.digest_before(self.since) != hello.older;
-        let rest = differs.then(|| self.older(store).map(|stamp| stamp.print(self.salt)).collect());
-        (Reply { clock, floor: store.floor(), want, rest }, lacks)
+        let rest = differs.then(|| self.older(store).map(|stamp| stamp.fingerprint(self.salt)).collect());
+        (Reply { clock, floor: store.floor(), want, rest }, missing_at_peer)
     }
 
-    /// What the opener wants of the older part, and what of it the other lacks; the floors have met already.
+    /// Returns the fingerprints of the older events to request, and the older events that the responder lacks. The floors must
+    /// already be merged.
     pub(crate) fn want(&mut self, store: &Store, reply: &Reply) -> (Vec<u32>, Vec<Stamp>) {
-        let (lacks, want) = reply.rest.as_ref().map(|rest| self.compare(self.older(store), rest)).unwrap_or_default();
-        (want, lacks)
+        let (missing_at_peer, want) = reply.rest.as_ref().map(|rest| self.compare(self.older(store), rest)).unwrap_or_default();
+        (want, missing_at_peer)
     }
 
-    /// What has these prints, oldest first, so that the user of the other side hears it in order.
-    pub(crate) fn wanted(&self, store: &Store, prints: &[u32]) -> Vec<Stamp> {
-        let wanted: BTreeSet<u32> = prints.iter().copied().collect();
-        store.stamps().filter(|stamp| wanted.contains(&stamp.print(self.salt))).copied().collect()
+    /// Returns the events with these fingerprints, oldest first, so that the peer delivers them in order.
+    pub(crate) fn wanted(&self, store: &Store, fingerprints: &[u32]) -> Vec<Stamp> {
+        let wanted: BTreeSet<u32> = fingerprints.iter().copied().collect();
+        store.stamps().filter(|stamp| wanted.contains(&stamp.fingerprint(self.salt))).copied().collect()
     }
 
-    /// An event came.
-    pub(crate) fn came(&mut self, stamp: &Stamp) {
-        self.lacking.remove(&stamp.print(self.salt));
+    /// Records that an event was received.
+    pub(crate) fn on_received(&mut self, stamp: &Stamp) {
+        self.lacking.remove(&stamp.fingerprint(self.salt));
     }
 
-    /// Newest first.
+    /// Iterates over the recent events, newest first.
     fn recent<'a>(&self, store: &'a Store) -> impl Iterator<Item = &'a Stamp> + use<'a> {
         let since = self.since;
         store.stamps().rev().take_while(move |stamp| stamp.ltime >= since)
@@ -78,11 +85,11 @@ impl Difference {
         store.stamps().take_while(move |stamp| stamp.ltime < since)
     }
 
-    /// What of `mine` the other lacks, and what of its prints I lack.
-    fn compare<'a>(&mut self, mine: impl Iterator<Item = &'a Stamp>, theirs: &[u32]) -> (Vec<Stamp>, Vec<u32>) {
-        let mut want: BTreeSet<u32> = theirs.iter().copied().collect();
-        let lacks = mine.filter(|stamp| !want.remove(&stamp.print(self.salt))).copied().collect();
+    /// Returns the stamps in `local` that the peer lacks, and the fingerprints in `remote` that the local node lacks.
+    fn compare<'a>(&mut self, local: impl Iterator<Item = &'a Stamp>, remote: &[u32]) -> (Vec<Stamp>, Vec<u32>) {
+        let mut want: BTreeSet<u32> = remote.iter().copied().collect();
+        let missing_at_peer = local.filter(|stamp| !want.remove(&stamp.fingerprint(self.salt))).copied().collect();
         self.lacking.extend(&want);
-        (lacks, want.into_iter().collect())
+        (missing_at_peer, want.into_iter().collect())
     }
 }

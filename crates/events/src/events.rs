@@ -1,235 +1,248 @@
-use crate::check::Check;
+//! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to delivery and relay.
+
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::cover::Cover;
+use crate::coverage_tracker::CoverageTracker;
 use crate::id::{EventId, Stamp};
 use crate::loss_detection::LossDetection;
 use crate::message::{Message, Trace};
+use crate::neighbour_check::NeighbourCheck;
 use crate::persistence::Persistence;
 use crate::session::{self, RepairSessions};
-use crate::spread::{Spread, Way};
+use crate::spread::{Spread, SpreadMode};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
-    Change, Context, Duration, Lost, Origin, Outlet, PeerId, Protocol, Receipt, Room, StreamId, StreamNews, Tags, Time, Wire,
-    mix, mutant,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, StreamEvent, StreamId, Tags, Time,
+    Wire, mix, mutant,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The names of its timers.
+/// Timers of the [`Events`] protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Nothing new came for a while: did all of it reach the ring neighbours?
+    /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Conversations in which all is said are closed.
+    /// Closes the repair sessions that have nothing left to send.
     Finish,
-    /// Events that were held back are said, joined or not.
+    /// Publishes the deferred events, even if the clock is not synced yet.
     Release,
-    /// What was delivered is written to the disk.
+    /// Persists the stamps of received events.
     Keep,
-    /// It is said who has an event that is waited for.
+    /// Sends the coverage reports that are due.
     Cover,
 }
 
-/// What it tells its composer.
+/// Notifications that [`Events`] emits to the enclosing protocol stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// An event for this node's user.
+    /// An event is ready for the application.
     Delivered(Delivered),
-    /// This node does not tell this event any more, unless somebody turns out to lack it: of susceptible, infective and
-    /// removed (Bailey 1975), it is removed now.
+    /// The local node has stopped disseminating an event, and will send it again only for repair. In the epidemic model
+    /// (Bailey 1975), the node has changed from infective to removed.
     Quiet(EventId),
-    /// More is known of who has an event that this node waits for: see [`Events::covered`].
+    /// The coverage of a local event has grown. [`Events::covered`] returns the new value.
     Covered(EventId),
-    /// A peer that was asked how an event came to it has answered: see [`Events::trace`].
+    /// A peer has responded to [`Events::trace`].
     Traced {
-        /// Who.
+        /// The responding peer.
         peer: PeerId,
-        /// Which event.
+        /// The traced event.
         id: EventId,
-        /// How; nothing if it does not keep the event.
+        /// How the event reached the peer, or `None` if the peer does not store it.
         trace: Option<Trace>,
     },
 }
 
-/// Room for the digest and its frame, left beside piggybacked events.
-const DIGEST_ROOM: usize = 16;
+/// Bytes reserved for the digest and its framing when events are piggybacked on a packet.
+const DIGEST_RESERVE: usize = 16;
 
-/// User events.
+/// The event broadcast protocol of one node. See the [crate documentation](crate) for an overview.
 #[derive(Debug)]
-pub struct Events<S: Spread = Way> {
+pub struct Events<S: Spread = SpreadMode> {
     pub(crate) me: PeerId,
     pub(crate) config: Config,
+    /// The local node's name and tags, which event filters are matched against.
     name: Arc<str>,
     tags: Tags,
-    /// Events that somebody waits for, oldest first.
-    pub(crate) covers: Vec<Cover>,
+    /// Coverage trackers, oldest first.
+    pub(crate) trackers: Vec<CoverageTracker>,
     pub(crate) store: Store,
     pub(crate) spread: S,
-    /// Events that this node still tells.
+    /// The events that the local node is still disseminating.
     pub(crate) infective: BTreeSet<Stamp>,
     pub(crate) counters: Counters,
     pub(crate) clock: Lamport,
+    /// The serial of the latest local event.
     pub(crate) serial: u32,
-    /// Since when this node has peers, or since its start: older events are not for it.
-    pub(crate) since: Time,
+    /// The start of this process's membership: when its first peer came up, or else its start. Older events are not delivered.
+    pub(crate) member_since: Time,
     had_peers: bool,
-    /// When something was news last.
-    pub(crate) news: Option<Time>,
-    /// Contacts in a row whose digest differed while nothing was news, and when the first one did.
-    pub(crate) differing: u32,
-    pub(crate) differing_since: Option<Time>,
-    /// Whose digest differed while nothing was news: only that peer can show that the difference is gone.
-    pub(crate) differing_from: Option<PeerId>,
-    pub(crate) check: Check,
-    /// Whether the clock is the cluster's.
+    /// The time at which the latest new event was added.
+    pub(crate) last_new_event: Option<Time>,
+    /// Consecutive digest mismatches that events in flight do not explain.
+    pub(crate) mismatches: u32,
+    /// The time of the first mismatch that is still unresolved.
+    pub(crate) mismatch_since: Option<Time>,
+    /// The peer whose digest differed during a quiet period. Only a matching digest from this peer resolves the mismatch.
+    pub(crate) mismatch_peer: Option<PeerId>,
+    pub(crate) neighbour_check: NeighbourCheck,
+    /// Whether the local clock is synced with the cluster's.
     pub(crate) joined: bool,
-    pub(crate) held: Vec<UserEvent>,
-    /// Whether some digest was equal since the last session of ours: what differs now is new.
-    pub(crate) agreed: bool,
+    /// Local events that wait for the clock to be synced.
+    pub(crate) deferred: Vec<UserEvent>,
+    /// Whether any digest has matched since the last outbound session. If so, a current mismatch has a new cause.
+    pub(crate) matched_since_session: bool,
     pub(crate) loss_detection: LossDetection,
     pub(crate) sessions: RepairSessions,
-    pub(crate) kept: Option<Box<Persistence>>,
+    pub(crate) persistence: Option<Box<Persistence>>,
 }
 
 impl<S: Spread + Default> Events<S> {
-    /// One node; `session` is the random number of this process start.
+    /// Creates the protocol for node `me`. `session` is a random number that differs for each start of the process.
     ///
     /// # Panics
-    /// If `config` is out of its bounds: [`Config::check`] it first.
+    /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
     pub fn new(me: PeerId, session: u64, config: Config) -> Self {
         Events::with(me, session, config, S::default())
     }
 }
 
 impl<S: Spread> Events<S> {
-    /// As [`new`](Events::new), with a way of spreading that has settings of its own.
+    /// Creates the protocol like [`new`](Events::new), with a custom dissemination strategy.
     ///
     /// # Panics
-    /// If `config` is out of its bounds.
+    /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
     pub fn with(me: PeerId, session: u64, config: Config, spread: S) -> Self {
-        config.check().expect("a checked configuration");
+        config.check().expect("the configuration must be valid");
         Events {
             me,
             name: Arc::default(),
             tags: Tags::default(),
-            covers: Vec::new(),
+            trackers: Vec::new(),
             store: Store::new(config.window, config.window_bytes),
             spread,
             infective: BTreeSet::new(),
             counters: Counters::default(),
             clock: Lamport::default(),
             serial: (mix(session) >> 32) as u32,
-            since: Time::ZERO,
+            member_since: Time::ZERO,
             had_peers: false,
-            news: None,
-            differing: 0,
-            differing_since: None,
-            differing_from: None,
-            check: Check::default(),
+            last_new_event: None,
+            mismatches: 0,
+            mismatch_since: None,
+            mismatch_peer: None,
+            neighbour_check: NeighbourCheck::default(),
             joined: false,
-            held: Vec::new(),
-            agreed: false,
+            deferred: Vec::new(),
+            matched_since_session: false,
             loss_detection: LossDetection::default(),
             sessions: session::sessions(me, &config),
-            kept: None,
+            persistence: None,
             config,
         }
     }
 
-    /// This node's own name, for filters.
+    /// Sets the local node's name, which event filters are matched against.
     pub fn set_name(&mut self, name: &str) {
         self.name = name.into();
     }
 
-    /// This node's own tags, for filters.
+    /// Sets the local node's tags, which event filters are matched against.
     pub fn set_tags(&mut self, tags: Tags) {
         self.tags = tags;
     }
 
-    /// Whether an event is for this node.
-    fn is_meant(&self, event: &UserEvent) -> bool {
+    /// Returns whether the event's filter selects the local node.
+    fn matches_filter(&self, event: &UserEvent) -> bool {
         event.filter.matches(&self.name, &self.tags)
     }
 
-    /// Its settings.
+    /// Returns the configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// What is kept.
+    /// Returns the window of recent events.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Whether this node has nothing left to say: no copies to send, no conversation.
+    /// Returns whether the protocol is idle: it has no copies to send, no deferred events and no repair sessions.
     pub fn is_quiet(&self) -> bool {
-        self.spread.is_quiet() && self.held.is_empty() && self.sessions.is_empty()
+        self.spread.is_quiet() && self.deferred.is_empty() && self.sessions.is_empty()
     }
 
-    /// What happened so far.
+    /// Returns a snapshot of the counters.
     pub fn counters(&self) -> Counters {
         Counters { evicted: self.store.evicted(), backlog_dropped: self.spread.dropped(), ..self.counters }
     }
 
-    /// The number of events that were sent while this node was a member, and that its peers no longer had when it could have
-    /// received them. With a disk that includes the time between two processes.
+    /// Returns the number of events that were sent while the local node was a member, and that its peers evicted before it could
+    /// receive them. With persistence, this includes events sent while the node was restarting.
     pub fn missed(&self) -> u64 {
         self.store.losses.count()
     }
 
-    /// How long to wait before [saying](Events::event) another event in a cluster of so many peers; nothing if it may be said now.
+    /// Returns how long the caller should wait before it [publishes](Events::event) another event, or `None` if it need not wait.
     ///
-    /// All events of the cluster count. Said faster than an eighth of the window in 250 ms, 512 events by default, they could push
-    /// others out of it that some node still lacks, for whom they would be lost. Nothing stops whoever does not ask.
-    pub fn pause(&self, now: Time, peers: u32) -> Option<Duration> {
-        if peers == 0 { None } else { self.store.pause(now) }
+    /// The rate limit is an eighth of the window per 250 ms (512 events by default), counting the events of all nodes. At a
+    /// higher rate, events could be evicted before they reach every node. The limit is advisory, and does not apply if the number
+    /// of `peers` is zero.
+    pub fn throttle_delay(&self, now: Time, peers: u32) -> Option<Duration> {
+        if peers == 0 { None } else { self.store.throttle_delay(now) }
     }
 
-    /// A copy of an event, from a peer or from this node's user.
-    pub(crate) fn learn(&mut self, cx: &mut Context<'_, Self>, event: Arc<UserEvent>, arrival: Arrival, how: Transport) -> Seen {
-        let young = self.config.replay || arrival.age <= cx.now.since(self.since);
-        let timely = young || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
-        let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, heard: cx.now, timely });
+    /// Handles a local event or a received copy. A new event is stored, delivered and relayed.
+    pub(crate) fn receive_event(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        event: Arc<UserEvent>,
+        arrival: Arrival,
+        transport: Transport,
+    ) -> Seen {
+        let is_recent = self.config.replay || arrival.age <= cx.now.since(self.member_since);
+        let sent_to_member = is_recent || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
+        let seen = self.store.insert(StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member });
         match seen {
             Seen::Old => {
                 self.counters.old += 1;
-                if timely {
+                if sent_to_member {
                     self.on_late_event(cx, event.stamp, arrival.age);
                 }
             }
             Seen::Again => {
                 self.counters.duplicates += 1;
                 self.spread.again(event.stamp, arrival.via, cx.peers.cluster_size());
-                self.settle(cx);
+                self.update_infective(cx);
                 if mutant("event delivered twice") {
                     self.deliver(cx, &event, arrival);
                 }
             }
             Seen::New => {
                 self.counters.news += 1;
-                self.counters.overheard += u64::from(how == Transport::Group);
-                self.news = Some(cx.now);
-                self.differing = 0;
-                if self.record_received(cx, event.stamp, timely) && timely {
+                self.counters.overheard += u64::from(transport == Transport::Group);
+                self.last_new_event = Some(cx.now);
+                self.mismatches = 0;
+                if self.record_received(cx, event.stamp, sent_to_member) && sent_to_member {
                     self.deliver(cx, &event, arrival);
                 }
                 self.record_losses(cx);
-                self.cover(cx, &event, arrival, timely && self.is_meant(&event));
+                self.track_coverage(cx, &event, arrival, sent_to_member && self.matches_filter(&event));
                 self.infective.insert(event.stamp);
-                if young && how != Transport::Repair && !mutant("event never relayed") {
-                    self.relay(cx, event.stamp, how);
+                if is_recent && transport != Transport::Repair && !mutant("event never relayed") {
+                    self.relay(cx, event.stamp, transport);
                 }
-                self.settle(cx);
+                self.update_infective(cx);
             }
         }
         seen
     }
 
     fn deliver(&mut self, cx: &mut Context<'_, Self>, event: &UserEvent, arrival: Arrival) {
-        if self.is_meant(event) {
+        if self.matches_filter(event) {
             self.counters.delivered += 1;
             let UserEvent { stamp, name, payload, .. } = event;
             cx.notify(Event::Delivered(Delivered {
@@ -244,44 +257,51 @@ impl<S: Spread> Events<S> {
         }
     }
 
-    /// News travels on in the turn that brings it; a while later the ring neighbours are asked whether it came. What was said
-    /// to a group has come to the others as well: one neighbour is asked, which shows whom it missed.
-    fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, how: Transport) {
-        // Evicted at once: a window of others' is larger.
-        let Some(held) = self.store.get(&stamp) else { return };
-        if held.goes_to_group(how) {
-            cx.send_group(held.message(cx.now));
+    /// Forwards a new event immediately, and schedules a check of the ring neighbours.
+    ///
+    /// An event that arrived by IP multicast has probably reached the other nodes too. It is not forwarded, and checking one
+    /// neighbour is enough to find the nodes that missed it.
+    fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, transport: Transport) {
+        // The event may have been evicted on insertion, if the sender has a larger window.
+        let Some(stored) = self.store.get(&stamp) else { return };
+        if stored.should_multicast(transport) {
+            cx.send_group(stored.message(cx.now));
         }
         let mut out = Vec::new();
-        if how == Transport::Group {
+        if transport == Transport::Group {
             self.spread.overheard(stamp);
         } else {
-            self.spread.news(stamp, held.arrival.via, self.me, cx.peers, cx.rng, &mut out);
+            self.spread.news(stamp, stored.arrival.via, self.me, cx.peers, cx.rng, &mut out);
         }
         for peer in &out {
             self.counters.relayed += 1;
-            cx.send(*peer, held.message(cx.now));
+            cx.send(*peer, stored.message(cx.now));
         }
-        self.count_told(stamp.id, &out);
-        self.check = if how == Transport::Group && !self.check.is_open() { Check::onward() } else { Check::begin() };
+        self.count_sent_as_covered(stamp.id, &out);
+        self.neighbour_check = if transport == Transport::Group && !self.neighbour_check.is_open() {
+            NeighbourCheck::successor_only()
+        } else {
+            NeighbourCheck::both_neighbours()
+        };
         cx.set(Timer::Check, self.config.quiet);
     }
 
+    /// Piggybacks queued events and the digest on an outgoing packet.
     fn fill_packet(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
         if !cx.peers.is_member(to) {
             return;
         }
         let (store, counters, now) = (&self.store, &mut self.counters, cx.now);
         self.spread.fill(to, cx.peers.cluster_size(), &mut |stamp| {
-            let Some(held) = store.get(&stamp) else { return true };
-            let message = held.message(now);
-            let fits = room.left() >= message.size() + DIGEST_ROOM && room.offer(message).is_ok();
+            let Some(stored) = store.get(&stamp) else { return true };
+            let message = stored.message(now);
+            let fits = room.left() >= message.size() + DIGEST_RESERVE && room.offer(message).is_ok();
             counters.piggybacked += u64::from(fits);
             fits
         });
-        // Last: whoever lacks the events before it has them when it compares.
+        // The digest goes last, so that the receiver has stored the events above before it compares digests.
         let _ = room.offer(Message::Digest(self.store.digest()));
-        self.settle(cx);
+        self.update_infective(cx);
     }
 
     fn on_datagram(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
@@ -292,16 +312,16 @@ impl<S: Spread> Events<S> {
                     return cx.reject(from, "event from too far ahead");
                 }
                 let age = Duration::from_millis(age.into());
-                let how = if from.path.is_group() { Transport::Group } else { Transport::Told };
-                self.learn(cx, event, Arrival { age, via: from.peer, hop }, how);
-                self.has_joined(cx);
+                let transport = if from.path.is_group() { Transport::Group } else { Transport::Direct };
+                self.receive_event(cx, event, Arrival { age, via: from.peer, hop }, transport);
+                self.mark_joined(cx);
             }
             Message::Digest(digest) => {
                 if let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) {
-                    self.compare(cx, peer, digest);
+                    self.on_digest(cx, peer, digest);
                 }
             }
-            // The digest that is asked for is in every packet.
+            // The reply needs no body, because the digest is piggybacked on every packet.
             Message::Check => match from.peer {
                 Some(peer) if peer != self.me && cx.peers.is_member(peer) => cx.send(peer, Message::Checked),
                 _ => cx.reject(from, "check by a stranger"),
@@ -322,43 +342,43 @@ impl<S: Spread> Protocol for Events<S> {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.since = cx.now;
+        self.member_since = cx.now;
         self.had_peers = !cx.peers.is_empty();
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match from.path.stream() {
             None => self.on_datagram(cx, from, message),
-            Some(stream) => self.on_word(cx, from, stream, message),
+            Some(stream) => self.on_stream_message(cx, from, stream, message),
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Check => self.ask_neighbours(cx),
+            Timer::Check => self.check_neighbours(cx),
             Timer::Finish => self.sessions.finish(|stream| cx.close(stream)),
-            Timer::Release => self.has_joined(cx),
+            Timer::Release => self.mark_joined(cx),
             Timer::Keep => self.flush(cx),
-            Timer::Cover => self.report(cx),
+            Timer::Cover => self.send_reports(cx),
         }
     }
 
-    /// The first peer that this node ever has makes it a member.
+    /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, _: PeerId, change: Change) {
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
-            self.since = cx.now;
+            self.member_since = cx.now;
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        match what {
-            StreamNews::Opened => self.on_opened(cx, stream),
-            StreamNews::Closed(why) => self.on_closed(cx, stream, why),
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        match event {
+            StreamEvent::Opened => self.on_opened(cx, stream),
+            StreamEvent::Closed(reason) => self.on_closed(cx, stream, reason),
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
-        self.stored(cx, receipt, outcome);
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+        self.on_batch_stored(cx, receipt, outcome);
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {

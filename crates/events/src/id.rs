@@ -1,42 +1,44 @@
+//! Event ids and their total order.
+
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix, put_varint, varint_size};
 use std::fmt;
 use std::str::FromStr;
 
-/// Which event: who said it, and its number in a count that starts at a random number in each process.
+/// The unique id of an event.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EventId {
-    /// Who said it.
+    /// The node that published the event.
     pub origin: PeerId,
-    /// Its number at its origin.
+    /// The origin's sequence number for the event. It starts at a random value in each process.
     pub serial: u32,
 }
 
-/// `origin.serial`, both in hexadecimal, as [`FromStr`] reads it.
+/// Formats the id as `origin.serial` in hexadecimal, which [`FromStr`] parses.
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}.{:x}", self.origin.0, self.serial)
     }
 }
 
-/// No event has this id.
+/// The error returned when a string is not a valid [`EventId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BadId;
+pub struct ParseEventIdError;
 
-impl fmt::Display for BadId {
+impl fmt::Display for ParseEventIdError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an event's id reads as 1f2e3d.4c5b6a")
+        f.write_str("invalid event id: expected two hexadecimal numbers, such as 1f2e3d.4c5b6a")
     }
 }
 
-impl std::error::Error for BadId {}
+impl std::error::Error for ParseEventIdError {}
 
 impl FromStr for EventId {
-    type Err = BadId;
+    type Err = ParseEventIdError;
 
-    fn from_str(text: &str) -> Result<EventId, BadId> {
-        let (origin, serial) = text.split_once('.').ok_or(BadId)?;
-        let origin = u64::from_str_radix(origin, 16).map(PeerId).map_err(|_| BadId)?;
-        Ok(EventId { origin, serial: u32::from_str_radix(serial, 16).map_err(|_| BadId)? })
+    fn from_str(text: &str) -> Result<EventId, ParseEventIdError> {
+        let (origin, serial) = text.split_once('.').ok_or(ParseEventIdError)?;
+        let origin = u64::from_str_radix(origin, 16).map(PeerId).map_err(|_| ParseEventIdError)?;
+        Ok(EventId { origin, serial: u32::from_str_radix(serial, 16).map_err(|_| ParseEventIdError)? })
     }
 }
 
@@ -46,28 +48,29 @@ impl fmt::Debug for EventId {
     }
 }
 
-/// An event and its place in the order of all: Lamport time first, then origin and serial.
+/// An event's id and Lamport time. Stamps order all events: by Lamport time, then by origin and serial.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
-    /// Lamport time.
+    /// The Lamport time at which the event was published.
     pub ltime: u64,
-    /// Which event.
+    /// The event's id.
     pub id: EventId,
 }
 
 impl Stamp {
-    /// Sixty-four bits that stand for it in digests.
+    /// Returns the 64-bit hash that represents the event in digests.
     pub fn hash(&self) -> u64 {
         mix(self.id.origin.0 ^ mix(self.ltime ^ mix(u64::from(self.id.serial))))
     }
 
-    /// Thirty-two bits that stand for it in one conversation: another `salt` separates what collided in the last.
-    pub fn print(&self, salt: u32) -> u32 {
+    /// Returns the 32-bit fingerprint that represents the event in a repair session. Each session uses a new `salt`, so that
+    /// collisions do not repeat.
+    pub fn fingerprint(&self, salt: u32) -> u32 {
         (mix(self.hash() ^ u64::from(salt)) >> 32) as u32
     }
 }
 
-/// `ltime varint | origin 8 | serial 4`.
+/// Encoding: `ltime varint | origin 8 | serial 4`.
 impl Wire for Stamp {
     fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.ltime);
@@ -100,12 +103,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_read_as_they_are_written() {
+    fn ids_round_trip_through_strings() {
         let id = EventId { origin: PeerId::named("node-001"), serial: 0xDEAD_BEEF };
         assert_eq!(id.to_string().parse(), Ok(id));
         assert_eq!(id.to_string(), format!("{id:?}"));
         ["", "1", "1.", ".1", "1.2.3", "x.1", "1.123456789"]
             .iter()
-            .for_each(|bad| assert_eq!(bad.parse::<EventId>(), Err(BadId)));
+            .for_each(|bad| assert_eq!(bad.parse::<EventId>(), Err(ParseEventIdError)));
     }
 }

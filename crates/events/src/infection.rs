@@ -1,5 +1,5 @@
-//! How each event stands here: susceptible, infective, removed, as the literature of epidemics has it (Bailey 1975; Demers
-//! et al. 1987, section 1.4).
+//! The local node's state for each event in the epidemic model: susceptible, infective or removed (Bailey 1975; Demers et al.
+//! 1987, section 1.4).
 
 use crate::events::{Event, Events};
 use crate::id::{EventId, Stamp};
@@ -8,84 +8,88 @@ use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
 
-/// How a held event stands at this node. One that it is known to lack is susceptible: [`Events::lacking`].
+/// The local node's epidemic state for a stored event.
+///
+/// The third state, susceptible, applies to events that have not arrived yet. [`Events::lacking`] counts the known ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// It is told: in so many copies more, and until the ring neighbours are known to have it.
+pub enum InfectionState {
+    /// The node is disseminating the event: it has copies left to send, or its ring neighbours have not confirmed it yet.
     Infective {
-        /// Copies left to send, where that is known beforehand.
+        /// The number of copies left to send, if the dissemination strategy can predict it.
         left: Option<u32>,
     },
-    /// It is kept, for whoever turns out to lack it, and not told any more.
+    /// The node has stopped disseminating the event, and stores it only for deduplication and repair.
     Removed,
 }
 
-/// A recent event as one node has it.
+/// A stored event, with its path to the local node and its epidemic state.
 #[derive(Clone, Debug)]
 pub struct Infection {
-    /// Which, and what it says.
+    /// The event.
     pub event: Arc<UserEvent>,
-    /// How long ago it was said.
+    /// The time since the event was published.
     pub age: Duration,
-    /// How long ago it came here.
+    /// The time since the local node received the event.
     pub held: Duration,
-    /// Who handed it over; nobody at its origin.
+    /// The peer that sent the event to the local node, or `None` at the origin.
     pub via: Option<PeerId>,
-    /// How often it was handed over: zero at its origin, 255 for more.
+    /// The number of hops from the origin, saturating at 255.
     pub hop: u8,
-    /// Whether it is still told.
-    pub standing: Standing,
+    /// Whether the local node is still disseminating the event.
+    pub standing: InfectionState,
 }
 
 impl<S: Spread> Events<S> {
-    /// The events that are kept, oldest stamp first, in a table of so many peers.
+    /// Iterates over the stored events, oldest first. `peers` is the number of peers, which determines the transmit limit.
     pub fn infections(&self, now: Time, peers: u32) -> impl DoubleEndedIterator<Item = Infection> {
-        self.store.held().map(move |held| Infection {
-            event: held.event.clone(),
-            age: held.age(now),
-            held: now.since(held.heard),
-            via: held.arrival.via,
-            hop: held.arrival.hop,
-            standing: self.standing_of(&held.event.stamp, peers),
+        self.store.entries().map(move |stored| Infection {
+            event: stored.event.clone(),
+            age: stored.age(now),
+            held: now.since(stored.received_at),
+            via: stored.arrival.via,
+            hop: stored.arrival.hop,
+            standing: self.infection_state_of(&stored.event.stamp, peers),
         })
     }
 
-    /// How an event stands here, in a table of so many peers; nothing if it is not kept.
-    pub fn standing(&self, id: EventId, peers: u32) -> Option<Standing> {
-        let held = self.store.held().find(|held| held.event.stamp.id == id)?;
-        Some(self.standing_of(&held.event.stamp, peers))
+    /// Returns the epidemic state of an event, or `None` if it is not stored. `peers` is the number of peers.
+    pub fn infection_state(&self, id: EventId, peers: u32) -> Option<InfectionState> {
+        let stored = self.store.entries().find(|stored| stored.event.stamp.id == id)?;
+        Some(self.infection_state_of(&stored.event.stamp, peers))
     }
 
-    fn standing_of(&self, stamp: &Stamp, peers: u32) -> Standing {
+    fn infection_state_of(&self, stamp: &Stamp, peers: u32) -> InfectionState {
         match self.infective.contains(stamp) {
-            true => Standing::Infective { left: self.spread.left(stamp, peers) },
-            false => Standing::Removed,
+            true => InfectionState::Infective { left: self.spread.left(stamp, peers) },
+            false => InfectionState::Removed,
         }
     }
 
-    /// How many events this node is known to lack: what a peer has said that it holds, and has not sent yet.
+    /// Returns the number of events that peers have advertised in active repair sessions and that have not arrived yet.
     pub fn lacking(&self) -> usize {
         self.sessions.iter().map(|session| session.state.lacking.len()).sum()
     }
 
-    /// What is told no more is removed, once the ring neighbours have the last news; at once what fell out of the window, so that
-    /// there is never more than a window of it.
-    pub(crate) fn settle(&mut self, cx: &mut Context<'_, Self>) {
+    /// Moves events from infective to removed, and emits [`Event::Quiet`] for each.
+    ///
+    /// An event is removed when its dissemination and the neighbour check have both finished. An evicted event is removed
+    /// immediately, which bounds the infective set by the size of the window.
+    pub(crate) fn update_infective(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(stamp) = self.infective.first().copied().filter(|stamp| Some(*stamp) <= self.store.floor()) {
             self.infective.pop_first();
             self.spread.forget(&stamp);
             cx.notify(Event::Quiet(stamp.id));
         }
-        if self.infective.is_empty() || self.check.is_open() {
+        if self.infective.is_empty() || self.neighbour_check.is_open() {
             return;
         }
         let (spread, peers) = (&self.spread, cx.peers.cluster_size());
         self.infective.retain(|stamp| {
-            let told = spread.tells(stamp, peers);
-            if !told {
+            let is_active = spread.tells(stamp, peers);
+            if !is_active {
                 cx.notify(Event::Quiet(stamp.id));
             }
-            told
+            is_active
         });
     }
 }

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// As many runs as a window holds events: about 400 kB at most.
+/// Maximum number of runs: one for each event of the largest window, about 400 kB in total.
 const MAX_RUNS: usize = Config::MAX_WINDOW;
 
 /// Consecutive events of one process, from `first` to `last` inclusive.
@@ -38,8 +38,8 @@ pub(crate) struct Gap {
 impl Gap {
     /// Returns `None` if the two stamps are not successive events of one process.
     ///
-    /// A process advances its clock by at least one for each serial. The next process starts at a random serial, so it is mistaken
-    /// for its predecessor with a probability of (difference of the Lamport times) / 2^32.
+    /// A process advances its clock by at least one for each serial. The next process starts at a random serial, so it is
+    /// mistaken for its predecessor with a probability of (difference of the Lamport times) / 2^32.
     fn between(earlier: &Stamp, later: &Stamp) -> Option<Gap> {
         let serials = u64::from(later.id.serial.wrapping_sub(earlier.id.serial));
         let is_successor = (1..=later.ltime.checked_sub(earlier.ltime)?).contains(&serials);
@@ -140,7 +140,8 @@ const TRAILER: [u32; 2] = [u32::MAX, 0];
 const RUN_WORDS: usize = 9;
 const UNKNOWN_AGE: u32 = u32::MAX;
 
-/// Splits a received list into the wanted fingerprints and the runs of its [trailer](Ledger::append_to). Invalid runs are skipped.
+/// Splits a received list into the wanted fingerprints and the runs of its [trailer](Ledger::append_to).
+/// Invalid runs are skipped.
 pub(crate) fn split_trailer(list: &[u32], now: Time) -> (&[u32], impl Iterator<Item = Run>) {
     let (wanted, trailer) = match list.windows(TRAILER.len()).position(|pair| pair == TRAILER) {
         Some(start) => (&list[..start], &list[start + TRAILER.len()..]),
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_grows_at_both_ends_and_across_the_wrap_of_serials() {
+    fn run_grows_at_both_ends_and_across_serial_wraparound() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.insert(stamp(20, 1, u32::MAX), None), Some(Gap::default()));
         assert_eq!(ledger.insert(stamp(30, 1, 3), None), Some(Gap { events: 3, times: 21..30 }));
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn the_trailer_round_trips_within_the_limit_of_the_list() {
+    fn trailer_round_trips_within_the_list_limit() {
         let mut ledger = Ledger::default();
         for origin in 1..=1_000 {
             ledger.insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ledger_is_bounded() {
+    fn ledger_is_bounded() {
         let mut ledger = Ledger::default();
         for origin in 1..=3 * MAX_RUNS as u64 {
             ledger.insert(stamp(origin, origin, 0), None);

@@ -1,57 +1,64 @@
-//! User events: Lamport-stamped, delivered once per node to all or to a group, repaired by digest.
+//! Cluster-wide broadcast of user events, with Lamport timestamps, deduplication and digest-based repair.
+//!
+//! [`Events`] is a sans-IO state machine that implements [`bruit_proto::Protocol`]. Gossip delivers an event to almost all nodes
+//! within a few hops, and anti-entropy repairs the rest.
 //!
 //! ```text
-//!   event(..) ──stamp──> Store ── news ──> deliver, if the filter matches; relay at once, then in `fill` (Spread)
-//!                          ^                                  │ nothing new for `quiet`
-//!   Message::Event ────────┘                                  v
-//!                                           Check: do the ring neighbours have it? (unless they said so already)
+//!   Events::event ──stamp──> Store ── if new ──> deliver if the filter matches; relay now and piggyback later (Spread)
+//!                              ^                                │ no new event for Config::quiet
+//!   Message::Event ────────────┘                                v
+//!                                                Message::Check to each ring neighbour that has not confirmed
 //!
-//!   Message::Digest, on every packet:  equal            nothing to do
-//!                                      differs          push the newest to that peer: one datagram
-//!                                      differs again    a conversation: Hello, Reply, Want, and events both ways
+//!   Message::Digest, on every packet:  match              nothing to do
+//!                                      first mismatch     push the newest events to the peer, in one datagram
+//!                                      second mismatch    repair session: Hello, Reply, Want, and events in both directions
 //! ```
 //!
-//! * **What is kept** is the [`Store`]: the greatest stamps ever seen, within a count and a byte bound, with what fell
-//!   out marked by a floor. It converges whatever the order of arrival ([`bruit_kit::Window`]), so equal knowledge is
-//!   an equal digest, and a difference that stays is always worth a conversation. Nothing expires by time.
-//! * **Once per node**: a stamp in the store or below its floor is no news. A stamp is (Lamport time, origin, serial);
-//!   serials start at a random number in each process, so a restarted origin whose clock starts low collides with
-//!   nothing that it said before.
-//! * **Not before its time**: each copy carries its age. A node delivers what is younger than its own membership, so a
-//!   joiner learns old events (and can repair others with them) without delivering them, and a node that was cut off
-//!   delivers all it missed. With [`Config::replay`] it delivers the old ones too.
-//! * **Once across restarts**: with a disk, the stamp of an event is written before the event is delivered. The next process
-//!   restores the stamps and the clock, and delivers what was sent in between, as far as peers still have it.
-//! * **Losses are counted**: [`Events::missed`] is the number of events that peers no longer had.
-//! * **Who has it**: the origin of an event may wait. Then those who delivered it are reported up the tree in which it came,
-//!   each node for its subtree, so that the origin hears from its few children: a bitmap of ranks in the table of members,
-//!   ids where that is shorter or views differ, a count above 2,000 members. A report is repeated until it is confirmed, and
-//!   goes to another node nearer to the origin when the parent is gone.
-//! * **How it travels** is a [`Spread`]: [`Relay`], or [`Carried`] by another protocol, to which the origin hands its events over
-//!   and which brings those of others. Digests and checks repair either.
-//! * **Nothing is lost for good** that some node still keeps: push reaches almost all at once, checks and digests find
-//!   the rest. [`Relay`] has the numbers; `docs/papers/events.md` says where each idea is from.
+//! # Design
+//!
+//! * **Storage.** The [`Store`] is a window of the events with the highest stamps, bounded by count and by size. Its *floor* is
+//!   the highest evicted stamp. Its contents do not depend on the order of arrival ([`bruit_kit::DedupWindow`]), so nodes that
+//!   received the same events have the same digest, and a lasting mismatch always justifies a repair. Nothing expires by time.
+//! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below the floor. A stamp is (Lamport
+//!   time, origin, serial). Serials start at a random value in each process, so a restarted origin does not reuse a stamp even
+//!   if its clock was reset.
+//! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it became a member. A new node
+//!   therefore stores older events, and serves them for repair, without delivering them, while a node that was partitioned
+//!   delivers the events that it missed. [`Config::replay`] delivers the older events too.
+//! * **Restarts.** With persistence, an event's stamp is written before the event is delivered. After a restart, the node
+//!   restores its stamps and clock, and delivers the events sent while it was down, provided that its peers still store them.
+//! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the built-in gossip, and [`Carried`]
+//!   delegates to a separate protocol. Digests and neighbour checks repair gaps with either strategy.
+//! * **Loss.** An event can be repaired as long as some node stores it. [`Events::missed`] counts the events that the peers
+//!   evicted before they reached the local node.
+//! * **Coverage.** The origin can track which nodes have delivered an event. Each node reports for its subtree of the infection
+//!   tree, so the origin receives reports only from its few children. A report is a bitmap over the member list, a list of ids
+//!   if that is shorter or the member lists differ, or a count above 2,000 members. It is retransmitted until acknowledged, and
+//!   rerouted to another node closer to the origin if the parent fails.
+//!
+//! [`Relay`] documents the measured cost and latency, and `docs/papers/events.md` cites the sources.
 
+mod bitmap;
 mod broadcast;
-mod carry;
-mod check;
+mod carried_event;
+mod carrier;
 mod config;
 mod counters;
-mod cover;
 mod coverage;
+mod coverage_tracker;
+mod deprecated;
 mod difference;
 mod events;
-mod gaps;
+mod gap_detection;
 mod id;
 mod infection;
 mod ledger;
 mod loss_detection;
 mod losses;
 mod message;
+mod neighbour_check;
 mod notation;
-mod parcel;
 mod persistence;
-mod ranks;
 mod session;
 mod spread;
 mod store;
@@ -60,14 +67,16 @@ mod user_event;
 mod wire;
 
 pub use bruit_kit::{BadFilter, Filter};
+pub use carried_event::CarriedEvent;
 pub use config::{BadConfig, Config};
 pub use counters::Counters;
 pub use coverage::Covered;
+#[allow(deprecated)]
+pub use deprecated::*;
 pub use events::{Event, Events, Timer};
-pub use id::{BadId, EventId, Stamp};
-pub use infection::{Infection, Standing};
+pub use id::{EventId, ParseEventIdError, Stamp};
+pub use infection::{Infection, InfectionState};
 pub use message::{Answer, Have, Hello, Message, Reply, Report, Trace};
-pub use parcel::Parcel;
-pub use spread::{Carried, Relay, Spread, Way};
+pub use spread::{Carried, Relay, Spread, SpreadMode};
 pub use store::Store;
 pub use user_event::{Delivered, Refused, UserEvent, Wait};

@@ -19,7 +19,7 @@ const JOIN_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) struct LossDetection {
     /// Whether events may have been lost and have not been counted yet.
     pub(crate) suspected: bool,
-    /// When a peer last reported an event that this node lacks.
+    /// The time at which a peer last reported an event that the local node lacks.
     reported_at: Option<Time>,
     /// The value of [`Events::missed`] when exchanges were last scheduled.
     shared_count: u64,
@@ -34,7 +34,7 @@ impl<S: Spread> Events<S> {
     pub(crate) fn on_runs(&mut self, cx: &mut Context<'_, Self>, runs: impl Iterator<Item = Run>) {
         let clock = self.clock.now();
         for run in runs.filter(|run| run.last.ltime <= clock && !mutant("skipped Lamport times not counted")) {
-            let began = run.began.filter(|began| *began >= self.since);
+            let began = run.began.filter(|began| *began >= self.member_since);
             if self.store.report(Run { began, ..run }) {
                 (self.loss_detection.suspected, self.loss_detection.reported_at) = (true, Some(cx.now));
             }
@@ -50,18 +50,19 @@ impl<S: Spread> Events<S> {
     /// Lets a new member adopt the clock of a cluster that has restarted as a whole, instead of counting all its past events as
     /// lost. The empty windows have equal digests, so the member has joined without a session.
     pub(crate) fn adopt_restored_clock(&mut self, cx: &mut Context<'_, Self>, hello: &Hello) {
-        let is_new = !self.was_member_before() && cx.now.since(self.since) < JOIN_PERIOD;
+        let is_new = !self.was_member_before() && cx.now.since(self.member_since) < JOIN_PERIOD;
         if is_new && hello.recent.is_empty() && self.clock.now() == 0 {
-            self.clock.approach(hello.clock);
+            self.clock.witness_clamped(hello.clock);
             self.store.losses.ignore_up_to(self.clock.now());
             self.record_join(cx);
         }
     }
 
-    /// Called when a peer has the same events, so that repair has nothing more to fetch.
+    /// Updates the loss count. Called when a peer's digest matches, which means that repair has nothing more to fetch.
     pub(crate) fn detect_losses(&mut self, cx: &mut Context<'_, Self>) {
         let detection = &mut self.loss_detection;
-        if detection.suspected && self.news.max(detection.reported_at).is_some_and(|at| cx.now.since(at) >= LOSS_GRACE) {
+        if detection.suspected && self.last_new_event.max(detection.reported_at).is_some_and(|at| cx.now.since(at) >= LOSS_GRACE)
+        {
             detection.suspected = false;
             detection.exchange_due = [self.store.floor().is_some(); 2];
             self.store.count_gaps_as_lost();

@@ -5,8 +5,8 @@
 //!
 //! * **A skipped serial.** A process numbers its events consecutively, and peers report the first and last serial of each process
 //!   from their [`Ledger`]. This gives an exact count.
-//! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one event. This finds events that are in
-//!   no peer's ledger, as among earlier releases, but counts concurrent events with the same time as one.
+//! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one event. This finds events that are
+//!   in no peer's ledger, as with peers of earlier releases, but counts concurrent events with the same time as one.
 //!
 //! An event for which there is evidence of both kinds is counted once.
 
@@ -17,12 +17,12 @@ use bruit_proto::{Time, mutant};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Ranges of skipped Lamport times that are remembered, 64 kB.
+/// Maximum number of ranges of skipped Lamport times that are remembered, 64 kB in total.
 const MAX_RANGES: usize = 4_096;
-/// Stamps that wait to be examined: a restored window, and as many reported ones.
+/// Maximum number of stamps that wait to be examined: a restored window, and as many reported ones.
 const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 
-/// How this node knows of an event.
+/// The evidence that an event exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
     /// This or an earlier process received it. Holds the time at which it was sent, if known.
@@ -92,7 +92,7 @@ impl Losses {
         std::mem::take(&mut self.reported)
     }
 
-    /// Notes a peer's run, except for the ends that are in the window. Returns whether it shows a loss that was not known.
+    /// Records a peer's run, except for the ends that are in the window. Returns whether it reveals a new loss.
     ///
     /// A run that [began](Run::began) while this process was a member counts even below the baseline: its sender's clock was
     /// behind, as before a join.
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_count_is_exact_with_the_runs_of_a_peer() {
+    fn count_is_exact_given_a_peers_runs() {
         for seed in 0..500 {
             let mut rng = Rng::named(seed, PeerId(1), "losses");
             let mut runs: Vec<Run> = Vec::new();

@@ -1,135 +1,139 @@
+//! The messages of the protocol. `wire.rs` defines their encoding.
+
 use crate::id::{EventId, Stamp};
 use crate::user_event::UserEvent;
 use bruit_proto::PeerId;
 use std::sync::Arc;
 
-/// What copies of [`Events`](crate::Events) say to each other.
+/// A message of the [`Events`](crate::Events) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// An event, said `age` milliseconds ago; by datagram, or in a conversation.
+    /// A copy of an event, sent in a datagram or in a repair session.
     Event {
-        /// How old this copy was when it left, in milliseconds.
+        /// The age of the event when this copy was sent, in milliseconds.
         age: u32,
-        /// How often it was handed over on the way to whoever gets this copy; 255 stands for more.
+        /// The number of hops from the origin to the receiver, saturating at 255.
         hop: u8,
         /// The event.
         event: Arc<UserEvent>,
     },
-    /// The sum over what I hold, on any packet that has room: equal knowledge is an equal digest.
+    /// The digest of the sender's window, piggybacked on every packet that has space for it.
     Digest(u32),
-    /// Did the last news reach you? Say your digest; mine is beside this.
+    /// A request for a ring neighbour's digest. The sender's digest is piggybacked on the same packet.
     Check,
-    /// What was asked for is beside this.
+    /// The response to [`Check`](Message::Check). The requested digest is piggybacked on the same packet.
     Checked,
-    /// Opens a conversation.
+    /// The first message of a repair session.
     Hello(Hello),
-    /// Answers it. What the other lacks follows.
+    /// The response to [`Hello`](Message::Hello). It is followed by the recent events that the initiator lacks.
     Reply(Reply),
-    /// Prints of what I still lack; the opener's last word but for events.
+    /// The fingerprints of the older events that the initiator lacks. After this message, the initiator sends only events.
     Want(Vec<u32>),
-    /// I am in enough conversations already.
+    /// Refuses a repair session because too many are active.
     Busy,
-    /// These of the tree below me have an event that is waited for.
+    /// A coverage report for the sender's subtree.
     Report(Report),
-    /// What becomes of a report.
+    /// The response to a [`Report`](Message::Report).
     Answer {
-        /// Of which event.
+        /// The event that the report was about.
         id: EventId,
-        /// Of which report.
+        /// The sequence number of the report.
         seq: u32,
-        /// What.
+        /// Whether the report was accepted, and if not, why.
         answer: Answer,
     },
-    /// How did this event come to you?
+    /// A request for the path by which an event reached the receiver.
     Trace(EventId),
-    /// So; or not at all.
+    /// The response to [`Trace`](Message::Trace).
     Traced {
-        /// Which event.
+        /// The traced event.
         id: EventId,
-        /// How it came.
+        /// How the event reached the sender, or `None` if the sender does not store it.
         trace: Option<Trace>,
     },
 }
 
-/// Who has an event: what the receiver has not confirmed yet.
+/// A coverage report: the nodes that have delivered an event and that the receiver has not acknowledged yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
-    /// Which event.
+    /// The event that the report is about.
     pub id: EventId,
-    /// How far the sender is from its origin.
+    /// The sender's distance from the origin, in hops.
     pub hop: u8,
-    /// The sender's number of this report.
+    /// The sender's sequence number for this report.
     pub seq: u32,
-    /// Who has it.
+    /// The nodes that have delivered the event.
     pub have: Have,
 }
 
-/// Who has an event, in one of three ways.
+/// The nodes that have delivered an event, in one of three encodings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Have {
-    /// So many nodes.
+    /// The number of nodes.
     Count(u32),
-    /// These.
+    /// The ids of the nodes.
     Ids(Vec<PeerId>),
-    /// Those whose bits are set, in the order of ids.
+    /// A bitmap over the member list, sorted by id.
     Bits {
-        /// Sum over all members: ranks mean something to whoever has the same.
+        /// The digest of the sender's member list. The receiver can decode the bitmap only if its own list matches.
         view: u32,
-        /// A bit a member, least significant first.
+        /// One bit per member, least significant bit first.
         bits: Vec<u8>,
     },
 }
 
-/// What becomes of a report.
+/// The receiver's response to a coverage [`Report`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It is passed on.
+    /// The report was accepted and will be forwarded towards the origin.
     Taken,
-    /// I am no nearer to the origin than you, or know nothing of it: ask another.
+    /// The receiver is no closer to the origin than the sender, or cannot track the report. The sender must try another node.
     NotMine,
-    /// My members are not yours: say ids.
+    /// The member lists differ. The sender must use ids instead of a bitmap.
     OtherView,
-    /// Nobody waits any more.
+    /// The origin has stopped tracking the event.
     Over,
 }
 
-/// How an event came to a node.
+/// The last hop of an event's path to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
-    /// Who handed it over; nobody at its origin.
+    /// The peer that sent the event to the node, or `None` at the origin.
     pub via: Option<PeerId>,
-    /// How often it was handed over.
+    /// The number of hops from the origin.
     pub hop: u8,
-    /// How many milliseconds ago it came.
+    /// The time since the node received the event, in milliseconds.
     pub held: u32,
 }
 
-/// The recent list first: usually that is where the difference is, and the older part is one sum.
+/// The first message of a repair session.
+///
+/// Differences are usually among the recent events, so those are listed individually and the rest are covered by one digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// My Lamport clock.
+    /// The sender's Lamport clock.
     pub clock: u64,
-    /// I take nothing at or below this stamp.
+    /// The floor of the sender's window. The sender discards events at or below this stamp.
     pub floor: Option<Stamp>,
-    /// Salt of all prints in this conversation.
+    /// The salt of all fingerprints in this session.
     pub salt: u32,
-    /// The recent part: Lamport times from here on.
+    /// The Lamport time at which the recent events start.
     pub since: u64,
-    /// Prints of what I hold of it, newest first.
+    /// The fingerprints of the sender's recent events, newest first.
     pub recent: Vec<u32>,
-    /// Digest of what I hold of the older part, above my floor.
+    /// The digest of the sender's older events.
     pub older: u32,
 }
 
-/// What the other side of a [`Hello`] has to say to it.
+/// The response to a [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// My Lamport clock.
+    /// The sender's Lamport clock.
     pub clock: u64,
-    /// I take nothing at or below this stamp.
+    /// The floor of the sender's window. The sender discards events at or below this stamp.
     pub floor: Option<Stamp>,
-    /// Prints of what I lack of the recent part.
+    /// The fingerprints of the recent events that the sender lacks.
     pub want: Vec<u32>,
-    /// Prints of what I hold of the older part, if its digest differs.
+    /// The fingerprints of the sender's older events, if their digest differs from the initiator's.
     pub rest: Option<Vec<u32>>,
 }

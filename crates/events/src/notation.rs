@@ -1,4 +1,4 @@
-//! How messages are written down.
+//! The human-readable notation of messages, used in traces and by `bruit decode`.
 
 use crate::ledger::split_trailer;
 use crate::message::{Have, Message};
@@ -35,7 +35,7 @@ impl Notation for Message {
             Message::Reply(reply) => format!("events reply, {} wanted", split_trailer(&reply.want, Time::ZERO).0.len()),
             Message::Want(want) => format!("events, {} wanted", split_trailer(want, Time::ZERO).0.len()),
             Message::Busy => "events busy".into(),
-            Message::Report(report) => format!("report {} of {}, {}", report.seq, report.id, had(&report.have)),
+            Message::Report(report) => format!("report {} of {}, {}", report.seq, report.id, describe_holders(&report.have)),
             Message::Answer { id, seq, answer } => format!("answer to {seq} of {id}: {answer:?}").to_lowercase(),
             Message::Trace(id) => format!("trace {id}?"),
             Message::Traced { id, trace: Some(trace) } => {
@@ -47,7 +47,7 @@ impl Notation for Message {
     }
 }
 
-fn had(have: &Have) -> String {
+fn describe_holders(have: &Have) -> String {
     let n = match have {
         Have::Count(n) => *n,
         Have::Ids(ids) => ids.len() as u32,

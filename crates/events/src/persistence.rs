@@ -2,9 +2,9 @@
 //! node joined, so that events sent while it was down are delivered or counted as missed. The Lamport clock follows from both.
 //!
 //! ```text
-//! received event   key: ltime 8 | origin 8 | serial 4     value: empty
-//! reported event   key: the same                          value: 1
-//! join marker      key: ltime 8 | zeros 12                value: empty, or wall time of the join 8 | losses counted up to ltime 8
+//! received event   key: ltime 8 | origin 8 | serial 4   value: empty
+//! reported event   key: the same                        value: 1
+//! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8 | losses counted up to ltime 8
 //! ```
 //!
 //! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process counts lost serials from it.
@@ -17,12 +17,12 @@ use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
 use crate::losses::Evidence;
 use crate::spread::Spread;
-use bruit_proto::{Batch, Context, Duration, Lost, PeerId, Reader, Receipt, Restored, Wall, mutant};
+use bruit_proto::{Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Stamps that are kept: as many as the largest window holds events, 20 bytes each.
+/// Maximum number of persisted stamps: one for each event of the largest window, 20 bytes each.
 const MAX_STAMPS: usize = Config::MAX_WINDOW;
-/// Origins for which an anchor is kept.
+/// Maximum number of origins for which an anchor is stored.
 const MAX_ANCHORS: usize = Config::MAX_WINDOW;
 /// The value of the row of an event that was not received.
 const REPORTED: [u8; 1] = [1];
@@ -36,7 +36,7 @@ pub(crate) struct Persistence {
     stamps: BTreeSet<Stamp>,
     /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
     anchors: BTreeMap<PeerId, Stamp>,
-    /// The join marker. It is above all events that are known to precede the join, and no event has it: its origin is no node.
+    /// The join marker, a stamp above all events known to precede the join. Its origin is `PeerId::NONE`, so no event has it.
     marker: Option<Stamp>,
     /// The wall time of the join. Earlier releases did not record it.
     joined_at: Option<Wall>,
@@ -96,7 +96,7 @@ impl Persistence {
         self.stamps.contains(stamp) || self.marker == Some(*stamp) || self.anchors.get(&stamp.id.origin) == Some(stamp)
     }
 
-    /// The oldest stamp, if older ones may have been dropped.
+    /// Returns the oldest stamp, if older ones may have been dropped.
     fn horizon(&self) -> Option<Stamp> {
         self.stamps.first().copied().filter(|_| self.stamps.len() >= MAX_STAMPS)
     }
@@ -122,7 +122,7 @@ impl Persistence {
         [self.joined_at.map_or(u64::MAX, |wall| wall.0), self.losses_counted_to].map(u64::to_be_bytes).concat()
     }
 
-    /// Markers must be restored in ascending order. One that was only written ahead has no value.
+    /// Restores a join marker. Markers must be restored in ascending order. One that was only written ahead has no value.
     fn restore_marker(&mut self, marker: Stamp, value: &[u8]) {
         self.delete.extend(self.marker.replace(marker));
         let mut input = Reader::new(value);
@@ -135,141 +135,147 @@ impl Persistence {
 
 impl<S: Spread> Events<S> {
     /// Enables persistence, starting from the rows that earlier processes of this node left. Unreadable rows are counted.
-    pub fn keep(mut self, restored: &Restored) -> Self {
-        let mut kept = Persistence { flush_delay: FLUSH_DELAY, ..Persistence::default() };
+    pub fn with_persistence(mut self, restored: &Restored) -> Self {
+        let mut persistence = Persistence { flush_delay: FLUSH_DELAY, ..Persistence::default() };
         let mut clock = 0;
         for (key, value) in restored.iter() {
             match decode_key(key) {
                 Some(marker) if marker.id.origin == PeerId::NONE => {
                     clock = clock.max(marker.ltime.saturating_sub(1));
-                    kept.restore_marker(marker, value);
+                    persistence.restore_marker(marker, value);
                 }
                 Some(stamp) if value == REPORTED => {
                     clock = clock.max(stamp.ltime);
-                    kept.set_anchor(stamp);
+                    persistence.set_anchor(stamp);
                 }
                 Some(stamp) => {
                     clock = clock.max(stamp.ltime);
-                    kept.stamps.insert(stamp);
+                    persistence.stamps.insert(stamp);
                 }
                 None => self.counters.unreadable += 1,
             }
         }
-        self.clock.approach(clock);
-        kept.drop_oldest_stamps();
-        if let Some(marker) = kept.marker {
-            kept.restored_marker = Some(marker);
-            let horizon = kept.horizon().map_or(0, |oldest| oldest.ltime);
-            let examined = marker.ltime.saturating_sub(1).max(horizon).max(kept.losses_counted_to).min(self.clock.now());
-            let anchors = kept.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
-            let known = anchors.chain(kept.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
+        self.clock.witness_clamped(clock);
+        persistence.drop_oldest_stamps();
+        if let Some(marker) = persistence.marker {
+            persistence.restored_marker = Some(marker);
+            let horizon = persistence.horizon().map_or(0, |oldest| oldest.ltime);
+            let examined = marker.ltime.saturating_sub(1).max(horizon).max(persistence.losses_counted_to).min(self.clock.now());
+            let anchors = persistence.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
+            let known = anchors.chain(persistence.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
             self.store.losses.resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
             self.loss_detection.suspected = true;
         }
-        self.kept = Some(Box::new(kept));
+        self.persistence = Some(Box::new(persistence));
         self
     }
 
-    /// Whether an event that is older than this process was sent after an earlier process had joined.
+    /// Returns whether an event that is older than this process was sent after an earlier process had joined.
     pub(crate) fn was_sent_while_down(&self, stamp: &Stamp, age: Duration, now: Wall) -> bool {
-        let Some(kept) = &self.kept else { return false };
-        let Some(marker) = kept.restored_marker else { return false };
-        if Some(*stamp) < kept.horizon() {
+        let Some(persistence) = &self.persistence else { return false };
+        let Some(marker) = persistence.restored_marker else { return false };
+        if Some(*stamp) < persistence.horizon() {
             return false;
         }
-        // The stamp is below the marker if the sender's clock was behind, as after a restart of the whole cluster. The age decides
-        // then. A jump of the wall clock cannot revive an event from before the join that was received, because it has a stamp here.
+        // The stamp is below the marker if the sender's clock was behind, as after a restart of the whole cluster. In that case
+        // the age decides. A jump of the wall clock cannot revive a received event from before the join, because its stamp is
+        // persisted.
         let is_younger_than_join = |joined_at: Wall| age < Duration::from_millis(now.0.saturating_sub(joined_at.0));
-        *stamp > marker || (!kept.stamps.contains(stamp) && kept.joined_at.is_some_and(is_younger_than_join))
+        *stamp > marker || (!persistence.stamps.contains(stamp) && persistence.joined_at.is_some_and(is_younger_than_join))
     }
 
     /// Records an event that is new to this process. Returns false if an earlier process has received it.
     pub(crate) fn record_received(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, sent_to_member: bool) -> bool {
         let joined_at = self.joined_at(cx);
-        let Some(kept) = &mut self.kept else { return true };
+        let Some(persistence) = &mut self.persistence else { return true };
         if !sent_to_member {
-            kept.raise_marker(cx, stamp.ltime, joined_at);
+            persistence.raise_marker(cx, stamp.ltime, joined_at);
         }
-        if !kept.stamps.insert(stamp) {
+        if !persistence.stamps.insert(stamp) {
             return false;
         }
         if sent_to_member && !mutant("event delivered before it is recorded") {
             cx.write_ahead(encode_key(&stamp));
         }
-        kept.schedule_put(cx, stamp);
-        kept.drop_oldest_stamps();
+        persistence.schedule_put(cx, stamp);
+        persistence.drop_oldest_stamps();
         true
     }
 
-    /// Whether an earlier process of this node had joined.
+    /// Returns whether an earlier process of this node had joined.
     pub(crate) fn was_member_before(&self) -> bool {
-        self.kept.as_ref().is_some_and(|kept| kept.restored_marker.is_some())
+        self.persistence.as_ref().is_some_and(|persistence| persistence.restored_marker.is_some())
     }
 
     pub(crate) fn has_join_marker(&self) -> bool {
-        self.kept.as_ref().is_some_and(|kept| kept.marker.is_some())
+        self.persistence.as_ref().is_some_and(|persistence| persistence.marker.is_some())
     }
 
     /// Records that all events up to the current clock precede the join.
     pub(crate) fn record_join(&mut self, cx: &mut Context<'_, Self>) {
         let joined_at = self.joined_at(cx);
-        if let Some(kept) = &mut self.kept {
-            kept.raise_marker(cx, self.clock.now(), joined_at);
+        if let Some(persistence) = &mut self.persistence {
+            persistence.raise_marker(cx, self.clock.now(), joined_at);
         }
     }
 
-    /// The wall time at which this process became a member.
+    /// Returns the wall time at which this process became a member.
     fn joined_at(&self, cx: &Context<'_, Self>) -> Wall {
-        Wall(cx.wall.0.saturating_sub(cx.now.since(self.since).as_millis() as u64))
+        Wall(cx.wall.0.saturating_sub(cx.now.since(self.member_since).as_millis() as u64))
     }
 
     /// Records how far losses have been counted, if there are new ones, so that the next process does not report them again.
     pub(crate) fn record_losses(&mut self, cx: &mut Context<'_, Self>) {
         let losses = &mut self.store.losses;
         let reported = losses.take_reported();
-        let Some(kept) = &mut self.kept else { return };
+        let Some(persistence) = &mut self.persistence else { return };
         for stamp in reported {
-            kept.schedule_put(cx, stamp);
-            kept.set_anchor(stamp);
+            persistence.schedule_put(cx, stamp);
+            persistence.set_anchor(stamp);
         }
-        let Some(marker) = kept.marker.filter(|_| kept.losses_counted < losses.count()) else { return };
-        (kept.losses_counted, kept.losses_counted_to) = (losses.count(), losses.examined());
-        kept.schedule_put(cx, marker);
+        let Some(marker) = persistence.marker.filter(|_| persistence.losses_counted < losses.count()) else { return };
+        (persistence.losses_counted, persistence.losses_counted_to) = (losses.count(), losses.examined());
+        persistence.schedule_put(cx, marker);
     }
 
-    /// The node is leaving: pending changes are persisted without further delay.
+    /// Prepares for a graceful leave by persisting pending and future changes without delay.
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(kept) = &mut self.kept {
-            kept.flush_delay = Duration::ZERO;
+        if let Some(persistence) = &mut self.persistence {
+            persistence.flush_delay = Duration::ZERO;
         }
         self.flush(cx);
     }
 
     /// Persists the pending changes, unless a batch is in flight.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(kept) = self.kept.as_mut().filter(|kept| kept.writing.is_none() && !kept.put.is_empty()) else { return };
-        let (put, delete) = (std::mem::take(&mut kept.put), std::mem::take(&mut kept.delete));
-        let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(kept.value_of(stamp)))).collect();
+        let Some(persistence) =
+            self.persistence.as_mut().filter(|persistence| persistence.writing.is_none() && !persistence.put.is_empty())
+        else {
+            return;
+        };
+        let (put, delete) = (std::mem::take(&mut persistence.put), std::mem::take(&mut persistence.delete));
+        let mut batch: Batch = put.iter().map(|stamp| (encode_key(stamp), Some(persistence.value_of(stamp)))).collect();
         batch.extend(delete.iter().map(|stamp| (encode_key(stamp), None)));
-        kept.writing = Some((cx.persist(batch), put, delete));
+        persistence.writing = Some((cx.persist(batch), put, delete));
     }
 
-    pub(crate) fn stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
-        let Some(kept) = &mut self.kept else { return };
-        let Some((_, put, delete)) = kept.writing.take_if(|writing| writing.0 == receipt) else { return };
+    /// Handles the outcome of a batch. The changes of a failed batch are queued again.
+    pub(crate) fn on_batch_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
+        let Some(persistence) = &mut self.persistence else { return };
+        let Some((_, put, delete)) = persistence.writing.take_if(|writing| writing.0 == receipt) else { return };
         if outcome.is_err() {
             self.counters.unsaved += 1;
-            let unsaved: Vec<Stamp> = put.into_iter().filter(|stamp| kept.has_row(stamp)).collect();
-            kept.put.extend(unsaved);
-            kept.delete.extend(delete);
+            let unsaved: Vec<Stamp> = put.into_iter().filter(|stamp| persistence.has_row(stamp)).collect();
+            persistence.put.extend(unsaved);
+            persistence.delete.extend(delete);
         }
-        if !kept.put.is_empty() {
-            cx.set(Timer::Keep, kept.flush_delay);
+        if !persistence.put.is_empty() {
+            cx.set(Timer::Keep, persistence.flush_delay);
         }
     }
 }
 
-/// Keys sort as stamps do.
+/// Encodes a stamp as a key. Keys sort in the same order as stamps.
 fn encode_key(stamp: &Stamp) -> Vec<u8> {
     [&stamp.ltime.to_be_bytes()[..], &stamp.id.origin.0.to_be_bytes(), &stamp.id.serial.to_be_bytes()].concat()
 }

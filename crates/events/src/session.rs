@@ -1,3 +1,5 @@
+//! Repair sessions: anti-entropy with one peer over a stream. [`Difference`] describes the message flow.
+
 use crate::config::Config;
 use crate::difference::Difference;
 use crate::events::{Events, Timer};
@@ -7,26 +9,27 @@ use crate::message::{Hello, Message, Reply};
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
 use bruit_kit::{Limits, Seen, Sessions};
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Time, Why};
+use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId, Time};
 
-/// Sessions about what differs. Each may carry a whole window, 256 KiB by default.
+/// The active repair sessions. Each may transfer an entire window, which is up to 1 MiB by default.
 pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
 
 pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
     let Config { every, every_max, deadline, .. } = *config;
-    // The desk ends every session at its deadline, answered or not; this bound holds even if it did not.
+    // The node closes each stream at its deadline. These longer timeouts are a fallback in case it does not.
     Sessions::new(me, Limits { every, every_max, unanswered: 2 * deadline, longest: 2 * deadline })
 }
 
 impl<S: Spread> Events<S> {
-    /// One that found nothing makes the next wait, for the same difference would be there again; a difference that is new,
-    /// and lasts, is not held up by it.
+    /// Returns whether a session may skip the backoff.
+    ///
+    /// The backoff avoids repeating a session for a mismatch that it cannot fix. It must not delay a new mismatch that persists.
     fn is_urgent(&self, now: Time) -> bool {
-        self.agreed && self.differs_for_long(now)
+        self.matched_since_session && self.mismatch_persists(now)
     }
 
     /// Starts a repair session, unless one is in progress or the last one was too recent. Returns its stream.
-    pub(crate) fn ask(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<StreamId> {
+    pub(crate) fn start_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<StreamId> {
         if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
             return None;
         }
@@ -37,38 +40,40 @@ impl<S: Spread> Events<S> {
         Some(stream)
     }
 
-    /// Starts a session for the sake of the ledgers, and returns whether it could. It is not expected to transfer events, so it
-    /// does not increase the backoff.
+    /// Starts a session only to exchange ledgers, and returns whether it could. The session is not expected to transfer events,
+    /// so it does not increase the backoff.
     pub(crate) fn start_ledger_exchange(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> bool {
-        let Some(session) = self.ask(cx, peer).and_then(|stream| self.sessions.get(stream)) else { return false };
+        let Some(session) = self.start_session(cx, peer).and_then(|stream| self.sessions.get(stream)) else { return false };
         session.moved = true;
         true
     }
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if let Some(session) = self.sessions.get(stream).filter(|session| session.is_dialled()) {
+        if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
             let hello = session.state.hello(&self.store, self.clock.now());
-            session.say(Message::Hello(hello));
+            session.queue_message(Message::Hello(hello));
             cx.wake(stream);
         }
     }
 
-    /// A word of a session.
-    pub(crate) fn on_word(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+    /// Handles a message that arrived on a stream.
+    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
         match message {
             Message::Hello(hello) => self.on_hello(cx, from, stream, &hello),
             Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
-            Message::Want(prints) => match self.sessions.get(stream).take_if(|session| !session.is_ours() && session.hears()) {
-                Some(session) => {
-                    let (wanted, runs) = split_trailer(&prints, cx.now);
-                    session.give(session.state.wanted(&self.store, wanted));
-                    session.end();
-                    self.on_runs(cx, runs);
-                    cx.wake(stream);
-                    cx.set(Timer::Finish, Duration::ZERO);
+            Message::Want(fingerprints) => {
+                match self.sessions.get(stream).take_if(|session| !session.is_outbound() && session.accept_turn()) {
+                    Some(session) => {
+                        let (wanted, runs) = split_trailer(&fingerprints, cx.now);
+                        session.queue_items(session.state.wanted(&self.store, wanted));
+                        session.end();
+                        self.on_runs(cx, runs);
+                        cx.wake(stream);
+                        cx.set(Timer::Finish, Duration::ZERO);
+                    }
+                    _ => cx.reject(from, "a want that answers nothing"),
                 }
-                _ => cx.reject(from, "a want that answers nothing"),
-            },
+            }
             Message::Event { age, hop, event } => {
                 let Some(peer) = self.sessions.get(stream).map(|session| session.peer) else {
                     return cx.reject(from, "an event in no conversation");
@@ -78,11 +83,15 @@ impl<S: Spread> Events<S> {
                     return cx.reject(from, "event from too far ahead");
                 }
                 let stamp = event.stamp;
-                let seen =
-                    self.learn(cx, event, Arrival { age: Duration::from_millis(age.into()), via: peer, hop }, Transport::Repair);
+                let seen = self.receive_event(
+                    cx,
+                    event,
+                    Arrival { age: Duration::from_millis(age.into()), via: peer, hop },
+                    Transport::Repair,
+                );
                 if let Some(session) = self.sessions.get(stream) {
                     session.moved |= seen == Seen::New;
-                    session.state.came(&stamp);
+                    session.state.on_received(&stamp);
                 }
             }
             Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
@@ -102,61 +111,62 @@ impl<S: Spread> Events<S> {
         }
         self.counters.answered += 1;
         self.adopt_restored_clock(cx, hello);
-        self.meet(hello.clock, hello.floor);
+        self.merge_clock_and_floor(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
-            let (mut reply, lacks) = session.state.reply(&self.store, self.clock.now(), hello);
+            let (mut reply, missing_at_peer) = session.state.reply(&self.store, self.clock.now(), hello);
             self.store.losses.ledger().append_to(&mut reply.want, cx.now);
-            session.say(Message::Reply(reply));
-            session.give(lacks);
+            session.queue_message(Message::Reply(reply));
+            session.queue_items(missing_at_peer);
             cx.wake(stream);
         }
     }
 
     fn on_reply(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, reply: &Reply) {
-        if !self.sessions.get(stream).is_some_and(|session| session.is_ours() && session.hears()) {
+        if !self.sessions.get(stream).is_some_and(|session| session.is_outbound() && session.accept_turn()) {
             return cx.reject(from, "a reply to nothing");
         }
-        let met = self.meet(reply.clock, reply.floor);
+        let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
         let (wanted, runs) = split_trailer(&reply.want, cx.now);
         if let Some(session) = self.sessions.get(stream) {
-            session.moved |= met;
-            let (mut want, lacks) = session.state.want(&self.store, reply);
+            session.moved |= evicted;
+            let (mut want, missing_at_peer) = session.state.want(&self.store, reply);
             self.store.losses.ledger().append_to(&mut want, cx.now);
-            session.say(Message::Want(want));
-            session.give(session.state.wanted(&self.store, wanted));
-            session.give(lacks);
+            session.queue_message(Message::Want(want));
+            session.queue_items(session.state.wanted(&self.store, wanted));
+            session.queue_items(missing_at_peer);
             session.end();
             cx.wake(stream);
         }
-        self.has_joined(cx);
+        self.mark_joined(cx);
         self.on_runs(cx, runs);
     }
 
-    /// Clocks and floors meet at the higher one; whether that made this window a smaller one. A floor beyond the clock would keep
-    /// out what is still to come.
-    fn meet(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
-        self.clock.approach(clock);
+    /// Raises the local clock and floor to the peer's. Returns whether this evicted any event.
+    ///
+    /// A floor above the clock is ignored, because it would reject future events.
+    fn merge_clock_and_floor(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
+        self.clock.witness_clamped(clock);
         let floor = floor.filter(|floor| floor.ltime <= self.clock.now());
         self.loss_detection.suspected |= floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
         floor.is_some_and(|floor| self.store.raise(floor))
     }
 
-    /// A session has credit.
+    /// Writes a session's queued messages to its stream, as far as flow control allows.
     pub(crate) fn fill_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, room: &mut Room<'_, Message>) {
         let Some(session) = self.sessions.get(stream) else { return };
-        let event = |stamp: &Stamp| self.store.get(stamp).map(|held| held.message(cx.now));
+        let event = |stamp: &Stamp| self.store.get(stamp).map(|stored| stored.message(cx.now));
         self.counters.repaired += session.fill(room, Message::clone, event).len() as u64;
         if session.is_done() {
             cx.set(Timer::Finish, Duration::ZERO);
         }
     }
 
-    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, why: Why) {
-        if self.sessions.closed(cx.now, stream, cx.rng).is_some_and(|session| session.is_ours()) {
-            self.counters.failed += u64::from(why != Why::Done);
-            self.agreed = false;
-            self.differing = 0;
-            (self.differing_since, self.differing_from) = (None, None);
+    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
+        if self.sessions.closed(cx.now, stream, cx.rng).is_some_and(|session| session.is_outbound()) {
+            self.counters.failed += u64::from(reason != CloseReason::Done);
+            self.matched_since_session = false;
+            self.mismatches = 0;
+            (self.mismatch_since, self.mismatch_peer) = (None, None);
         }
     }
 }
@@ -164,15 +174,15 @@ impl<S: Spread> Events<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spread::Way;
+    use crate::spread::SpreadMode;
 
     #[test]
-    fn what_differs_newly_is_not_held_up_by_what_differed_before() {
+    fn new_mismatch_skips_the_backoff() {
         let (since, now) = (Time(1_000_000), Time(5_000_000));
-        let mut events = Events::<Way>::new(PeerId(1), 1, Config::default());
-        events.differing_since = Some(since);
-        assert!(!events.is_urgent(now), "the same difference");
-        events.agreed = true;
-        assert!(events.is_urgent(now) && !events.is_urgent(since), "a new one, once it lasts");
+        let mut events = Events::<SpreadMode>::new(PeerId(1), 1, Config::default());
+        events.mismatch_since = Some(since);
+        assert!(!events.is_urgent(now), "an old mismatch is not urgent");
+        events.matched_since_session = true;
+        assert!(events.is_urgent(now) && !events.is_urgent(since), "a new mismatch is urgent once it persists");
     }
 }

@@ -1,138 +1,150 @@
+//! Dissemination strategies, which decide where the copies of a new event are sent.
+
 use crate::id::Stamp;
-use bruit_kit::{Backlog, Offered, targets, transmit_limit};
+use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 use std::collections::BTreeSet;
 
-/// How news travels; what is news is decided elsewhere.
+/// A strategy for disseminating new events. [`Events`](crate::Events) deduplicates the events before it calls the strategy.
+///
+/// Where `peers` is a `u32`, it is the number of peers in the cluster.
 pub trait Spread {
-    /// `stamp` is news here, told by `from`: adds to `out` whom to tell at once.
+    /// Handles a new event, received from `from` or published locally. Appends to `out` the peers to send it to immediately.
     fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>);
 
-    /// `stamp` is news here, said to a group: nobody is told at once.
+    /// Handles a new event that arrived by IP multicast, and therefore is not forwarded immediately.
     fn overheard(&mut self, stamp: Stamp) {
         let _ = stamp;
     }
 
-    /// `from` told it again: one copy less is needed, and none there.
+    /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this peer needs no copy.
     fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32);
 
-    /// A packet to `to` has room: names events until `offer` takes no more.
+    /// Selects events to piggyback on a packet to `to`, by calling `offer` until it returns `false`.
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool);
 
-    /// Whether this event is still told.
+    /// Returns whether the event is still being disseminated.
     fn tells(&self, stamp: &Stamp, peers: u32) -> bool;
 
-    /// This event is kept no more: it cannot be told.
+    /// Stops disseminating an event that was evicted from the window.
     fn forget(&mut self, stamp: &Stamp) {
         let _ = stamp;
     }
 
-    /// How many copies of an event that is told are left to send, where that is known beforehand.
+    /// Returns the number of copies of an event that are left to send, if that is known in advance.
     fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32>;
 
-    /// Whether nothing is left to say.
+    /// Returns whether nothing is left to send.
     fn is_quiet(&self) -> bool;
 
-    /// News dropped for want of room so far.
+    /// Returns the total number of events dropped because a queue was full.
     fn dropped(&self) -> u64;
 }
 
-/// By the backlog, or by another protocol beside this one, as it is set up.
+/// A choice between the built-in strategies, made at run time.
 #[derive(Clone, Debug)]
-pub enum Way {
-    /// The default.
+pub enum SpreadMode {
+    /// Gossip by this protocol. This is the default.
     Relay(Relay),
-    /// Another protocol's matter.
+    /// Dissemination by a separate carrier protocol.
     Carried(Carried),
 }
 
-/// Events that another protocol carries: what is new of this node's own, for it to take, and what it still tells.
+/// A strategy that delegates dissemination to a carrier protocol.
 ///
-/// Only the origin hands an event over: what came otherwise was carried already, or repairs what was missed.
+/// Only the origin passes an event to the carrier. An event received from a peer came from the carrier or from a repair.
 #[derive(Clone, Debug, Default)]
 pub struct Carried {
-    /// At most what is said in one turn.
-    pub(crate) new: Vec<Stamp>,
-    /// At most a window of events.
-    pub(crate) told: BTreeSet<Stamp>,
+    /// Local events that the carrier has not taken yet. The list is drained after every protocol callback.
+    pub(crate) outgoing: Vec<Stamp>,
+    /// Events that the carrier is still disseminating. The set is bounded by the window.
+    pub(crate) in_flight: BTreeSet<Stamp>,
 }
 
-/// The default: at once to both ring neighbours and a few others ([`bruit_kit::targets`]), then in the spare room of
-/// packets, until copies sent and copies heard together reach a limit that grows with log n.
+/// The default strategy: gossip to the ring neighbours and random peers, followed by piggybacking.
 ///
-/// What it costs and how fast it is, one event of 64 bytes, links of 0.5-2 ms, checks and repair included; a packet's
-/// envelope taken as 20 bytes. `tests/stories/spread.txt` is the whole table; nobody was missed in 2,000 trials each.
+/// A new event is sent immediately to both ring neighbours and a few random peers ([`bruit_kit::targets`]). It is then
+/// piggybacked on other packets until the copies sent and received reach a transmit limit that grows with log n.
 ///
-/// | nodes | loss | copies a node | bytes in all | all have it, ms: median, max of 100 |
+/// The table shows the cost and latency of one 64-byte event, including checks and repair, with link delays of 0.5-2 ms and 20
+/// bytes of envelope per packet. `tests/stories/spread.txt` has the full table. No node was missed in 2,000 trials per row.
+///
+/// | nodes | loss | copies per node | total bytes | time to reach all nodes, ms: median, max of 100 |
 /// |---|---|---|---|---|
 /// | 64 | 0 % | 3.49 | 26,266 | 5, 8 |
 /// | 64 | 5 % | 3.49 | 26,728 | 6, 158 |
 /// | 64 | 20 % | 3.50 | 28,625 | 8, 318 |
 ///
-/// Three random targets instead of two cost 29 kB without loss and still leave gaps at 20 %; a check of the ring
-/// neighbours costs a sixteenth of that and closes them. Without the check, the same push left 14 % of all events
-/// incomplete for over a second at 20 % loss, until a ping happened to show it.
+/// Using three random targets instead of two costs 29 kB without loss, and still leaves gaps at 20% loss. The neighbour check
+/// costs a sixteenth of that and closes the gaps. Without the check, 14% of events remained incomplete for over a second at 20%
+/// loss, until the digest on a ping revealed the gap.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    backlog: Backlog<Stamp, Piggyback>,
-    /// What was news, for another protocol to carry as well; nothing without one. At most what comes in one turn.
-    pub(crate) onward: Option<Vec<Stamp>>,
+    queue: RetransmitQueue<Stamp, Piggyback>,
+    /// New events that a carrier must also disseminate, or `None` without a carrier. Drained after every protocol callback.
+    pub(crate) outgoing: Option<Vec<Stamp>>,
 }
 
-/// What waits to be sent, and who has it.
+/// An event in the retransmit queue, and the peers that need no further copy of it.
 #[derive(Clone, Debug)]
 struct Piggyback {
     stamp: Stamp,
-    told: Vec<PeerId>,
+    recipients: Vec<PeerId>,
 }
 
 impl Relay {
-    /// Random targets beside the two ring neighbours. One would do to make the ring a small world; the second is for
-    /// loss: a node is missed with probability p^2 e^(-2(1-p)), one in 125 at 20 %.
+    /// The number of random targets in addition to the two ring neighbours.
+    ///
+    /// One is enough to turn the ring into a small-world graph. The second compensates for packet loss: at loss rate p, a node is
+    /// missed with probability p^2 e^(-2(1-p)), or one in 125 at 20%.
     pub const RANDOM: u32 = 2;
-    /// Copies sent or heard until a node falls silent, as a multiple of ceil(log10(n + 1)): four up to 99 nodes, which
-    /// the copies sent at once use up.
+    /// The retransmit multiplier. A node stops sending an event after `MULT` * ceil(log10(n + 1)) copies, sent or received. For
+    /// up to 99 nodes that is at most four, which the immediate copies use up.
     pub const MULT: u32 = 2;
-    /// The most events waiting to be sent: as many as the default window holds.
+    /// Maximum number of events in the retransmit queue.
     pub const CAPACITY: usize = 512;
-    /// The most peers remembered of one event: more than the limit of a million nodes, 2 x 7.
-    const TOLD: usize = 16;
+    /// Maximum number of peers remembered per event. This exceeds the transmit limit for a million nodes, 2 x 7.
+    const MAX_RECIPIENTS: usize = 16;
 }
 
 impl Default for Relay {
     fn default() -> Self {
-        Relay { backlog: Backlog::new(Relay::CAPACITY), onward: None }
+        Relay { queue: RetransmitQueue::new(Relay::CAPACITY), outgoing: None }
     }
 }
 
 impl Spread for Relay {
     fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>) {
         targets(peers, rng, me, Relay::RANDOM, from, out);
-        let told: Vec<PeerId> = out.iter().copied().chain(from).collect();
-        let copies = told.len() as u32;
-        self.backlog.put(stamp, Piggyback { stamp, told });
-        self.backlog.count(&stamp, copies, transmit_limit(Relay::MULT, peers.cluster_size()));
-        self.onward.iter_mut().for_each(|onward| onward.push(stamp));
+        let recipients: Vec<PeerId> = out.iter().copied().chain(from).collect();
+        let copies = recipients.len() as u32;
+        self.queue.put(stamp, Piggyback { stamp, recipients });
+        self.queue.count(&stamp, copies, transmit_limit(Relay::MULT, peers.cluster_size()));
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.push(stamp);
+        }
     }
 
     fn overheard(&mut self, stamp: Stamp) {
-        self.onward.iter_mut().for_each(|onward| onward.push(stamp));
+        if let Some(outgoing) = &mut self.outgoing {
+            outgoing.push(stamp);
+        }
     }
 
     fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
-        if let Some(piece) = self.backlog.get_mut(&stamp)
-            && piece.told.len() < Relay::TOLD
+        if let Some(queued) = self.queue.get_mut(&stamp)
+            && queued.recipients.len() < Relay::MAX_RECIPIENTS
         {
-            piece.told.extend(from);
+            queued.recipients.extend(from);
         }
-        self.backlog.count(&stamp, 1, transmit_limit(Relay::MULT, peers));
+        self.queue.count(&stamp, 1, transmit_limit(Relay::MULT, peers));
     }
 
     fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool) {
-        self.backlog.offer(transmit_limit(Relay::MULT, peers), |piece| {
-            if piece.told.contains(&to) {
+        self.queue.offer(transmit_limit(Relay::MULT, peers), |queued| {
+            if queued.recipients.contains(&to) {
                 Offered::Skipped
-            } else if offer(piece.stamp) {
+            } else if offer(queued.stamp) {
                 Offered::Taken
             } else {
                 Offered::Full
@@ -145,75 +157,75 @@ impl Spread for Relay {
     }
 
     fn forget(&mut self, stamp: &Stamp) {
-        self.backlog.remove(stamp);
+        self.queue.remove(stamp);
     }
 
     fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
-        let all_told = self.backlog.get(stamp).is_none_or(|piece| piece.told.len() >= peers as usize);
-        let sent = self.backlog.sent(stamp).filter(|_| !all_told);
+        let all_reached = self.queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize);
+        let sent = self.queue.sent(stamp).filter(|_| !all_reached);
         Some(sent.map_or(0, |sent| transmit_limit(Relay::MULT, peers).saturating_sub(sent)))
     }
 
     fn is_quiet(&self) -> bool {
-        self.backlog.is_empty()
+        self.queue.is_empty()
     }
 
     fn dropped(&self) -> u64 {
-        self.backlog.dropped()
+        self.queue.dropped()
     }
 }
 
 impl Spread for Carried {
     fn news(&mut self, stamp: Stamp, from: Option<PeerId>, _: PeerId, _: &dyn Peers, _: &mut Rng, _: &mut Vec<PeerId>) {
-        self.told.insert(stamp);
+        self.in_flight.insert(stamp);
         if from.is_none() {
-            self.new.push(stamp);
+            self.outgoing.push(stamp);
         }
     }
     fn overheard(&mut self, stamp: Stamp) {
-        self.told.insert(stamp);
+        self.in_flight.insert(stamp);
     }
     fn again(&mut self, _: Stamp, _: Option<PeerId>, _: u32) {}
     fn fill(&mut self, _: PeerId, _: u32, _: &mut dyn FnMut(Stamp) -> bool) {}
     fn tells(&self, stamp: &Stamp, _: u32) -> bool {
-        self.told.contains(stamp)
+        self.in_flight.contains(stamp)
     }
     fn forget(&mut self, stamp: &Stamp) {
-        self.told.remove(stamp);
+        self.in_flight.remove(stamp);
     }
     fn left(&self, _: &Stamp, _: u32) -> Option<u32> {
         None
     }
     fn is_quiet(&self) -> bool {
-        self.told.is_empty()
+        self.in_flight.is_empty()
     }
     fn dropped(&self) -> u64 {
         0
     }
 }
 
-impl Default for Way {
-    fn default() -> Way {
-        Way::Relay(Relay::default())
+impl Default for SpreadMode {
+    fn default() -> SpreadMode {
+        SpreadMode::Relay(Relay::default())
     }
 }
 
-impl Way {
+impl SpreadMode {
     fn as_dyn(&self) -> &dyn Spread {
         match self {
-            Way::Relay(relay) => relay,
-            Way::Carried(carried) => carried,
+            SpreadMode::Relay(relay) => relay,
+            SpreadMode::Carried(carried) => carried,
         }
     }
     fn as_mut(&mut self) -> &mut dyn Spread {
         match self {
-            Way::Relay(relay) => relay,
-            Way::Carried(carried) => carried,
+            SpreadMode::Relay(relay) => relay,
+            SpreadMode::Carried(carried) => carried,
         }
     }
 }
 
-impl Spread for Way {
+impl Spread for SpreadMode {
     fn news(&mut self, stamp: Stamp, from: Option<PeerId>, me: PeerId, peers: &dyn Peers, rng: &mut Rng, out: &mut Vec<PeerId>) {
         self.as_mut().news(stamp, from, me, peers, rng, out);
     }

@@ -1,84 +1,87 @@
+//! The window of recent events, used for deduplication and repair.
+
 use crate::id::Stamp;
 use crate::ledger::{Run, time_of};
 use crate::losses::Losses;
 use crate::message::Message;
 use crate::user_event::{UserEvent, Wait};
-use bruit_kit::{Seen, Window};
+use bruit_kit::{DedupWindow, Seen};
 use bruit_proto::{PeerId, Time};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A window must outlast the time that news takes to reach all: a second until a gap counts as one under load, and another for
-/// the conversation that closes it.
-const OUTLAST: Duration = Duration::from_secs(2);
-/// The part of a window, and of that time, for which the rate is measured: 512 events in 250 ms by default.
-const PART: u32 = 8;
+/// The minimum time for which an event should stay in the window: one second to detect a gap under load, and another for the
+/// repair session.
+const MIN_RETENTION: Duration = Duration::from_secs(2);
+/// The event rate is measured over this fraction of the window and of [`MIN_RETENTION`]: 512 events in 250 ms by default.
+const RATE_DIVISOR: u32 = 8;
 
-/// One event as this node holds it.
+/// An event in the window, with the circumstances of its arrival.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredEvent {
     pub(crate) event: Arc<UserEvent>,
-    /// How it came here.
     pub(crate) arrival: Arrival,
-    /// When.
-    pub(crate) heard: Time,
-    /// Whether it was said in this node's time, and not before it came.
-    pub(crate) timely: bool,
+    pub(crate) received_at: Time,
+    /// Whether the event was sent while the local node was a member, or is treated as such because of `Config::replay`.
+    pub(crate) sent_to_member: bool,
 }
 
-/// How a copy came.
+/// The path by which a copy of an event arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub(crate) struct Arrival {
-    /// How old it was.
+    /// The age of the event on arrival.
     pub(crate) age: Duration,
-    /// Who handed it over; nobody at its origin.
+    /// The peer that sent the copy, or `None` at the origin.
     pub(crate) via: Option<PeerId>,
-    /// How often it was handed over: zero at its origin, which is the only node where it is.
+    /// The number of hops from the origin. It is zero only at the origin.
     pub(crate) hop: u8,
 }
 
-/// Which way a copy came.
+/// The transport by which a copy of an event arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
-    /// From this node's user, or by a datagram to this node.
-    Told,
-    /// By a datagram to a group.
+    /// A local publish or a unicast datagram.
+    Direct,
+    /// An IP multicast datagram.
     Group,
-    /// By another protocol.
+    /// A carrier protocol.
     Carried,
-    /// In a conversation; it is not told on.
+    /// A repair session. Repaired events are not relayed.
     Repair,
 }
 
 impl StoredEvent {
     /// Returns when the event was sent, unless that was before this process started.
     fn sent(&self) -> Option<Time> {
-        time_of(self.arrival.age, self.heard)
+        time_of(self.arrival.age, self.received_at)
     }
 
     pub(crate) fn age(&self, now: Time) -> Duration {
-        self.arrival.age + now.since(self.heard)
+        self.arrival.age + now.since(self.received_at)
     }
 
-    /// Whether it is said to all on the link: by the origin and by those whom it told itself, who may be on another link. No
-    /// others, so that it is said a few times at most, however many do not hear the group. One that is waited for goes by the
-    /// tree alone: reports go up it, and all at once to the origin they would be too many.
-    pub(crate) fn goes_to_group(&self, how: Transport) -> bool {
+    /// Returns whether the local node should send the event by IP multicast.
+    ///
+    /// Only the origin and its direct receivers, which may be on another link, do so. This bounds the number of multicasts even
+    /// if many nodes cannot receive them. Events with coverage tracking are never multicast: the infection tree would be flat,
+    /// and all reports would reach the origin at once.
+    pub(crate) fn should_multicast(&self, transport: Transport) -> bool {
         let Arrival { via, hop, .. } = self.arrival;
-        let first = how == Transport::Told && hop <= 1 && via.is_none_or(|via| via == self.event.stamp.id.origin);
+        let first = transport == Transport::Direct && hop <= 1 && via.is_none_or(|via| via == self.event.stamp.id.origin);
         first && self.event.wait == Wait::No
     }
 
-    /// A copy for somebody else.
+    /// Returns the message that forwards the event to a peer.
     pub(crate) fn message(&self, now: Time) -> Message {
         Message::Event { age: millis(self.age(now)), hop: self.arrival.hop.saturating_add(1), event: self.event.clone() }
     }
 }
 
-/// The most recent events by stamp, and the digest over them.
+/// A bounded window of the events with the highest stamps, and their digest.
 #[derive(Debug)]
 pub struct Store {
-    window: Window<Stamp, StoredEvent>,
+    window: DedupWindow<Stamp, StoredEvent>,
+    /// The wrapping sum of the hashes of all stored stamps.
     sum: u64,
     evicted: u64,
     pub(crate) losses: Losses,
@@ -88,12 +91,12 @@ pub struct Store {
 
 impl Store {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
-        Store { window: Window::new(max_len, max_bytes), sum: 0, evicted: 0, losses: Losses::default(), max_len, max_bytes }
+        Store { window: DedupWindow::new(max_len, max_bytes), sum: 0, evicted: 0, losses: Losses::default(), max_len, max_bytes }
     }
 
-    pub(crate) fn insert(&mut self, held: StoredEvent) -> Seen {
-        let (stamp, cost) = (held.event.stamp, held.event.size());
-        let seen = self.window.insert(stamp, held, cost);
+    pub(crate) fn insert(&mut self, stored: StoredEvent) -> Seen {
+        let (stamp, cost) = (stored.event.stamp, stored.event.size());
+        let seen = self.window.insert(stamp, stored, cost);
         if seen == Seen::New {
             self.sum = self.sum.wrapping_add(stamp.hash());
             self.shrink();
@@ -101,7 +104,7 @@ impl Store {
         seen
     }
 
-    /// Takes a peer's floor, so that windows of different bounds agree; whether anything was below it.
+    /// Raises the floor to a peer's, so that windows of different sizes converge. Returns whether this evicted any event.
     pub(crate) fn raise(&mut self, floor: Stamp) -> bool {
         let before = self.evicted;
         self.window.raise(floor);
@@ -109,33 +112,34 @@ impl Store {
         self.evicted > before
     }
 
+    /// Evicts events until the window is within its limits and above its floor.
     fn shrink(&mut self) {
-        while let Some((stamp, held)) = self.window.shrink() {
+        while let Some((stamp, stored)) = self.window.shrink() {
             self.sum = self.sum.wrapping_sub(stamp.hash());
             self.evicted += 1;
-            self.losses.examine(stamp, held.sent(), held.timely);
+            self.losses.examine(stamp, stored.sent(), stored.sent_to_member);
         }
     }
 
     /// Counts all events that are known to be missing as lost, without waiting for evictions.
     pub(crate) fn count_gaps_as_lost(&mut self) {
-        for (stamp, held) in self.window.iter() {
-            self.losses.examine(*stamp, held.sent(), held.timely);
+        for (stamp, stored) in self.window.iter() {
+            self.losses.examine(*stamp, stored.sent(), stored.sent_to_member);
         }
         self.losses.examine_pending(|_| true);
     }
 
-    /// Notes a run of a peer's ledger. Returns whether it shows a loss that was not known.
+    /// Records a run of a peer's ledger. Returns whether it reveals a new loss.
     pub(crate) fn report(&mut self, run: Run) -> bool {
         self.losses.report(run, |stamp| self.window.get(stamp).is_some())
     }
 
-    /// How long to wait until one more event would leave all the time to reach everybody; nothing if it does now.
-    pub(crate) fn pause(&self, now: Time) -> Option<Duration> {
+    /// Returns how long to wait until the rate limit allows another event, or `None` if it allows one now.
+    pub(crate) fn throttle_delay(&self, now: Time) -> Option<Duration> {
         let (mut len, mut bytes) = (0, 0);
-        for held in self.held().rev() {
-            let left = (OUTLAST / PART).checked_sub(held.age(now)).filter(|left| !left.is_zero())?;
-            (len, bytes) = (len + PART as usize, bytes + PART as usize * held.event.size());
+        for stored in self.entries().rev() {
+            let left = (MIN_RETENTION / RATE_DIVISOR).checked_sub(stored.age(now)).filter(|left| !left.is_zero())?;
+            (len, bytes) = (len + RATE_DIVISOR as usize, bytes + RATE_DIVISOR as usize * stored.event.size());
             if len >= self.max_len || bytes >= self.max_bytes {
                 return Some(left);
             }
@@ -143,37 +147,37 @@ impl Store {
         None
     }
 
-    /// The sum of the hashes of all stamps: 32 of its bits. Zero when nothing is held.
+    /// Returns the digest of the window: the upper 32 bits of the sum of all stamp hashes. It is zero for an empty window.
     pub fn digest(&self) -> u32 {
         digest(self.sum)
     }
 
-    /// Whether an event is held or was.
+    /// Returns whether a stamp is new, in the window, or at or below the floor.
     pub fn seen(&self, stamp: &Stamp) -> Seen {
         self.window.seen(stamp)
     }
 
-    /// Nothing at or below this stamp comes in.
+    /// Returns the floor of the window. Events at or below this stamp are discarded.
     pub fn floor(&self) -> Option<Stamp> {
         self.window.floor()
     }
 
-    /// All events, oldest stamp first.
+    /// Iterates over the stored events, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<UserEvent>> {
-        self.window.iter().map(|(_, held)| &held.event)
+        self.window.iter().map(|(_, stored)| &stored.event)
     }
 
-    /// All stamps, oldest first.
+    /// Iterates over the stored stamps, oldest first.
     pub fn stamps(&self) -> impl DoubleEndedIterator<Item = &Stamp> {
         self.window.iter().map(|(stamp, _)| stamp)
     }
 
-    /// How many events are held.
+    /// Returns the number of stored events.
     pub fn len(&self) -> usize {
         self.window.len()
     }
 
-    /// Whether none is.
+    /// Returns whether the window is empty.
     pub fn is_empty(&self) -> bool {
         self.window.is_empty()
     }
@@ -182,22 +186,22 @@ impl Store {
         self.window.get(stamp)
     }
 
-    pub(crate) fn held(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
-        self.window.iter().map(|(_, held)| held)
+    pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
+        self.window.iter().map(|(_, stored)| stored)
     }
 
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted
     }
 
-    /// The digest of all that is older than this Lamport time.
+    /// Returns the digest of the events whose Lamport time is below `ltime`.
     pub(crate) fn digest_before(&self, ltime: u64) -> u32 {
         let newer = self.stamps().rev().take_while(|stamp| stamp.ltime >= ltime);
         digest(newer.fold(self.sum, |sum, stamp| sum.wrapping_sub(stamp.hash())))
     }
 }
 
-/// A duration as it travels: whole milliseconds, at most 49 days.
+/// Converts a duration to whole milliseconds for the wire, saturating at about 49 days.
 pub(crate) fn millis(age: Duration) -> u32 {
     u32::try_from(age.as_millis()).unwrap_or(u32::MAX)
 }

@@ -1,4 +1,4 @@
-//! How an event came to other nodes: asked for one by one, by whoever draws its infection tree.
+//! Queries how an event reached each node, so that a caller can reconstruct its infection tree.
 
 use crate::events::{Event, Events};
 use crate::id::EventId;
@@ -8,16 +8,17 @@ use crate::store::millis;
 use bruit_proto::{Context, Origin, PeerId};
 
 impl<S: Spread> Events<S> {
-    /// Asks this peer, by one datagram, how an event came to it; [`Event::Traced`] brings the answer, or nothing does. Who asks
-    /// many does so a few at a time.
+    /// Queries `peer` for the path by which an event reached it. The response is emitted as [`Event::Traced`].
+    ///
+    /// The request is one datagram and is not retried. A caller that queries many peers should limit the concurrent requests.
     pub fn trace(&mut self, cx: &mut Context<'_, Self>, id: EventId, peer: PeerId) {
         cx.send(peer, Message::Trace(id));
     }
 
-    /// How an event came to this node, if it is kept.
+    /// Returns how an event reached the local node, or `None` if it is not stored.
     pub fn traced(&self, id: EventId, now: bruit_proto::Time) -> Option<Trace> {
-        let held = self.store.held().rev().find(|held| held.event.stamp.id == id)?;
-        Some(Trace { via: held.arrival.via, hop: held.arrival.hop, held: millis(now.since(held.heard)) })
+        let stored = self.store.entries().rev().find(|stored| stored.event.stamp.id == id)?;
+        Some(Trace { via: stored.arrival.via, hop: stored.arrival.hop, held: millis(now.since(stored.received_at)) })
     }
 
     pub(crate) fn on_trace(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId) {

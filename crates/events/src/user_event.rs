@@ -1,33 +1,35 @@
+//! User events as they are transmitted and delivered, and the errors of publishing one.
+
 use crate::id::{EventId, Stamp};
 use bruit_kit::Filter;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, varint_size};
 use std::fmt;
 use std::sync::Arc;
 
-/// An event as it travels: immutable, shared by all copies in a process.
+/// An event as it is stored and transmitted. It is immutable, and shared by all of its copies within a process.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserEvent {
-    /// Which one, and where in the order of all.
+    /// The event's id and Lamport time.
     pub stamp: Stamp,
-    /// To whom it is delivered; everybody relays it.
+    /// Selects the nodes that deliver the event. All nodes relay it regardless.
     pub filter: Filter,
-    /// Whether its origin waits until they have it.
+    /// Whether the origin tracks which nodes have delivered the event.
     pub wait: Wait,
-    /// What the user calls it.
+    /// The application-defined name.
     pub name: Arc<str>,
-    /// What the user says.
+    /// The application-defined payload.
     pub payload: Arc<[u8]>,
 }
 
-/// Whether the origin of an event waits to hear who has it, and how that is said.
+/// Whether the origin of an event waits for coverage reports, and which kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Wait {
-    /// It does not.
+    /// Coverage is not tracked.
     #[default]
     No,
-    /// By name: in clusters of at most 2,000 nodes.
+    /// Reports identify the nodes. Used in clusters of up to 2,000 nodes.
     Named,
-    /// By number: in larger ones.
+    /// Reports only count the nodes. Used in clusters of more than 2,000 nodes.
     Counted,
 }
 
@@ -40,23 +42,25 @@ impl Wait {
         }
     }
 
-    fn of(flag: u8) -> Result<Wait, Malformed> {
+    fn from_flag(flag: u8) -> Result<Wait, Malformed> {
         let known = [Wait::No, Wait::Named, Wait::Counted].into_iter().find(|wait| wait.flag() == flag);
         known.ok_or(Malformed("no such way to wait"))
     }
 }
 
 impl UserEvent {
-    /// The longest name, in bytes of UTF-8: 128.
+    /// Maximum length of a name, in bytes of UTF-8.
     pub const MAX_NAME: usize = 128;
-    /// The longest payload that any configuration may allow: 900 bytes. With the longest name and filter the event is
-    /// 900 + 128 + 128 + 37 of stamp, age and lengths = 1,193 bytes, so see [`MAX_SIZE`](UserEvent::MAX_SIZE).
+    /// Upper limit of the configurable payload size, in bytes.
+    ///
+    /// [`MAX_SIZE`](UserEvent::MAX_SIZE) applies as well. With the longest name and filter, an event would take 900 + 128 + 128
+    /// bytes, plus 37 for stamp, age and lengths, or 1,193 in total.
     pub const MAX_PAYLOAD: usize = 900;
-    /// The most bytes of the whole event, encoded: 1,100, which leaves 100 of a packet of 1,200 to its envelope, the
-    /// digest and whatever the packet was sent for.
+    /// Maximum encoded size of an event, in bytes. This leaves 100 bytes of a 1,200-byte packet for the envelope, the digest and
+    /// the message that the event is piggybacked on.
     pub const MAX_SIZE: usize = 1_100;
 
-    /// Bytes of the layout.
+    /// Returns the encoded size in bytes.
     pub fn size(&self) -> usize {
         let bytes = |n: usize| varint_size(n as u64) + n;
         self.stamp.size() + self.filter.size() + bytes(self.name.len()) + bytes(self.payload.len())
@@ -72,7 +76,7 @@ impl UserEvent {
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<UserEvent, Malformed> {
         let stamp = Stamp::decode(input)?;
         let (filter, flag) = Filter::decode(input)?;
-        let wait = Wait::of(flag)?;
+        let wait = Wait::from_flag(flag)?;
         let name = input.text(UserEvent::MAX_NAME)?.into();
         let payload = input.bytes(UserEvent::MAX_PAYLOAD)?.into();
         let event = UserEvent { stamp, filter, wait, name, payload };
@@ -94,52 +98,56 @@ impl fmt::Debug for UserEvent {
     }
 }
 
-/// An event for the user of this node.
+/// An event that is delivered to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// Which one.
+    /// The event's id.
     pub id: EventId,
-    /// Who said it.
+    /// The node that published the event.
     pub origin: PeerId,
-    /// Its Lamport time: an event that was said by somebody who knew of another has the greater one.
+    /// The event's Lamport time. It is greater than that of every event that the origin had received before.
     pub ltime: u64,
-    /// What the user calls it.
+    /// The application-defined name.
     pub name: Arc<str>,
-    /// What the user says.
+    /// The application-defined payload.
     pub payload: Arc<[u8]>,
-    /// Who handed it over; nobody at its origin.
+    /// The peer that sent the event to the local node, or `None` at the origin.
     pub via: Option<PeerId>,
-    /// How often it was handed over: zero at its origin, 255 for more.
+    /// The number of hops from the origin, saturating at 255.
     pub hop: u8,
 }
 
-/// The caller's mistake; nothing was said.
+/// The error returned when an event cannot be published. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A name has 1 to [`UserEvent::MAX_NAME`] bytes; this one has another number.
+    /// The name is empty or longer than [`UserEvent::MAX_NAME`]. Contains its length in bytes.
     Name(usize),
-    /// The payload has `size` bytes, the configured limit is `limit`.
+    /// The payload exceeds the configured limit.
     Payload {
-        /// Bytes given.
+        /// The size of the payload in bytes.
         size: usize,
-        /// Bytes allowed: [`Config::payload`](crate::Config::payload).
+        /// The value of [`Config::payload`](crate::Config::payload).
         limit: usize,
     },
-    /// All of it together has this many bytes, more than [`UserEvent::MAX_SIZE`].
+    /// The encoded event exceeds [`UserEvent::MAX_SIZE`]. Contains its size in bytes.
     Size(usize),
-    /// This node is joining, and as many events as it may hold back until it has are waiting already: try again.
+    /// The node is still joining, and its queue of deferred events is full. The caller can retry later.
     Joining,
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Name(n) => write!(f, "event name of {n} bytes; give one of 1 to {}", UserEvent::MAX_NAME),
-            Refused::Payload { size, limit } => write!(f, "event payload of {size} bytes; the limit is {limit}"),
+            Refused::Name(n) => write!(f, "invalid event name of {n} bytes: must be 1 to {} bytes long", UserEvent::MAX_NAME),
+            Refused::Payload { size, limit } => write!(f, "event payload of {size} bytes is too large: the limit is {limit}"),
             Refused::Size(n) => {
-                write!(f, "event of {n} bytes in all; shorten name, filter or payload to {}", UserEvent::MAX_SIZE)
+                write!(
+                    f,
+                    "event of {n} bytes is too large: the limit is {}; shorten its name, filter or payload",
+                    UserEvent::MAX_SIZE
+                )
             }
-            Refused::Joining => f.write_str("this node is joining and holds enough events back already; try again"),
+            Refused::Joining => f.write_str("the node is still joining and its queue of deferred events is full; try again"),
         }
     }
 }

@@ -1,5 +1,7 @@
+//! The wire encoding of [`Message`].
+
 use crate::config::Config;
-use crate::cover::{MAX_IDS, MAX_NAMED};
+use crate::coverage_tracker::{MAX_IDS, MAX_NAMED};
 use crate::id::{EventId, Stamp};
 use crate::message::{Answer, Have, Hello, Message, Reply, Report, Trace};
 use crate::user_event::UserEvent;
@@ -21,12 +23,14 @@ const TRACED: u8 = 43;
 
 const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView, Answer::Over];
 
+/// Each message starts with its tag. The numbers after field names are sizes in bytes.
+///
 /// ```text
 /// 32 event   age varint, ms | hop 1 | stamp | to | name | payload
 /// 33 digest  4
-/// 34 hello   clock varint | floor | salt 4 | since varint | recent prints | older 4
-/// 35 reply   clock varint | floor | want prints | 0, or 1 and rest prints
-/// 36 want    prints
+/// 34 hello   clock varint | floor | salt 4 | since varint | recent list | older 4
+/// 35 reply   clock varint | floor | want list | 0, or 1 and rest list
+/// 36 want    list
 /// 37 busy
 /// 38 check
 /// 39 checked
@@ -36,10 +40,10 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 /// 43 traced  id | 0, or 1 and via 8 (0 at the origin), hop 1, held varint, ms
 ///    stamp   ltime varint | origin 8 | serial 4
 ///    id      origin 8 | serial 4
-///    to      terms 1 (+ 08: a glob for names; + 10: coverage by name, + 20: by number) | glob | key and glob each
+///    to      terms 1 (+ 08: a glob for names; + 10: named coverage, + 20: counted coverage) | glob | key and glob each
 ///    have    0 count varint | 1 ids: count varint (at most 128), 8 each | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
-///    prints  count varint (at most 4,096), then 4 each; wanted prints may end with a ledger trailer (`ledger.rs`)
+///    list    count varint (at most 4,096), then fingerprints, 4 each; a want list may end with a ledger trailer (`ledger.rs`)
 ///    key, glob, name, payload: length varint, then bytes (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
 impl Wire for Message {
@@ -61,20 +65,22 @@ impl Wire for Message {
                 put_floor(out, hello.floor);
                 out.extend_from_slice(&hello.salt.to_be_bytes());
                 put_varint(out, hello.since);
-                put_prints(out, &hello.recent);
+                put_fingerprints(out, &hello.recent);
                 out.extend_from_slice(&hello.older.to_be_bytes());
             }
             Message::Reply(reply) => {
                 out.push(REPLY);
                 put_varint(out, reply.clock);
                 put_floor(out, reply.floor);
-                put_prints(out, &reply.want);
+                put_fingerprints(out, &reply.want);
                 out.push(u8::from(reply.rest.is_some()));
-                reply.rest.iter().for_each(|rest| put_prints(out, rest));
+                if let Some(rest) = &reply.rest {
+                    put_fingerprints(out, rest);
+                }
             }
-            Message::Want(prints) => {
+            Message::Want(fingerprints) => {
                 out.push(WANT);
-                put_prints(out, prints);
+                put_fingerprints(out, fingerprints);
             }
             Message::Busy => out.push(BUSY),
             Message::Check => out.push(CHECK),
@@ -100,7 +106,9 @@ impl Wire for Message {
                 out.push(TRACED);
                 put_id(out, *id);
                 out.push(u8::from(trace.is_some()));
-                trace.iter().for_each(|trace| put_trace(out, trace));
+                if let Some(trace) = trace {
+                    put_trace(out, trace);
+                }
             }
         }
     }
@@ -117,22 +125,22 @@ impl Wire for Message {
                 floor: floor(input)?,
                 salt: input.u32()?,
                 since: input.varint()?,
-                recent: prints(input)?,
+                recent: fingerprints(input)?,
                 older: input.u32()?,
             }),
             REPLY => Message::Reply(Reply {
                 clock: input.varint()?,
                 floor: floor(input)?,
-                want: prints(input)?,
-                rest: flag(input)?.then(|| prints(input)).transpose()?,
+                want: fingerprints(input)?,
+                rest: flag(input)?.then(|| fingerprints(input)).transpose()?,
             }),
-            WANT => Message::Want(prints(input)?),
+            WANT => Message::Want(fingerprints(input)?),
             BUSY => Message::Busy,
             CHECK => Message::Check,
             CHECKED => Message::Checked,
-            REPORT => Message::Report(Report { id: id(input)?, hop: input.u8()?, seq: short(input)?, have: have(input)? }),
+            REPORT => Message::Report(Report { id: id(input)?, hop: input.u8()?, seq: varint_u32(input)?, have: have(input)? }),
             ANSWER => {
-                let (id, seq) = (id(input)?, short(input)?);
+                let (id, seq) = (id(input)?, varint_u32(input)?);
                 let answer = *ANSWERS.get(usize::from(input.u8()?)).ok_or(Malformed("no such answer"))?;
                 Message::Answer { id, seq, answer }
             }
@@ -146,25 +154,25 @@ impl Wire for Message {
         matches!(self, Message::Event { .. })
     }
     fn size(&self) -> usize {
-        let list = |prints: &Vec<u32>| varint_size(prints.len() as u64) + 4 * prints.len();
+        let list = |fingerprints: &Vec<u32>| varint_size(fingerprints.len() as u64) + 4 * fingerprints.len();
         let stamp = |floor: &Option<Stamp>| 1 + floor.as_ref().map_or(0, Stamp::size);
         1 + match self {
             Message::Event { age, event, .. } => varint_size(u64::from(*age)) + 1 + event.size(),
             Message::Digest(_) => 4,
             Message::Hello(x) => varint_size(x.clock) + stamp(&x.floor) + 4 + varint_size(x.since) + list(&x.recent) + 4,
             Message::Reply(x) => varint_size(x.clock) + stamp(&x.floor) + list(&x.want) + 1 + x.rest.as_ref().map_or(0, list),
-            Message::Want(prints) => list(prints),
+            Message::Want(fingerprints) => list(fingerprints),
             Message::Busy | Message::Check | Message::Checked => 0,
-            Message::Report(x) => ID + 1 + varint_size(u64::from(x.seq)) + have_size(&x.have),
-            Message::Answer { seq, .. } => ID + varint_size(u64::from(*seq)) + 1,
-            Message::Trace(_) => ID,
-            Message::Traced { trace, .. } => ID + 1 + trace.map_or(0, |x| 9 + varint_size(u64::from(x.held))),
+            Message::Report(x) => ID_SIZE + 1 + varint_size(u64::from(x.seq)) + have_size(&x.have),
+            Message::Answer { seq, .. } => ID_SIZE + varint_size(u64::from(*seq)) + 1,
+            Message::Trace(_) => ID_SIZE,
+            Message::Traced { trace, .. } => ID_SIZE + 1 + trace.map_or(0, |x| 9 + varint_size(u64::from(x.held))),
         }
     }
 }
 
-/// Bytes of an event's id.
-const ID: usize = 12;
+/// The encoded size of an [`EventId`] in bytes.
+const ID_SIZE: usize = 12;
 
 fn put_id(out: &mut Vec<u8>, id: EventId) {
     out.extend_from_slice(&id.origin.0.to_be_bytes());
@@ -180,7 +188,7 @@ fn node(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     if peer == PeerId::NONE || peer.is_contact() { Err(Malformed("no node has this id")) } else { Ok(peer) }
 }
 
-fn short(input: &mut Reader<'_>) -> Result<u32, Malformed> {
+fn varint_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
 }
 
@@ -205,7 +213,7 @@ fn put_have(out: &mut Vec<u8>, have: &Have) {
 
 fn have(input: &mut Reader<'_>) -> Result<Have, Malformed> {
     Ok(match input.u8()? {
-        0 => Have::Count(short(input)?),
+        0 => Have::Count(varint_u32(input)?),
         1 => {
             let count = input.varint()?;
             if count > MAX_IDS as u64 {
@@ -235,17 +243,19 @@ fn put_trace(out: &mut Vec<u8>, trace: &Trace) {
 
 fn trace(input: &mut Reader<'_>) -> Result<Trace, Malformed> {
     let via = Some(PeerId(input.u64()?)).filter(|via| *via != PeerId::NONE);
-    Ok(Trace { via, hop: input.u8()?, held: short(input)? })
+    Ok(Trace { via, hop: input.u8()?, held: varint_u32(input)? })
 }
 
 fn put_floor(out: &mut Vec<u8>, floor: Option<Stamp>) {
     out.push(u8::from(floor.is_some()));
-    floor.iter().for_each(|stamp| stamp.encode(out));
+    if let Some(stamp) = floor {
+        stamp.encode(out);
+    }
 }
 
-fn put_prints(out: &mut Vec<u8>, prints: &[u32]) {
-    put_varint(out, prints.len() as u64);
-    prints.iter().for_each(|print| out.extend_from_slice(&print.to_be_bytes()));
+fn put_fingerprints(out: &mut Vec<u8>, fingerprints: &[u32]) {
+    put_varint(out, fingerprints.len() as u64);
+    fingerprints.iter().for_each(|fingerprint| out.extend_from_slice(&fingerprint.to_be_bytes()));
 }
 
 fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
@@ -260,7 +270,7 @@ fn floor(input: &mut Reader<'_>) -> Result<Option<Stamp>, Malformed> {
     flag(input)?.then(|| Stamp::decode(input)).transpose()
 }
 
-fn prints(input: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
+fn fingerprints(input: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
     let count = input.varint()?;
     if count > Config::MAX_WINDOW as u64 {
         return Err(Malformed("more prints than a window holds"));
@@ -281,6 +291,7 @@ mod tests {
         Message::Event { age: 5, hop: 1, event: Arc::new(event) }
     }
 
+    /// Checks that a message round-trips and that every truncation of it is rejected. Returns its encoded size.
     fn check(message: &Message) -> usize {
         let mut out = Vec::new();
         message.encode(&mut out);
@@ -322,9 +333,9 @@ mod tests {
         check(&Message::Traced { id, trace: Some(Trace { via: Some(PeerId(8)), hop: 255, held: 900 }) });
     }
 
-    /// Whether somebody waits stands in a byte that is there anyway.
+    /// The coverage mode is encoded in spare bits of the filter's first byte.
     #[test]
-    fn a_wait_costs_no_byte() {
+    fn coverage_mode_adds_no_bytes() {
         let Message::Event { age, hop, event } = event(2, Filter::parse(["a=b*"]).unwrap()) else { unreachable!() };
         for wait in [Wait::No, Wait::Named, Wait::Counted] {
             let event = UserEvent { wait, ..UserEvent::clone(&event) };
@@ -332,7 +343,7 @@ mod tests {
         }
     }
 
-    /// The bytes of one of each, for whoever writes another codec.
+    /// Test vectors for every message, also intended for other implementations.
     #[test]
     fn vectors() {
         let hex = |message: &Message| {
@@ -370,15 +381,15 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold_at_the_door() {
-        let refuses = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
-        assert_eq!(refuses(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "more prints than a window holds");
-        assert_eq!(refuses(&[31]), Malformed::UNKNOWN.0);
+    fn decoder_enforces_limits() {
+        let error_for = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
+        assert_eq!(error_for(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "more prints than a window holds");
+        assert_eq!(error_for(&[31]), Malformed::UNKNOWN.0);
         let mut out = Vec::new();
         event(901, Filter::all()).encode(&mut out);
-        assert_eq!(refuses(&out), "longer than its bound");
-        let mut nobody = vec![EVENT, 0, 1, 1];
-        nobody.extend([0; 12]);
-        assert_eq!(refuses(&nobody), "an event's origin is no node");
+        assert_eq!(error_for(&out), "longer than its bound");
+        let mut no_origin = vec![EVENT, 0, 1, 1];
+        no_origin.extend([0; 12]);
+        assert_eq!(error_for(&no_origin), "an event's origin is no node");
     }
 }

@@ -1,4 +1,4 @@
-//! What users may rely on, one promise a test.
+//! Tests of the guarantees that applications rely on.
 
 use crate::common::Cluster;
 use bruit_events::{Config, Filter, Refused, UserEvent};
@@ -9,14 +9,14 @@ fn names(from: u32, to: u32) -> Vec<String> {
 }
 
 #[test]
-fn an_event_is_delivered_once_at_every_node_its_origin_included() {
+fn event_is_delivered_once_on_every_node_including_the_origin() {
     for loss in [0, 5, 20, 40] {
         let mut cluster = Cluster::new(24, u64::from(loss), loss);
         cluster.run(3);
         for i in 1..=10 {
-            cluster.say(i, &format!("e{i}"));
+            cluster.publish(i, &format!("e{i}"));
         }
-        cluster.until_all_hold(10, Duration::from_secs(30)).expect("nobody is missed for good");
+        cluster.until_all_store(10, Duration::from_secs(30)).expect("all nodes receive all events");
         cluster.run(20);
         for i in 1..=24 {
             let mut delivered = cluster.delivered(i);
@@ -30,7 +30,7 @@ fn an_event_is_delivered_once_at_every_node_its_origin_included() {
 }
 
 #[test]
-fn a_group_is_told_and_everybody_relays() {
+fn filtered_event_is_stored_by_all_and_delivered_only_where_it_matches() {
     let mut cluster = Cluster::new(12, 1, 0);
     for i in 1..=12 {
         let role = if i % 3 == 0 { "web-1" } else { "db" };
@@ -38,27 +38,27 @@ fn a_group_is_told_and_everybody_relays() {
         cluster.net.turn(i, |node, _| node.events.set_tags(tags));
     }
     cluster.run(3);
-    cluster.say_to(1, "deploy", Filter::parse(["role=web-*"]).unwrap());
+    cluster.publish_to(1, "deploy", Filter::parse(["role=web-*"]).unwrap());
     cluster.run(3);
     for i in 1..=12 {
         assert_eq!(cluster.delivered(i).len(), usize::from(i % 3 == 0), "node {i}");
-        assert_eq!(cluster.events(i).store().len(), 1, "node {i} keeps it to repair others");
+        assert_eq!(cluster.events(i).store().len(), 1, "node {i} must store the event for repair");
     }
 }
 
 #[test]
-fn a_node_that_was_cut_off_misses_nothing_and_hears_it_in_order() {
+fn isolated_node_catches_up_in_order() {
     let mut cluster = Cluster::new(16, 2, 5);
     cluster.run(3);
     cluster.isolate(5);
     for i in 0..100 {
-        cluster.say(1 + i % 4, &format!("e{i}"));
+        cluster.publish(1 + i % 4, &format!("e{i}"));
         cluster.net.run(Duration::from_millis(100));
     }
     cluster.run(20);
     assert_eq!(cluster.delivered(5), [""; 0]);
     cluster.net.heal();
-    cluster.until_all_hold(100, Duration::from_secs(5)).expect("repaired soon");
+    cluster.until_all_store(100, Duration::from_secs(5)).expect("the node is repaired within 5 s");
     let delivered = cluster.deliveries(5);
     assert_eq!(delivered.len(), 100);
     let in_order = delivered.windows(2).filter(|w| w[0].ltime <= w[1].ltime).count();
@@ -66,7 +66,7 @@ fn a_node_that_was_cut_off_misses_nothing_and_hears_it_in_order() {
 }
 
 #[test]
-fn halves_of_a_partition_exchange_what_each_missed() {
+fn both_sides_of_a_partition_catch_up() {
     let mut cluster = Cluster::new(20, 3, 0);
     cluster.run(3);
     for a in 1..=10 {
@@ -76,40 +76,40 @@ fn halves_of_a_partition_exchange_what_each_missed() {
         }
     }
     for i in 0..30 {
-        cluster.say(1 + i % 10, &format!("left {i}"));
-        cluster.say(11 + i % 10, &format!("right {i}"));
+        cluster.publish(1 + i % 10, &format!("left {i}"));
+        cluster.publish(11 + i % 10, &format!("right {i}"));
         cluster.net.run(Duration::from_millis(300));
     }
     cluster.run(60);
     cluster.net.heal();
-    cluster.until_all_hold(60, Duration::from_secs(10)).expect("both know all");
+    cluster.until_all_store(60, Duration::from_secs(10)).expect("both sides receive all events");
     assert!((1..=20).all(|i| cluster.delivered(i).len() == 60));
 }
 
 #[test]
-fn a_joiner_learns_what_was_said_before_it_came_and_delivers_only_what_comes() {
+fn joiner_stores_earlier_events_but_delivers_only_later_ones() {
     let mut cluster = Cluster::new(8, 4, 0);
     cluster.run(3);
-    (0..50).for_each(|i| cluster.say(1 + i % 3, &format!("e{i}")));
+    (0..50).for_each(|i| cluster.publish(1 + i % 3, &format!("e{i}")));
     cluster.run(10);
     assert_eq!(cluster.delivered(8).len(), 50);
     cluster.restart(8, 99);
-    cluster.until_all_hold(50, Duration::from_secs(5)).expect("the joiner learns them");
+    cluster.until_all_store(50, Duration::from_secs(5)).expect("the joiner receives the earlier events");
     assert_eq!(cluster.delivered(8), [""; 0]);
-    cluster.say(2, "new");
+    cluster.publish(2, "new");
     cluster.run(3);
     assert_eq!(cluster.delivered(8), ["new"]);
     let (asked, sent) = (cluster.sum(|c| c.asked), cluster.sum(|c| c.repaired + c.pushed));
     cluster.run(60);
-    assert_eq!(cluster.sum(|c| c.asked), asked, "equal knowledge costs no conversation");
+    assert_eq!(cluster.sum(|c| c.asked), asked, "equal windows need no repair session");
     assert_eq!(cluster.sum(|c| c.repaired + c.pushed), sent);
 }
 
 #[test]
-fn a_joiner_that_wants_it_is_told_what_was_said_before() {
+fn replay_delivers_earlier_events_to_a_joiner() {
     let mut cluster = Cluster::with(8, 4, 0, Config { replay: true, ..Config::default() });
     cluster.run(3);
-    (0..50).for_each(|i| cluster.say(1 + i % 3, &format!("e{i}")));
+    (0..50).for_each(|i| cluster.publish(1 + i % 3, &format!("e{i}")));
     cluster.run(10);
     cluster.restart(8, 99);
     cluster.delivered(8);
@@ -117,43 +117,43 @@ fn a_joiner_that_wants_it_is_told_what_was_said_before() {
     assert_eq!(cluster.delivered(8), names(0, 50));
 }
 
-/// Its clock is back at zero and everybody's window is full of later events: the event waits for the clock.
+/// The restart resets the origin's clock to below the peers' floors, so the event must be deferred until the clock is synced.
 #[test]
-fn a_restarted_origin_is_heard_at_once() {
+fn event_from_a_restarted_origin_is_delivered() {
     let mut cluster = Cluster::with(8, 5, 0, Config { window: 16, ..Config::default() });
     cluster.run(3);
     for i in 0..40 {
-        cluster.say(1, &format!("e{i}"));
+        cluster.publish(1, &format!("e{i}"));
         cluster.net.run(Duration::from_millis(20));
     }
     cluster.run(10);
     (1..=8).for_each(|i| assert_eq!(cluster.delivered(i).len(), 40));
     cluster.restart(1, 7);
-    cluster.say(1, "again");
+    cluster.publish(1, "again");
     cluster.run(3);
     (1..=8).for_each(|i| assert_eq!(cluster.delivered(i), ["again"], "node {i}"));
 }
 
-/// Two lives of one origin say their first events at the same Lamport time: they are different events.
+/// The first events before and after a restart have the same origin and Lamport time, but must have different ids.
 #[test]
-fn lives_of_one_origin_do_not_collide() {
+fn event_ids_are_unique_across_restarts() {
     let mut cluster = Cluster::new(1, 6, 0);
-    cluster.say(1, "first life");
+    cluster.publish(1, "before restart");
     let first = cluster.deliveries(1).remove(0);
     cluster.restart(1, 12345);
-    cluster.say(1, "second life");
+    cluster.publish(1, "after restart");
     let second = cluster.deliveries(1).remove(0);
     assert_eq!((first.origin, first.ltime), (second.origin, second.ltime));
     assert_ne!(first.id, second.id);
 }
 
 #[test]
-fn the_window_is_bounded_and_stays_equal() {
+fn windows_are_bounded_and_converge() {
     let config = Config { window: 32, window_bytes: 2_000, ..Config::default() };
     let mut cluster = Cluster::with(12, 7, 10, config);
     cluster.run(3);
     for i in 0..500 {
-        cluster.say(1 + i % 12, "x");
+        cluster.publish(1 + i % 12, "x");
         cluster.net.run(Duration::from_millis(300));
         assert!((1..=12).all(|i| cluster.events(i).store().len() <= 32));
     }
@@ -163,13 +163,13 @@ fn the_window_is_bounded_and_stays_equal() {
     (1..=12).for_each(|i| assert_eq!(cluster.delivered(i).len(), 500, "node {i}"));
 }
 
-/// News never pauses for long enough to call a difference a gap, so patience has to end by itself.
+/// There is never a quiet period, so repair depends on the mismatch timeout.
 #[test]
-fn under_steady_load_gaps_are_closed_before_the_window_passes() {
+fn gaps_are_repaired_before_eviction_under_steady_load() {
     let mut cluster = Cluster::new(16, 8, 30);
     cluster.run(3);
     for i in 0..1_000 {
-        cluster.say(1 + i % 16, "x");
+        cluster.publish(1 + i % 16, "x");
         cluster.net.run(Duration::from_millis(20));
     }
     cluster.run(30);
@@ -178,10 +178,10 @@ fn under_steady_load_gaps_are_closed_before_the_window_passes() {
 }
 
 #[test]
-fn an_idle_cluster_talks_about_nothing() {
+fn idle_cluster_sends_no_events_and_starts_no_sessions() {
     let mut cluster = Cluster::new(16, 9, 10);
     cluster.run(3);
-    (0..40).for_each(|i| cluster.say(1 + i % 16, "x"));
+    (0..40).for_each(|i| cluster.publish(1 + i % 16, "x"));
     cluster.run(30);
     let before = cluster.sum(|c| c.asked + c.relayed + c.piggybacked + c.pushed + c.repaired);
     cluster.run(120);
@@ -190,15 +190,15 @@ fn an_idle_cluster_talks_about_nothing() {
 }
 
 #[test]
-fn a_mistake_is_the_callers_and_changes_nothing() {
+fn invalid_events_are_refused_without_side_effects() {
     let mut cluster = Cluster::new(2, 10, 0);
-    let mut say = |name: &str, size: usize, filter: Filter| {
+    let mut publish = |name: &str, size: usize, filter: Filter| {
         let payload = vec![0; size];
         cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.event(cx, name, &payload, filter))).unwrap_err()
     };
-    assert_eq!(say("", 0, Filter::all()), Refused::Name(0));
-    assert_eq!(say(&"n".repeat(129), 0, Filter::all()), Refused::Name(129));
-    assert_eq!(say("n", 513, Filter::all()), Refused::Payload { size: 513, limit: 512 });
+    assert_eq!(publish("", 0, Filter::all()), Refused::Name(0));
+    assert_eq!(publish(&"n".repeat(129), 0, Filter::all()), Refused::Name(129));
+    assert_eq!(publish("n", 513, Filter::all()), Refused::Payload { size: 513, limit: 512 });
     assert_eq!(cluster.sum(|c| c.said + c.news), 0);
 
     let config = Config { payload: UserEvent::MAX_PAYLOAD, ..Config::default() };
@@ -210,19 +210,19 @@ fn a_mistake_is_the_callers_and_changes_nothing() {
 }
 
 #[test]
-fn what_is_held_back_while_joining_is_bounded() {
+fn deferred_events_are_bounded() {
     let mut cluster = Cluster::new(2, 11, 100);
     for _ in 0..64 {
-        cluster.say(1, "x");
+        cluster.publish(1, "x");
     }
     let result = cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.event(cx, "x", b"", Filter::all())));
     assert_eq!(result, Err(Refused::Joining));
     cluster.run(5);
-    assert_eq!(cluster.delivered(1).len(), 64, "said after a second at most");
+    assert_eq!(cluster.delivered(1).len(), 64, "deferred events are published after the timeout");
 }
 
 #[test]
-fn the_settings_have_bounds() {
+fn config_is_validated() {
     assert!(Config::default().check().is_ok());
     assert!(Config { payload: 901, ..Config::default() }.check().is_err());
     assert!(Config { window: 0, ..Config::default() }.check().is_err());
@@ -235,13 +235,14 @@ fn the_settings_have_bounds() {
     );
 }
 
-/// Whom one tells is the view's choice; whom one listens to is not, or all who are in nobody's view would go without.
+/// A partial view limits only the peers that a node sends to. If it also limited the peers that a node accepts messages from,
+/// a member that is in no view would never receive events.
 #[test]
-fn who_is_in_nobodys_view_is_served_as_a_member() {
+fn member_outside_all_partial_views_receives_events() {
     let mut cluster = Cluster::new(40, 21, 0);
-    (1..=40).for_each(|i| cluster.net.turn(i, |node, _| node.views = Some(8)));
+    (1..=40).for_each(|i| cluster.net.turn(i, |node, _| node.view_size = Some(8)));
     cluster.run(2);
-    cluster.say(30, "deploy");
-    let took = cluster.until_all_hold(1, Duration::from_secs(30)).expect("all have it");
+    cluster.publish(30, "deploy");
+    let took = cluster.until_all_store(1, Duration::from_secs(30)).expect("all nodes receive the event");
     assert!(took < Duration::from_secs(20), "{took:?}");
 }

@@ -16,7 +16,7 @@ fn cluster(n: u32, seed: u64) -> Cluster {
 /// In each round the senders send one event each, with the same Lamport time.
 fn send(cluster: &mut Cluster, senders: &[u32], rounds: u32) {
     for _ in 0..rounds {
-        senders.iter().for_each(|i| cluster.say(*i, "x"));
+        senders.iter().for_each(|i| cluster.publish(*i, "x"));
         cluster.net.run(Duration::from_millis(20));
     }
 }
@@ -61,7 +61,7 @@ fn both_sides_of_a_partition_count_what_the_other_side_evicted() {
 }
 
 #[test]
-fn a_restarted_member_counts_from_a_senders_last_event_however_old_that_is() {
+fn restarted_member_counts_from_a_senders_last_event_however_old() {
     let mut cluster = cluster(3, 1);
     send(&mut cluster, &[2], 10);
     send(&mut cluster, &[1], Config::MAX_WINDOW as u32 + 100);
@@ -92,7 +92,7 @@ fn losses_are_counted_after_a_full_restart_without_a_further_event() {
 }
 
 #[test]
-fn a_new_member_of_a_restarted_cluster_has_missed_nothing() {
+fn new_member_of_a_restarted_cluster_has_missed_nothing() {
     let mut cluster = Cluster::with(3, 3, 0, Config { window: 64, ..Config::default() });
     (1..=2).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
     cluster.net.kill(3);
@@ -108,7 +108,7 @@ fn a_new_member_of_a_restarted_cluster_has_missed_nothing() {
 }
 
 #[test]
-fn exchanges_of_ledgers_come_to_an_end() {
+fn ledger_exchanges_terminate() {
     let mut cluster = cluster(8, 4);
     cluster.isolate(8);
     send(&mut cluster, &[1, 2], 100);

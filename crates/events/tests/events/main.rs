@@ -2,11 +2,11 @@
 
 mod behaviour;
 mod common;
+mod conformance;
 mod coverage;
 mod infection;
-mod keep;
-mod laws;
+mod load;
 mod losses;
+mod persistence;
 mod repair;
 mod spread;
-mod steady;

@@ -1,4 +1,5 @@
-//! Events beside a protocol that does nothing but make packets: what `swim` is to them in a node.
+//! A test cluster whose nodes run `Events` next to a heartbeat protocol. The heartbeats stand in for the packets of `swim`, on
+//! which digests and events are piggybacked.
 
 #![allow(dead_code, unreachable_pub)]
 
@@ -7,8 +8,8 @@ pub mod story;
 use bruit_events::{Config, Counters, Covered, Delivered, Event, EventId, Events, Filter};
 use bruit_proto::harness::{Beat, Harness, Links, Pulse};
 use bruit_proto::{
-    Change, Composition, Context, Duration, Lost, Origin, Outlet, Part, PeerId, Peers, Protocol, Receipt, Restored, Rng, Room,
-    StreamId, StreamNews, Upto, Wiring,
+    Change, Composition, Context, Duration, Origin, Outlet, Part, PeerId, PeerRange, Peers, PersistError, Protocol, Receipt,
+    Restored, Rng, Room, StreamEvent, StreamId, Wiring,
 };
 use std::collections::BTreeMap;
 
@@ -42,7 +43,7 @@ impl Part for InBeat {
         Timer::Beat
     }
     fn said((): ()) -> Event {
-        unreachable!("a beat says nothing")
+        unreachable!("the heartbeat protocol emits no events")
     }
 }
 
@@ -65,9 +66,9 @@ impl Part for InEvents {
     }
 }
 
-/// A partial view.
+/// A partial view of a larger membership.
 struct View<'a> {
-    near: Upto,
+    near: PeerRange,
     all: &'a dyn Peers,
 }
 
@@ -95,16 +96,16 @@ impl Peers for View<'_> {
     }
 }
 
-/// A beat and events.
+/// A protocol stack that consists of heartbeats and events.
 pub struct Node {
     pub beat: Beat,
     pub events: Events,
-    /// Knows only so many nodes, those with the least ids; all of them, unless said.
-    pub knows: Option<u32>,
-    /// Knows that all are members, and has so many of them in its view.
-    pub views: Option<u32>,
+    /// If set, the member list contains only this many nodes, those with the lowest ids.
+    pub member_limit: Option<u32>,
+    /// If set, all nodes are members, but only this many are in the partial view.
+    pub view_size: Option<u32>,
     me: PeerId,
-    dice: (Rng, Rng),
+    rngs: (Rng, Rng),
     wiring: Wiring<Event>,
 }
 
@@ -115,26 +116,26 @@ impl Node {
         Node {
             beat: Beat::default(),
             events,
-            knows: None,
-            views: None,
+            member_limit: None,
+            view_size: None,
             me,
-            dice: (Rng::named(seed, me, "beat"), Rng::named(seed, me, "events")),
+            rngs: (Rng::named(seed, me, "beat"), Rng::named(seed, me, "events")),
             wiring: Wiring::default(),
         }
     }
 
     fn in_beat<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Beat, &mut Context<'_, Beat>) -> R) -> R {
         let peers = cx.peers;
-        cx.lend::<InBeat, _>(&mut self.wiring, &mut self.dice.0, peers, |cx| f(&mut self.beat, cx))
+        cx.with_part::<InBeat, _>(&mut self.wiring, &mut self.rngs.0, peers, |cx| f(&mut self.beat, cx))
     }
 
     pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
-        let some = self.knows.map(|n| Upto { n, me: self.me });
-        let view = self.views.map(|n| View { near: Upto { n, me: self.me }, all: cx.peers });
+        let some = self.member_limit.map(|n| PeerRange { n, me: self.me });
+        let view = self.view_size.map(|n| View { near: PeerRange { n, me: self.me }, all: cx.peers });
         let view = view.as_ref().map(|view| view as &dyn Peers);
         let peers = some.as_ref().map(|some| some as &dyn Peers).or(view).unwrap_or(cx.peers);
-        let result = cx.lend::<InEvents, _>(&mut self.wiring, &mut self.dice.1, peers, |cx| f(&mut self.events, cx));
-        while let Some(event) = self.wiring.next_said() {
+        let result = cx.with_part::<InEvents, _>(&mut self.wiring, &mut self.rngs.1, peers, |cx| f(&mut self.events, cx));
+        while let Some(event) = self.wiring.next_event() {
             cx.notify(event);
         }
         result
@@ -172,14 +173,14 @@ impl Protocol for Node {
         self.in_beat(cx, |beat, cx| beat.on_peer(cx, peer, change));
         self.in_events(cx, |events, cx| events.on_peer(cx, peer, change));
     }
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        match self.wiring.stream(stream, what) {
-            Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stream(cx, stream, what)),
-            Some(_) => self.in_events(cx, |events, cx| events.on_stream(cx, stream, what)),
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        match self.wiring.stream(stream, event) {
+            Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stream(cx, stream, event)),
+            Some(_) => self.in_events(cx, |events, cx| events.on_stream(cx, stream, event)),
             None => {}
         }
     }
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         match self.wiring.receipt(receipt) {
             Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stored(cx, receipt, outcome)),
             Some(_) => self.in_events(cx, |events, cx| events.on_stored(cx, receipt, outcome)),
@@ -193,10 +194,10 @@ impl Protocol for Node {
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         let lane = if let Outlet::Stream(stream) = to { self.wiring.owner(stream) } else { None };
         if lane != Some(InBeat::LANE) {
-            room.lend::<InEvents, _>(|room| self.in_events(cx, |events, cx| events.fill(cx, to, room)));
+            room.with_part::<InEvents, _>(|room| self.in_events(cx, |events, cx| events.fill(cx, to, room)));
         }
         if lane != Some(InEvents::LANE) {
-            room.lend::<InBeat, _>(|room| self.in_beat(cx, |beat, cx| beat.fill(cx, to, room)));
+            room.with_part::<InBeat, _>(|room| self.in_beat(cx, |beat, cx| beat.fill(cx, to, room)));
         }
     }
 }
@@ -211,7 +212,7 @@ impl Composition for Node {
     }
 }
 
-/// `n` nodes whose packets are lost with probability `loss` in a hundred.
+/// A simulated cluster of `n` nodes. The constructors take the packet loss in percent.
 pub struct Cluster {
     pub net: Harness<Node>,
     pub n: u32,
@@ -230,29 +231,29 @@ impl Cluster {
         Cluster { net, n, seed, config }
     }
 
-    /// Passes time in seconds.
+    /// Advances virtual time by this many seconds.
     pub fn run(&mut self, seconds: u64) {
         self.net.run(Duration::from_secs(seconds));
     }
 
-    pub fn say(&mut self, i: u32, name: &str) {
-        self.say_to(i, name, Filter::all());
+    pub fn publish(&mut self, i: u32, name: &str) {
+        self.publish_to(i, name, Filter::all());
     }
 
-    pub fn say_to(&mut self, i: u32, name: &str, filter: Filter) {
+    pub fn publish_to(&mut self, i: u32, name: &str, filter: Filter) {
         self.net
             .turn(i, |node, cx| node.in_events(cx, |events, cx| events.event(cx, name, &[7; 64], filter)))
-            .expect("within the bounds");
+            .expect("the event is valid");
     }
 
-    /// As `say_to`, and who has it is reported.
-    pub fn say_covered(&mut self, i: u32, filter: Filter) -> EventId {
+    /// Publishes an event on node `i` with coverage tracking.
+    pub fn publish_covered(&mut self, i: u32, filter: Filter) -> EventId {
         self.net
             .turn(i, |node, cx| node.in_events(cx, |events, cx| events.event_covered(cx, "x", &[7; 64], filter)))
-            .expect("within the bounds")
+            .expect("the event is valid")
     }
 
-    /// How many have it, as its origin knows.
+    /// Returns the number of nodes that have delivered an event, according to its origin.
     pub fn covered(&self, id: EventId) -> usize {
         match self.events(id.origin.0 as u32).covered(id) {
             Some(Covered::Named(ids)) => ids.len(),
@@ -261,17 +262,17 @@ impl Cluster {
         }
     }
 
-    /// Until the origin knows that so many have it; how long it took.
-    pub fn until_covered(&mut self, id: EventId, count: usize, span: Duration) -> Option<Duration> {
+    /// Runs until the coverage at the origin reaches `count`. Returns the elapsed time, or `None` on timeout.
+    pub fn until_covered(&mut self, id: EventId, count: usize, timeout: Duration) -> Option<Duration> {
         let known = |net: &Harness<Node>| match net.site(id.origin.0 as u32).events.covered(id) {
             Some(Covered::Named(ids)) => ids.len() == count,
             Some(Covered::Counted(n)) => n as usize == count,
             None => false,
         };
-        self.net.run_until(span, known)
+        self.net.run_until(timeout, known)
     }
 
-    /// Everything to and from node `i` is dropped.
+    /// Drops all traffic to and from node `i`.
     pub fn isolate(&mut self, i: u32) {
         for other in (1..=self.n).filter(|other| *other != i) {
             self.net.cut(i, other);
@@ -284,7 +285,7 @@ impl Cluster {
         self.net.restart(i, node);
     }
 
-    /// The next process at node `i`, which keeps what it delivers, with what its disk holds.
+    /// Restarts node `i` with persistence enabled, from the contents of its disk.
     pub fn restart_from_disk(&mut self, i: u32, session: u64) {
         self.restart_with(i, session, self.net.disk(i).clone());
     }
@@ -292,11 +293,11 @@ impl Cluster {
     pub fn restart_with(&mut self, i: u32, session: u64, disk: BTreeMap<Vec<u8>, Vec<u8>>) {
         let restored = Restored::new(disk).part::<InEvents>();
         let mut node = Node::new(PeerId(u64::from(i)), self.seed ^ session, session, self.config.clone());
-        node.events = node.events.keep(&restored);
+        node.events = node.events.with_persistence(&restored);
         self.net.restart(i, node);
     }
 
-    /// Names delivered at node `i` since the last call.
+    /// Returns the names of the events delivered on node `i` since the last call.
     pub fn delivered(&mut self, i: u32) -> Vec<String> {
         self.deliveries(i).into_iter().map(|d| d.name.to_string()).collect()
     }
@@ -310,15 +311,15 @@ impl Cluster {
         &self.net.site(i).events
     }
 
-    /// Every node's counters added up by `of`.
-    pub fn sum(&self, of: impl Fn(Counters) -> u64) -> u64 {
-        (1..=self.n).map(|i| of(self.events(i).counters())).sum()
+    /// Returns the sum of a counter over all nodes.
+    pub fn sum(&self, counter: impl Fn(Counters) -> u64) -> u64 {
+        (1..=self.n).map(|i| counter(self.events(i).counters())).sum()
     }
 
-    /// Until every node holds `count` events; how long it took.
-    pub fn until_all_hold(&mut self, count: usize, span: Duration) -> Option<Duration> {
+    /// Runs until every node stores `count` events. Returns the elapsed time, or `None` on timeout.
+    pub fn until_all_store(&mut self, count: usize, timeout: Duration) -> Option<Duration> {
         let n = self.n;
-        self.net.run_until(span, |net| (1..=n).all(|i| net.site(i).events.store().len() == count))
+        self.net.run_until(timeout, |net| (1..=n).all(|i| net.site(i).events.store().len() == count))
     }
 
     pub fn all_equal(&self) -> bool {

@@ -1,19 +1,23 @@
-//! Recorded stories: a change of the protocol shows as a changed conversation, reviewed as a diff.
+//! Golden traces: recorded output that turns a change in protocol behaviour into a reviewable diff.
 
 #![allow(dead_code, unreachable_pub)]
-#![allow(clippy::disallowed_methods, reason = "a test reads its story, and rewrites it when told to")]
+#![allow(clippy::disallowed_methods, reason = "tests read their golden traces, and rewrite them on request")]
 
 use std::path::Path;
 
-/// Compares `text` to `tests/stories/{name}.txt`; with `UPDATE_STORIES=1` in the environment it rewrites the file.
+/// Compares `text` with `tests/stories/{name}.txt`. If `UPDATE_STORIES=1` is set, rewrites the file first.
 pub fn check(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stories").join(name).with_extension("txt");
     if std::env::var("UPDATE_STORIES").is_ok_and(|v| v == "1") {
-        std::fs::write(&path, text).expect("the story can be written");
+        std::fs::write(&path, text).expect("the golden trace is writable");
     }
-    let told = std::fs::read_to_string(&path).unwrap_or_default();
-    if let Some((n, (old, new))) = told.lines().zip(text.lines()).enumerate().find(|(_, (old, new))| old != new) {
-        panic!("story {name}, line {}:\n  was {old}\n  is  {new}\nUPDATE_STORIES=1 rewrites it", n + 1);
+    let recorded = std::fs::read_to_string(&path).unwrap_or_default();
+    if let Some((n, (old, new))) = recorded.lines().zip(text.lines()).enumerate().find(|(_, (old, new))| old != new) {
+        panic!("golden trace {name}, line {}:\n  expected {old}\n  actual   {new}\nset UPDATE_STORIES=1 to update it", n + 1);
     }
-    assert_eq!(told.lines().count(), text.lines().count(), "story {name} has another length; UPDATE_STORIES=1 rewrites it");
+    assert_eq!(
+        recorded.lines().count(),
+        text.lines().count(),
+        "golden trace {name} differs in length; set UPDATE_STORIES=1 to update it"
+    );
 }

@@ -1,12 +1,12 @@
-//! Delivered once, whatever restarts in between.
+//! Persistence: no event is delivered twice across restarts.
 
 use crate::common::Cluster;
 use bruit_events::Config;
 use bruit_proto::Duration;
 use std::collections::BTreeMap;
 
-/// Nodes that deliver what was said before they joined, if nobody delivered it to them before.
-fn replaying(n: u32, seed: u64) -> Cluster {
+/// Creates a cluster with persistence and replay enabled.
+fn cluster_with_replay(n: u32, seed: u64) -> Cluster {
     let mut cluster = Cluster::with(n, seed, 0, Config { replay: true, ..Config::default() });
     (1..=n).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
     cluster.run(2);
@@ -15,55 +15,55 @@ fn replaying(n: u32, seed: u64) -> Cluster {
 
 #[test]
 fn nothing_is_delivered_again_after_a_restart() {
-    let mut cluster = replaying(5, 1);
-    (0..20).for_each(|k| cluster.say(1 + k % 5, &format!("before-{k}")));
+    let mut cluster = cluster_with_replay(5, 1);
+    (0..20).for_each(|k| cluster.publish(1 + k % 5, &format!("before-{k}")));
     cluster.run(3);
     assert_eq!(cluster.delivered(2).len(), 20);
     cluster.net.kill(2);
-    cluster.say(3, "meanwhile");
+    cluster.publish(3, "meanwhile");
     cluster.run(3);
     cluster.restart_from_disk(2, 77);
     cluster.run(5);
     assert_eq!(cluster.delivered(2), ["meanwhile"]);
-    assert!(cluster.all_equal(), "it holds them all, to repair others");
+    assert!(cluster.all_equal(), "the restarted node must store all events for repair");
     cluster.restart(2, 78);
     cluster.run(5);
-    assert_eq!(cluster.delivered(2).len(), 21, "without its disk it does not know what it was told");
+    assert_eq!(cluster.delivered(2).len(), 21, "without persistence, all events are replayed");
 }
 
-/// A node that joins late, is away twice, and does not ask for what was before its time.
+/// Node 2 joins late and restarts several times, with replay disabled.
 #[test]
-fn what_was_said_while_a_node_was_away_is_delivered_and_nothing_older() {
+fn events_sent_during_downtime_are_delivered_but_not_those_before_the_join() {
     let mut cluster = Cluster::new(5, 5, 0);
     cluster.net.kill(2);
     cluster.run(2);
-    (0..20).for_each(|k| cluster.say(1, &format!("before-{k}")));
+    (0..20).for_each(|k| cluster.publish(1, &format!("before-{k}")));
     cluster.run(20);
     cluster.restart_with(2, 70, BTreeMap::new());
     cluster.run(5);
-    assert!(cluster.delivered(2).is_empty(), "it has just joined");
-    cluster.say(3, "member");
+    assert!(cluster.delivered(2).is_empty(), "events from before the join must not be delivered");
+    cluster.publish(3, "member");
     cluster.run(2);
     assert_eq!(cluster.delivered(2), ["member"]);
-    for (session, said) in [(71, vec![]), (72, vec!["a", "b", "c"]), (73, vec![]), (74, vec!["d"])] {
+    for (session, published) in [(71, vec![]), (72, vec!["a", "b", "c"]), (73, vec![]), (74, vec!["d"])] {
         cluster.net.kill(2);
-        said.iter().for_each(|name| cluster.say(4, name));
+        published.iter().for_each(|name| cluster.publish(4, name));
         cluster.run(30);
         cluster.restart_from_disk(2, session);
         cluster.run(5);
-        assert_eq!(cluster.delivered(2), said, "session {session}");
+        assert_eq!(cluster.delivered(2), published, "session {session}");
     }
     assert!(cluster.all_equal());
 }
 
-/// What a node said to itself does not make it a member: what a cluster said before it came is not for it.
+/// Running in isolation does not count as joining, so the events that the cluster sent meanwhile are not delivered.
 #[test]
-fn who_was_alone_before_a_restart_is_a_new_joiner() {
+fn node_that_was_isolated_before_a_restart_joins_as_new() {
     let mut cluster = Cluster::new(3, 6, 0);
     cluster.isolate(3);
     cluster.restart_with(3, 70, BTreeMap::new());
     cluster.run(2);
-    (0..9).for_each(|k| cluster.say(1, &format!("{k}")));
+    (0..9).for_each(|k| cluster.publish(1, &format!("{k}")));
     cluster.run(20);
     let disk = cluster.net.disk(3).clone();
     cluster.net.heal();
@@ -73,21 +73,21 @@ fn who_was_alone_before_a_restart_is_a_new_joiner() {
 }
 
 #[test]
-fn the_clock_survives_with_the_last_of_a_cluster() {
-    let mut cluster = replaying(1, 2);
-    (0..9).for_each(|k| cluster.say(1, &format!("{k}")));
-    let last = cluster.deliveries(1).last().expect("delivered at once").ltime;
+fn clock_survives_the_restart_of_a_single_node() {
+    let mut cluster = cluster_with_replay(1, 2);
+    (0..9).for_each(|k| cluster.publish(1, &format!("{k}")));
+    let last = cluster.deliveries(1).last().expect("local events are delivered immediately").ltime;
     cluster.run(1);
     cluster.restart_from_disk(1, 77);
-    cluster.say(1, "next");
+    cluster.publish(1, "next");
     assert!(cluster.deliveries(1)[0].ltime > last);
 }
 
 #[test]
-fn the_disk_holds_as_many_as_a_window_and_a_flood_is_few_batches() {
-    let mut cluster = replaying(2, 3);
+fn persisted_stamps_are_bounded_by_the_window() {
+    let mut cluster = cluster_with_replay(2, 3);
     for k in 0..5_000 {
-        cluster.say(1, &format!("{k}"));
+        cluster.publish(1, &format!("{k}"));
         if k % 5 == 0 {
             cluster.net.run(Duration::from_millis(3));
         }
@@ -97,19 +97,19 @@ fn the_disk_holds_as_many_as_a_window_and_a_flood_is_few_batches() {
     let before = cluster.delivered(2).len();
     cluster.restart_from_disk(2, 77);
     cluster.run(5);
-    assert!(before > 4_000 && cluster.delivered(2).is_empty(), "what is still passed on is among them");
+    assert!(before > 4_000 && cluster.delivered(2).is_empty(), "the persisted stamps must cover the peers' windows");
 }
 
 #[test]
-fn what_the_disk_lost_is_written_again_and_what_cannot_be_read_is_counted() {
-    let mut cluster = replaying(3, 4);
+fn failed_writes_are_retried_and_unreadable_rows_are_counted() {
+    let mut cluster = cluster_with_replay(3, 4);
     cluster.net.break_disk(2, true);
-    cluster.say(1, "a");
+    cluster.publish(1, "a");
     cluster.run(1);
     assert!(cluster.net.disk(2).len() == 1 && cluster.events(2).counters().unsaved > 0);
     cluster.net.break_disk(2, false);
     cluster.run(1);
-    assert_eq!(cluster.net.disk(2).len(), 2, "when it joined, and the event");
+    assert_eq!(cluster.net.disk(2).len(), 2, "the join marker and the event");
     let mut disk = cluster.net.disk(2).clone();
     disk.insert(vec![1, 2, 3], vec![]);
     cluster.delivered(2);
@@ -123,7 +123,7 @@ fn what_the_disk_lost_is_written_again_and_what_cannot_be_read_is_counted() {
 fn stopped_after_joining_late() -> Cluster {
     let mut cluster = Cluster::new(3, 7, 0);
     [2, 3].into_iter().for_each(|i| cluster.net.kill(i));
-    (0..5).for_each(|_| cluster.say(1, "early"));
+    (0..5).for_each(|_| cluster.publish(1, "early"));
     cluster.run(20);
     [2, 3].into_iter().for_each(|i| cluster.restart_with(i, 70 + u64::from(i), BTreeMap::new()));
     cluster.run(10);
@@ -133,10 +133,10 @@ fn stopped_after_joining_late() -> Cluster {
 }
 
 #[test]
-fn the_clock_survives_a_full_restart_without_any_delivery() {
+fn clock_survives_a_full_restart_without_any_delivery() {
     let mut cluster = stopped_after_joining_late();
     cluster.restart_from_disk(2, 80);
-    cluster.say(2, "deploy");
+    cluster.publish(2, "deploy");
     cluster.run(5);
     cluster.restart_from_disk(3, 81);
     cluster.run(10);
@@ -145,10 +145,10 @@ fn the_clock_survives_a_full_restart_without_any_delivery() {
 }
 
 #[test]
-fn an_event_from_a_sender_whose_clock_was_reset_is_delivered_after_a_restart() {
+fn event_from_a_sender_whose_clock_was_reset_is_delivered_after_a_restart() {
     let mut cluster = stopped_after_joining_late();
     cluster.restart(2, 80);
-    cluster.say(2, "deploy");
+    cluster.publish(2, "deploy");
     cluster.run(5);
     cluster.restart_from_disk(3, 81);
     cluster.run(10);
@@ -159,10 +159,10 @@ fn an_event_from_a_sender_whose_clock_was_reset_is_delivered_after_a_restart() {
 }
 
 #[test]
-fn a_jump_of_the_wall_clock_does_not_revive_events_from_before_the_join() {
+fn wall_clock_jump_does_not_revive_events_from_before_the_join() {
     let mut cluster = Cluster::new(2, 8, 0);
     cluster.net.kill(2);
-    cluster.say(1, "reboot");
+    cluster.publish(1, "reboot");
     cluster.run(20);
     cluster.restart_with(2, 70, BTreeMap::new());
     cluster.run(10);
@@ -177,7 +177,7 @@ fn with_one_member_down(config: Config) -> Cluster {
     let mut cluster = Cluster::with(3, 9, 0, config);
     (1..=3).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
     cluster.run(3);
-    (1..=2).for_each(|i| cluster.say(i, "first"));
+    (1..=2).for_each(|i| cluster.publish(i, "first"));
     cluster.run(3);
     assert_eq!(cluster.delivered(3).len(), 2);
     cluster.net.kill(3);
@@ -191,7 +191,7 @@ fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() 
     for (config, senders) in [(by_count.clone(), 1), (by_count, 2), (by_bytes, 1)] {
         let mut cluster = with_one_member_down(config);
         for _ in 0..300 / senders {
-            (1..=senders).for_each(|i| cluster.say(i, "x"));
+            (1..=senders).for_each(|i| cluster.publish(i, "x"));
             cluster.net.run(Duration::from_millis(20));
         }
         cluster.restart_from_disk(3, 70);
@@ -208,22 +208,22 @@ fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() 
 #[test]
 fn events_that_all_peers_forgot_in_a_restart_are_counted() {
     let mut cluster = with_one_member_down(Config::default());
-    (0..7).for_each(|_| cluster.say(1, "forgotten"));
+    (0..7).for_each(|_| cluster.publish(1, "forgotten"));
     cluster.run(3);
     (1..=3).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
     cluster.run(3);
-    cluster.say(2, "next");
+    cluster.publish(2, "next");
     cluster.run(5);
     assert_eq!((cluster.delivered(3), cluster.events(3).missed()), (vec!["next".to_owned()], 7));
     assert_eq!(cluster.events(1).missed() + cluster.events(2).missed(), 0);
 }
 
 #[test]
-fn a_new_member_misses_nothing_that_was_sent_before_it_joined() {
+fn new_member_does_not_count_earlier_events_as_missed() {
     let mut cluster = Cluster::with(2, 10, 0, Config { window: 64, ..Config::default() });
     cluster.net.kill(2);
     (0..2).for_each(|_| {
-        (0..50).for_each(|_| cluster.say(1, "early"));
+        (0..50).for_each(|_| cluster.publish(1, "early"));
         cluster.run(10);
     });
     for session in [70, 71] {

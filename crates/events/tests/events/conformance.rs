@@ -1,9 +1,9 @@
-//! The laws that every protocol must pass, and what a peer with a bug may say.
+//! The conformance tests that every protocol must pass, and tests with misbehaving peers.
 
 use crate::common::{self, Cluster, Node};
 use bruit_events::{Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait};
 use bruit_proto::harness::Pulse;
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId, Protocol, Rng, StreamId};
 use std::sync::Arc;
 
@@ -52,14 +52,14 @@ fn arbitrary(rng: &mut Rng) -> common::Message {
 }
 
 #[test]
-fn all_laws_hold() {
+fn passes_conformance_tests() {
     let config = bruit_events::Config { window: 64, ..Default::default() };
     let make = |site: u32| Node::new(PeerId(u64::from(site)), 1, u64::from(site), config.clone());
     let greet = |site: u32, node: &mut Node, cx: &mut Context<'_, Node>| {
         node.in_events(cx, |events, cx| events.event_covered(cx, "hello", &[site as u8], Filter::all()))
-            .expect("within the bounds");
+            .expect("the event is valid");
     };
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &make,
         greet: &greet,
@@ -72,8 +72,8 @@ fn all_laws_hold() {
     subject.check_composition();
 }
 
-/// Node 2 says this to node 1 on a conversation of its own.
-fn word(cluster: &mut Cluster, stream: u64, message: Message) {
+/// Delivers a message from node 2 to node 1 on an inbound stream.
+fn send_on_stream(cluster: &mut Cluster, stream: u64, message: Message) {
     let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, Some(StreamId(stream))) };
     cluster.net.turn(1, |node, cx| node.on_message(cx, from, common::Message::Events(message)));
 }
@@ -83,32 +83,32 @@ fn hello(clock: u64, floor: Option<Stamp>) -> Message {
 }
 
 #[test]
-fn conversations_of_others_are_few_at_a_time() {
+fn inbound_sessions_are_limited() {
     let mut cluster = Cluster::new(2, 1, 0);
-    (0..10).for_each(|stream| word(&mut cluster, 1_000 + stream, hello(1, None)));
+    (0..10).for_each(|stream| send_on_stream(&mut cluster, 1_000 + stream, hello(1, None)));
     let counters = cluster.events(1).counters();
     assert_eq!((counters.answered, counters.turned_away), (4, 6));
     cluster.run(11);
-    word(&mut cluster, 2_000, hello(1, None));
-    assert_eq!(cluster.events(1).counters().answered, 5, "those that never ended hold nobody up");
+    send_on_stream(&mut cluster, 2_000, hello(1, None));
+    assert_eq!(cluster.events(1).counters().answered, 5, "stalled sessions must time out");
 }
 
-/// It would keep out all that is still to come.
+/// Adopting such a floor would reject all future events.
 #[test]
-fn a_floor_beyond_the_clock_is_not_taken() {
+fn floor_above_the_clock_is_ignored() {
     let mut cluster = Cluster::new(2, 2, 0);
-    cluster.say(1, "one");
+    cluster.publish(1, "one");
     cluster.net.run(Duration::from_secs(2));
     let floor = Stamp { ltime: 1 << 40, id: EventId { origin: PeerId(2), serial: 1 } };
-    word(&mut cluster, 1_000, hello(u64::MAX, Some(floor)));
+    send_on_stream(&mut cluster, 1_000, hello(u64::MAX, Some(floor)));
     assert_eq!(cluster.events(1).store().floor(), None);
     assert_eq!(cluster.events(1).store().len(), 1);
 }
 
 #[test]
-fn a_clock_from_too_far_ahead_is_refused() {
+fn event_from_too_far_ahead_is_rejected() {
     let mut cluster = Cluster::new(2, 3, 0);
-    cluster.say(1, "one");
+    cluster.publish(1, "one");
     cluster.run(2);
     let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
     let message = common::Message::Events(event(1 << 30, 2));

@@ -1,0 +1,89 @@
+//! Detects missing events from digest mismatches, and repairs them by a push or a repair session.
+
+use crate::events::{Events, Timer};
+use crate::message::Message;
+use crate::spread::Spread;
+use crate::user_event::UserEvent;
+use bruit_proto::{Context, Duration, PeerId, Time, Wire, mutant};
+
+/// The number of consecutive mismatches that are answered with a push. From the second on, a repair session is started as well.
+const MAX_PUSHES: u32 = 3;
+/// Maximum time since its receipt for an event to be pushed.
+const MAX_PUSH_AGE: Duration = Duration::from_secs(5);
+/// Maximum size of a push, in bytes. This is one packet: an event of the maximum size with its tag, age and hop count.
+const MAX_PUSH_BYTES: usize = UserEvent::MAX_SIZE + 7;
+/// Maximum number of stored events that are examined for a push.
+const MAX_PUSH_CANDIDATES: usize = 64;
+/// A mismatch that lasts this long starts a repair session even if new events keep arriving. The time is measured from the first
+/// mismatch after the last outbound session.
+const MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl<S: Spread> Events<S> {
+    /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists, one side is missing an event.
+    pub(crate) fn on_digest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, digest: u32) {
+        let quiet = self.last_new_event.is_none_or(|at| cx.now.since(at) >= self.config.quiet);
+        if digest == self.store.digest() || mutant("digest compares equal always") {
+            self.mismatches = 0;
+            // Two nodes that lack the same event also have equal digests. So a match resolves a mismatch only during a quiet
+            // period, and only if it comes from the peer whose digest differed.
+            if quiet && self.mismatch_peer.is_none_or(|other| other == peer) {
+                (self.mismatch_since, self.mismatch_peer) = (None, None);
+            }
+            self.matched_since_session = true;
+            self.detect_losses(cx);
+            if self.neighbour_check.confirm(cx.peers, self.me, peer) {
+                cx.cancel(Timer::Check);
+                self.update_infective(cx);
+            }
+            return self.mark_joined(cx);
+        }
+        self.counters.differing += 1;
+        self.mismatch_since.get_or_insert(cx.now);
+        let persists = self.mismatch_persists(cx.now);
+        if !quiet && !persists {
+            return;
+        }
+        if quiet {
+            self.mismatch_peer.get_or_insert(peer);
+        }
+        self.mismatches = self.mismatches.saturating_add(1);
+        if self.mismatches <= MAX_PUSHES {
+            self.push_recent(cx, peer);
+        }
+        if self.mismatches > 1 || persists || !self.joined {
+            self.start_session(cx, peer);
+        }
+    }
+
+    /// Returns whether the current mismatch has lasted too long to be caused by events in flight.
+    pub(crate) fn mismatch_persists(&self, now: Time) -> bool {
+        self.mismatch_since.is_some_and(|since| now.since(since) >= MISMATCH_TIMEOUT)
+    }
+
+    /// Pushes the newest events to a peer whose digest differs. This usually repairs the gap with a single datagram.
+    fn push_recent(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        let mut budget = MAX_PUSH_BYTES;
+        let (now, candidates) = (cx.now, self.store.entries().rev().take(MAX_PUSH_CANDIDATES));
+        for stored in candidates.filter(|stored| now.since(stored.received_at) < MAX_PUSH_AGE) {
+            let message = stored.message(now);
+            let Some(left) = budget.checked_sub(message.size()) else { return };
+            budget = left;
+            self.counters.pushed += 1;
+            cx.send(peer, message);
+        }
+    }
+
+    /// Sends a check to each ring neighbour that has not confirmed the latest events.
+    pub(crate) fn check_neighbours(&mut self, cx: &mut Context<'_, Self>) {
+        let (unconfirmed, repeat) = self.neighbour_check.next_round(cx.peers, self.me);
+        for peer in unconfirmed.into_iter().flatten() {
+            self.counters.checked += 1;
+            cx.send(peer, Message::Check);
+        }
+        if repeat {
+            cx.set(Timer::Check, self.config.quiet);
+        } else {
+            self.update_infective(cx);
+        }
+    }
+}
