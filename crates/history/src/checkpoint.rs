@@ -1,32 +1,32 @@
 use crate::entry::EntryId;
 use bruit_proto::{Malformed, Reader, mix, put_varint, varint_size};
 
-/// What is left of entries that are not kept any more.
+/// A summary of the entries that are no longer retained.
 ///
-/// Ordered by how far it reaches; of two that reach as far, the one that counted more is the greater.
+/// Checkpoints are ordered by `upto`, and then by `count`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Checkpoint {
-    /// The greatest entry that was folded: nothing at or below it is kept or taken.
+    /// The highest folded entry. Entries at or below it are discarded.
     pub upto: EntryId,
-    /// How many were folded. Entries that reached nobody in time, because a partition kept them, are not counted.
+    /// The number of folded entries. It omits entries that a partition delayed until they were below the checkpoint.
     pub count: u64,
-    /// The sum of their prints.
+    /// The wrapping sum of the fingerprints of the folded entries.
     pub sum: u64,
 }
 
 impl Checkpoint {
-    /// The most entries that one may count: 2^48, as many as the clock has ticks.
+    /// Upper limit of `count`: 2^48, the range of the Lamport clock.
     const MAX_COUNT: u64 = 1 << 48;
 
-    /// The same after one more entry, which is greater than all in it.
-    pub(crate) fn with(this: Option<Checkpoint>, id: EntryId) -> Checkpoint {
-        let (count, sum) = this.map_or((0, 0), |c| (c.count, c.sum));
-        Checkpoint { upto: id, count: (count + 1).min(Checkpoint::MAX_COUNT), sum: sum.wrapping_add(id.print()) }
+    /// Returns the checkpoint that results from folding `id`, which must be above `previous`.
+    pub(crate) fn fold(previous: Option<Checkpoint>, id: EntryId) -> Checkpoint {
+        let (count, sum) = previous.map_or((0, 0), |c| (c.count, c.sum));
+        Checkpoint { upto: id, count: (count + 1).min(Checkpoint::MAX_COUNT), sum: sum.wrapping_add(id.fingerprint()) }
     }
 
-    /// Sixty-four bits that stand for it in a digest.
-    pub(crate) fn print(&self) -> u64 {
-        mix(self.upto.print() ^ mix(self.count ^ mix(self.sum)))
+    /// Returns the 64-bit fingerprint that represents the checkpoint in a digest.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        mix(self.upto.fingerprint() ^ mix(self.count ^ mix(self.sum)))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

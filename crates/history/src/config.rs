@@ -1,42 +1,44 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The settings of the history. All nodes of a cluster must have the same `limit`; they may differ in the others.
+/// Configuration of the [`History`](crate::History) protocol. All nodes must use the same `limit`. Other settings may differ.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// How many entries are kept; older ones are folded into the checkpoint. At most [`Config::MAX_LIMIT`]. Nodes with
-    /// different limits stay different, and find out again and again.
+    /// The number of retained entries, at most [`Config::MAX_LIMIT`]. Older entries are folded into the checkpoint. Nodes with
+    /// different limits never converge, and keep starting sync sessions.
     pub limit: usize,
-    /// How often this node compares its history with a random peer's: one second is Dynamo's. A packet that leaves anyway
-    /// takes the digest along from nine tenths of this time on; if none leaves, it gets one of its own after half as long again.
+    /// The interval at which a digest is sent to a random peer. Defaults to one second, as in Dynamo.
+    ///
+    /// After 0.9 intervals, the digest is piggybacked on the next outgoing packet. After 1.5 intervals, it gets its own packet.
     pub compare: Duration,
-    /// How long a conversation may be silent.
+    /// Idle timeout of a sync session.
     pub silence: Duration,
-    /// How long a conversation may take in all. A whole history, 10,000 entries of 60 bytes, takes a second at 5 Mbit/s.
+    /// Maximum duration of a sync session. A full history, 10,000 entries of 60 bytes, takes one second at 5 Mbit/s.
     pub longest: Duration,
-    /// The shortest time between two conversations of ours.
+    /// Minimum interval between outbound sync sessions.
     pub every: Duration,
-    /// The longest such time: it doubles with each conversation that failed or found nothing.
+    /// Maximum interval between outbound sync sessions. The interval doubles after each session that fails or transfers nothing.
     pub every_max: Duration,
-    /// How long after its start a node that has not compared its history refuses to add to it. Five seconds: each second
-    /// it is picked by somebody with probability 1 - 1/e, and picks somebody itself.
+    /// The time after startup during which a node refuses new entries unless it has synced with a peer.
+    ///
+    /// Defaults to five seconds. In each second, the node contacts one peer, and is contacted by one with probability 1 - 1/e.
     pub patience: Duration,
 }
 
-/// The caller's mistake: a setting is out of its bounds.
+/// The error returned when a [`Config`] value is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadConfig {
     /// `limit` is zero or above [`Config::MAX_LIMIT`].
     Limit(usize),
-    /// `compare` is zero.
+    /// `compare` is shorter than one millisecond.
     Compare,
 }
 
 impl fmt::Display for BadConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BadConfig::Limit(n) => write!(f, "history of {n} entries; give 1 to {}", Config::MAX_LIMIT),
-            BadConfig::Compare => f.write_str("histories compared without a pause; give at least a millisecond"),
+            BadConfig::Limit(n) => write!(f, "invalid history limit of {n} entries: must be between 1 and {}", Config::MAX_LIMIT),
+            BadConfig::Compare => f.write_str("invalid history comparison interval: must be at least 1 ms"),
         }
     }
 }
@@ -44,13 +46,13 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// The most entries that may be kept: 10,000. With names of 20 bytes some 150 bytes each in memory, 1.5 MB.
+    /// Upper limit of [`limit`](Config::limit). With 20-byte names, an entry takes about 150 bytes of memory, or 1.5 MB in total.
     pub const MAX_LIMIT: usize = 10_000;
 
-    /// Checks the bounds.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// [`BadConfig`] names the setting that is out of them.
+    /// Returns a [`BadConfig`] for the first value that is out of range.
     pub fn check(&self) -> Result<(), BadConfig> {
         if !(1..=Config::MAX_LIMIT).contains(&self.limit) {
             return Err(BadConfig::Limit(self.limit));

@@ -1,38 +1,38 @@
-/// What happened so far, in whole numbers that only grow.
+/// Monotonic counters of the [`History`](crate::History) protocol, since the start of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Counters {
-    /// Entries that were asked for here and are safe.
+    /// Local entries that were persisted.
     pub stored: u64,
-    /// Entries that were asked for here and that the disk lost: they are nowhere.
+    /// Local entries that were discarded because they could not be persisted.
     pub lost: u64,
-    /// Entries of others that were news here.
+    /// New entries received from peers.
     pub learned: u64,
-    /// Entries of others that were no news.
+    /// Received entries that were already in the log.
     pub duplicates: u64,
-    /// Entries of others at or below the checkpoint.
+    /// Received entries at or below the checkpoint.
     pub old: u64,
-    /// Entries whose Lamport time was out of bounds.
+    /// Entries rejected because their Lamport time was too far ahead.
     pub too_far: u64,
-    /// Entries that were folded into the checkpoint.
+    /// Entries folded into the checkpoint.
     pub folded: u64,
-    /// Checkpoints of others that were taken.
+    /// Checkpoints adopted from peers.
     pub adopted: u64,
-    /// Times that entries of others could not be written, and wait to be written again.
+    /// Batches of received entries that could not be persisted. They are retried.
     pub unsaved: u64,
-    /// Records that were damaged when this node started; others have them.
+    /// Persisted records that were damaged at startup. Their contents are fetched from peers again.
     pub damaged: u64,
     /// Digests sent.
     pub compared: u64,
-    /// Digests received that differed.
+    /// Received digests that did not match the local digest.
     pub differed: u64,
-    /// Conversations begun.
+    /// Outbound sync sessions started.
     pub asked: u64,
-    /// Conversations of ours that ended badly.
+    /// Outbound sync sessions that failed.
     pub failed: u64,
-    /// Conversations of others that were answered.
+    /// Inbound sync sessions accepted.
     pub answered: u64,
-    /// Conversations of others that were turned away, for lack of room or because two crossed.
+    /// Inbound sync sessions refused because too many were active, or because both nodes started one simultaneously.
     pub turned_away: u64,
-    /// Entries given in conversations.
+    /// Entries sent in sync sessions.
     pub given: u64,
 }

@@ -3,23 +3,23 @@ use bruit_proto::{Malformed, PeerId, Reader, Record, Wall, mix, put_bytes, put_v
 use std::fmt;
 use std::sync::Arc;
 
-/// Which entry, and its place in the order of all: Lamport time first, then origin and serial.
+/// The unique id of an entry. Ids order all entries: by Lamport time, then by origin and serial.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
-    /// Lamport time: later than all that its origin knew of.
+    /// The Lamport time, which is greater than that of every entry that the origin had received before.
     pub ltime: u64,
-    /// The node that was asked.
+    /// The node that received the operator's request.
     pub origin: PeerId,
-    /// Its number there, in a count that starts at a random number in each process.
+    /// The origin's sequence number for the entry. It starts at a random value in each process.
     pub serial: u32,
 }
 
 impl EntryId {
-    /// No entry comes after this.
+    /// The highest possible id, used as the end of an unbounded range.
     pub const LAST: EntryId = EntryId { ltime: u64::MAX, origin: PeerId(u64::MAX), serial: u32::MAX };
 
-    /// Sixty-four bits that stand for it in sums.
-    pub fn print(&self) -> u64 {
+    /// Returns the 64-bit fingerprint that represents the entry in checksums.
+    pub fn fingerprint(&self) -> u64 {
         mix(self.origin.0 ^ mix(self.ltime ^ mix(u64::from(self.serial))))
     }
 
@@ -29,7 +29,7 @@ impl EntryId {
         out.extend_from_slice(&self.serial.to_be_bytes());
     }
 
-    /// Any place in the order, whether an entry can be there or not.
+    /// Decodes an id without validating it, because a range bound need not be the id of an entry.
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<EntryId, Malformed> {
         Ok(EntryId { ltime: input.varint()?, origin: PeerId(input.u64()?), serial: input.u32()? })
     }
@@ -38,8 +38,8 @@ impl EntryId {
         varint_size(self.ltime) + 12
     }
 
-    /// Whether an entry can be here.
-    fn is_possible(&self) -> bool {
+    /// Returns whether an entry can have this id: the origin is a node and the Lamport time is in range.
+    fn is_valid(&self) -> bool {
         let node = self.origin != PeerId::NONE && !self.origin.is_contact();
         node && (1..=Lamport::MAX).contains(&self.ltime)
     }
@@ -54,64 +54,64 @@ impl fmt::Debug for EntryId {
     }
 }
 
-/// What an operator asked for.
+/// A membership change that an operator requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum What {
-    /// The node joins.
+pub enum Operation {
+    /// The node joins the cluster.
     Join,
-    /// The node leaves.
+    /// The node leaves gracefully.
     Leave,
-    /// The node, which failed, is taken to have left.
+    /// A failed node is marked as having left.
     ForceLeave,
-    /// As `ForceLeave`, and it is forgotten at once.
+    /// A failed node is marked as having left, and is removed from the member list immediately.
     Prune,
 }
 
-impl What {
-    const ALL: [What; 4] = [What::Join, What::Leave, What::ForceLeave, What::Prune];
+impl Operation {
+    const ALL: [Operation; 4] = [Operation::Join, Operation::Leave, Operation::ForceLeave, Operation::Prune];
 
     fn code(self) -> u8 {
         self as u8 + 1
     }
 
-    fn of(code: u8) -> Result<What, Malformed> {
-        What::ALL.into_iter().find(|what| what.code() == code).ok_or(Malformed("an unknown change"))
+    fn from_code(code: u8) -> Result<Operation, Malformed> {
+        Operation::ALL.into_iter().find(|what| what.code() == code).ok_or(Malformed("an unknown change"))
     }
 }
 
-impl fmt::Display for What {
+impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            What::Join => "join",
-            What::Leave => "leave",
-            What::ForceLeave => "force-leave",
-            What::Prune => "prune",
+            Operation::Join => "join",
+            Operation::Leave => "leave",
+            Operation::ForceLeave => "force-leave",
+            Operation::Prune => "prune",
         })
     }
 }
 
-/// One change that an operator asked for: immutable, shared by all copies in a process.
+/// A record of one membership change. It is immutable, and shared by all of its copies within a process.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
-    /// Which one, and where in the order of all.
+    /// The entry's id, which also determines its position in the history.
     pub id: EntryId,
-    /// The change.
-    pub what: What,
-    /// The name of the node that it is about.
+    /// The requested change.
+    pub what: Operation,
+    /// The name of the affected node.
     pub node: Arc<str>,
-    /// Who asked.
+    /// The identity of the requester.
     pub by: Arc<str>,
-    /// When, by the wall clock of the node that was asked; for display, never for order.
+    /// The time of the request on the origin's wall clock. It is for display only and does not affect ordering.
     pub at: Wall,
 }
 
 impl Entry {
-    /// The longest that `by` may be, in bytes of UTF-8: 128. A user and a host, or the subject of a token.
+    /// Maximum length of `by`, in bytes of UTF-8. This fits a user and host name, or the subject of a token.
     pub const MAX_BY: usize = 128;
-    /// The longest that `node` may be, in bytes of UTF-8.
+    /// Maximum length of `node`, in bytes of UTF-8.
     pub const MAX_NODE: usize = Record::MAX_NAME;
 
-    /// Bytes of the layout.
+    /// Returns the encoded size in bytes.
     pub fn size(&self) -> usize {
         let text = |text: &str| varint_size(text.len() as u64) + text.len();
         self.id.size() + 1 + varint_size(self.at.0) + text(&self.node) + text(&self.by)
@@ -127,10 +127,10 @@ impl Entry {
 
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Entry, Malformed> {
         let id = EntryId::decode(input)?;
-        if !id.is_possible() {
+        if !id.is_valid() {
             return Err(Malformed("an entry of no node or no time"));
         }
-        let what = What::of(input.u8()?)?;
+        let what = Operation::from_code(input.u8()?)?;
         let at = Wall(input.varint()?);
         let node: Arc<str> = input.text(Entry::MAX_NODE)?.into();
         let by = input.text(Entry::MAX_BY)?.into();
@@ -147,29 +147,29 @@ impl fmt::Debug for Entry {
     }
 }
 
-/// The caller's mistake or bad moment; nothing was changed.
+/// The error returned when an entry cannot be appended. The history is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// A node's name has 1 to [`Entry::MAX_NODE`] bytes; this one has another number.
+    /// The node name is empty or longer than [`Entry::MAX_NODE`]. Contains its length in bytes.
     Node(usize),
-    /// Who asked has this many bytes, more than [`Entry::MAX_BY`].
+    /// The requester is longer than [`Entry::MAX_BY`]. Contains its length in bytes.
     By(usize),
-    /// This node started a moment ago and has not compared its history yet: try again.
+    /// The node has just started and has not synced its history yet. The caller can retry later.
     Joining,
-    /// As many entries as may wait for the disk do: try again.
+    /// Too many entries are waiting to be persisted. The caller can retry later.
     Waiting,
-    /// The cluster's Lamport clock is at its end: some node's is broken.
+    /// The Lamport clock has reached its maximum, which indicates a node with a faulty clock.
     Clock,
 }
 
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refused::Node(n) => write!(f, "node name of {n} bytes; give one of 1 to {}", Entry::MAX_NODE),
-            Refused::By(n) => write!(f, "'who asked' has {n} bytes; give at most {}", Entry::MAX_BY),
-            Refused::Joining => f.write_str("this node has not compared its history with anybody's yet; try again"),
-            Refused::Waiting => f.write_str("too many changes wait for the disk; try again"),
-            Refused::Clock => f.write_str("the cluster's logical clock is at its end; a node with a broken clock is among us"),
+            Refused::Node(n) => write!(f, "invalid node name of {n} bytes: must be 1 to {} bytes long", Entry::MAX_NODE),
+            Refused::By(n) => write!(f, "requester name of {n} bytes is too long: the limit is {}", Entry::MAX_BY),
+            Refused::Joining => f.write_str("the node has not synced its membership history with a peer yet; try again"),
+            Refused::Waiting => f.write_str("too many membership changes are waiting to be persisted; try again"),
+            Refused::Clock => f.write_str("the cluster's logical clock has reached its maximum; a node has a faulty clock"),
         }
     }
 }

@@ -1,86 +1,87 @@
-use crate::book::Book;
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::entry::{Entry, EntryId, Refused, What};
+use crate::entry::{Entry, EntryId, Operation, Refused};
+use crate::entry_log::EntryLog;
 use crate::journal::{self, Journal};
 use crate::message::Message;
-use crate::session::{self, TurnSessions};
+use crate::session::{self, SyncSessions};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
-    Context, Duration, Lost, Origin, Outlet, PeerId, Protocol, Receipt, Restored, Room, StreamId, StreamNews, Time, mix, mutant,
+    Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room, StreamEvent, StreamId, Time, mix,
+    mutant,
 };
 use std::sync::Arc;
 
-/// The names of its timers.
+/// Timers of the [`History`] protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// The history is compared with a random peer's.
+    /// Sends the digest to a random peer, and retries pending replication and failed writes.
     Compare,
-    /// Conversations in which all is said are closed.
+    /// Closes the sync sessions that have nothing left to send.
     Finish,
 }
 
-/// What it tells its composer.
+/// Notifications that [`History`] emits to the enclosing protocol stack.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// An entry that was asked for here is on the disk and part of the history: acknowledge it.
+    /// A local entry was persisted and added to the history. The request can be acknowledged.
     Stored(EntryId),
-    /// The disk lost an entry that was asked for here: it is not part of the history, here or anywhere.
+    /// A local entry could not be persisted. It was discarded without being sent to any peer.
     Lost(EntryId),
-    /// Somebody else was given the newest entry that was asked for here, and all before it: this node may go.
+    /// The newest local entry, and all before it, were sent to a peer. The node can now shut down.
     Shared(EntryId),
-    /// An entry that was asked for elsewhere is part of the history.
+    /// An entry received from a peer was added to the history.
     Learned(Arc<Entry>),
-    /// The disk lost so many entries of others: they are kept in memory, and written again at the next comparison.
+    /// This many received entries could not be persisted. They remain in memory, and are retried at the next comparison.
     Unsaved(usize),
 }
 
-/// Entries that wait for the disk: 64. Operators ask by hand, or by a script that waits for its answer.
+/// Maximum number of local entries waiting to be persisted. Requests come from operators, or from scripts that await a response.
 const MAX_PENDING: usize = 64;
 
-/// The history of one node.
+/// The membership history protocol of one node. See the [crate documentation](crate) for an overview.
 #[derive(Debug)]
 pub struct History {
     pub(crate) me: PeerId,
     pub(crate) config: Config,
-    pub(crate) book: Book,
+    pub(crate) log: EntryLog,
     pub(crate) journal: Journal,
     pub(crate) counters: Counters,
-    pub(crate) sessions: TurnSessions,
-    /// Whether this history was equal to somebody's since the start.
-    pub(crate) met: bool,
+    pub(crate) sessions: SyncSessions,
+    /// Whether the history has matched a peer's at least once since startup.
+    pub(crate) synced: bool,
     clock: Lamport,
     serial: u32,
-    begun: Time,
-    /// When somebody was told the digest last.
-    compared: Time,
-    /// Asked for here, and not on the disk yet.
+    started: Time,
+    /// The time at which the digest was last sent.
+    digest_sent_at: Time,
+    /// Local entries that are being persisted.
     pending: Vec<(Receipt, Arc<Entry>)>,
-    /// The newest of this node that nobody else has been given.
-    pub(crate) unshared: Option<EntryId>,
+    /// The newest local entry, until it has been sent to a peer.
+    pub(crate) unreplicated: Option<EntryId>,
 }
 
 impl History {
-    /// One node; `session` is the random number of this process start, `restored` what earlier ones persisted. What cannot
-    /// be read is counted as damaged, and comes back from others.
+    /// Creates the protocol for node `me` from its persisted state. `session` is a random number that differs for each start of
+    /// the process. Unreadable records are counted as damaged and fetched from peers again.
     ///
     /// # Panics
-    /// If `config` is out of its bounds: [`Config::check`] it first.
+    /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
     pub fn new(me: PeerId, session: u64, config: Config, restored: &Restored) -> History {
-        config.check().expect("a checked configuration");
+        config.check().expect("the configuration must be valid");
         let mut history = History {
             me,
-            book: Book::new(config.limit),
+            log: EntryLog::new(config.limit),
             journal: Journal::default(),
             counters: Counters::default(),
             sessions: session::sessions(me, &config),
-            met: false,
+            synced: false,
             clock: Lamport::default(),
             serial: (mix(session) >> 32) as u32,
-            begun: Time::ZERO,
-            compared: Time::ZERO,
+            started: Time::ZERO,
+            digest_sent_at: Time::ZERO,
             pending: Vec::new(),
-            unshared: None,
+            unreplicated: None,
             config,
         };
         history.restore(restored);
@@ -91,49 +92,52 @@ impl History {
         let (entries, checkpoint, damaged) = journal::restore(restored);
         self.counters.damaged = damaged;
         if let Some(last) = entries.iter().map(|entry| entry.id.ltime).max() {
-            // A fresh clock takes whatever an entry may have.
+            // This cannot fail: a new clock accepts any valid Lamport time.
             let _ = self.clock.witness(last);
         }
         let floor = checkpoint.map(|checkpoint| checkpoint.upto);
-        let (kept, gone): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| Some(entry.id) > floor);
-        // Without a full book above it a checkpoint would keep out what belongs into the book.
-        let stands = kept.len() >= self.config.limit;
-        let mut kept = if stands { kept } else { [&kept[..], &gone[..]].concat() };
+        let (retained, folded_entries): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| Some(entry.id) > floor);
+        // A checkpoint is valid only below a full log. Otherwise it would exclude entries that belong in the log.
+        let is_checkpoint_valid = retained.len() >= self.config.limit;
+        let mut retained = if is_checkpoint_valid { retained } else { [&retained[..], &folded_entries[..]].concat() };
         match checkpoint {
-            Some(checkpoint) if stands => {
-                self.book = Book::on(self.config.limit, checkpoint);
-                gone.iter().for_each(|entry| self.journal.folded(entry.id));
+            Some(checkpoint) if is_checkpoint_valid => {
+                self.log = EntryLog::with_checkpoint(self.config.limit, checkpoint);
+                folded_entries.iter().for_each(|entry| self.journal.on_folded(entry.id));
             }
             Some(_) => {
                 self.counters.damaged += 1;
-                self.journal.checkpoint();
+                self.journal.checkpoint_changed();
             }
             None => {}
         }
-        // The oldest first, or the first to be folded would keep out older ones uncounted.
-        kept.sort_unstable_by_key(|entry| entry.id);
-        for entry in kept {
-            let (_, folded) = self.book.insert(entry);
-            folded.into_iter().for_each(|id| self.folded(id));
+        // Insert the oldest first. Otherwise an early fold would exclude older entries without counting them.
+        retained.sort_unstable_by_key(|entry| entry.id);
+        for entry in retained {
+            let (_, folded) = self.log.insert(entry);
+            if let Some(id) = folded {
+                self.on_folded(id);
+            }
         }
     }
 
-    /// Adds what an operator asked for. [`Event::Stored`] or [`Event::Lost`] says what became of it; until then nobody
-    /// else hears of it.
+    /// Appends an operator's request to the history, and returns the id of the entry.
+    ///
+    /// The outcome is emitted later as [`Event::Stored`] or [`Event::Lost`]. The entry is not sent to peers until it is stored.
     ///
     /// # Errors
-    /// [`Refused`] for a name out of its bounds, when the disk is far behind, and in the first seconds of a node that has
-    /// peers: said with a clock that is far behind, the entry would be below everybody's checkpoint.
-    pub fn append(&mut self, cx: &mut Context<'_, Self>, what: What, node: &str, by: &str) -> Result<EntryId, Refused> {
+    /// Returns [`Refused`] if a name has an invalid length, if too many entries are waiting to be persisted, or if the node has
+    /// just started and has not synced with its peers. An entry stamped by a lagging clock could fall below their checkpoints.
+    pub fn append(&mut self, cx: &mut Context<'_, Self>, what: Operation, node: &str, by: &str) -> Result<EntryId, Refused> {
         if node.is_empty() || node.len() > Entry::MAX_NODE {
             return Err(Refused::Node(node.len()));
         }
         if by.len() > Entry::MAX_BY {
             return Err(Refused::By(by.len()));
         }
-        if !self.met && !cx.peers.is_empty() && cx.now.since(self.begun) < self.config.patience {
-            // Whoever asks may end this node within a second: the history is learned now.
-            self.call(cx);
+        if !self.synced && !cx.peers.is_empty() && cx.now.since(self.started) < self.config.patience {
+            // Sync now instead of at the next comparison, because the caller may stop this node within a second.
+            self.sync_with_random_peer(cx);
             return Err(Refused::Joining);
         }
         if self.pending.len() >= MAX_PENDING {
@@ -150,36 +154,38 @@ impl History {
         Ok(id)
     }
 
-    /// What is kept.
-    pub fn book(&self) -> &Book {
-        &self.book
+    /// Returns the retained entries and the checkpoint.
+    pub fn log(&self) -> &EntryLog {
+        &self.log
     }
 
-    /// What happened so far.
+    /// Returns a snapshot of the counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// Whether nothing is under way: no conversation, no entry that waits for the disk.
+    /// Returns whether the protocol is idle: it has no sync sessions and no changes waiting to be persisted.
     pub fn is_quiet(&self) -> bool {
         self.sessions.is_empty() && self.pending.is_empty() && self.journal.is_quiet()
     }
 
-    /// An entry from a peer; whether it was news.
-    pub(crate) fn learn(&mut self, cx: &mut Context<'_, Self>, from: Origin, entry: Arc<Entry>) -> bool {
+    /// Handles an entry from a peer. Returns whether it was new.
+    pub(crate) fn receive_entry(&mut self, cx: &mut Context<'_, Self>, from: Origin, entry: Arc<Entry>) -> bool {
         if self.clock.witness(entry.id.ltime).is_err() {
             self.counters.too_far += 1;
             cx.reject(from, "entry from too far ahead");
             return false;
         }
-        let (seen, folded) = self.book.insert(entry.clone());
+        let (seen, folded) = self.log.insert(entry.clone());
         match seen {
             Seen::Old => self.counters.old += 1,
             Seen::Again => self.counters.duplicates += 1,
             Seen::New => {
                 self.counters.learned += 1;
                 self.journal.put(entry.id);
-                folded.into_iter().for_each(|id| self.folded(id));
+                if let Some(id) = folded {
+                    self.on_folded(id);
+                }
                 cx.notify(Event::Learned(entry));
                 self.flush(cx);
             }
@@ -187,71 +193,75 @@ impl History {
         seen == Seen::New
     }
 
-    fn folded(&mut self, id: EntryId) {
+    fn on_folded(&mut self, id: EntryId) {
         self.counters.folded += 1;
-        self.journal.folded(id);
+        self.journal.on_folded(id);
     }
 
     pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        self.journal.flush(&self.book, |batch| cx.persist(batch));
+        self.journal.flush(&self.log, |batch| cx.persist(batch));
     }
 
-    /// An own entry is safe, or it never was.
-    fn on_own(&mut self, cx: &mut Context<'_, Self>, entry: Arc<Entry>, outcome: Result<(), Lost>) {
+    /// Adds a local entry to the history once it is persisted, or discards it if the write failed.
+    fn on_local_entry_stored(&mut self, cx: &mut Context<'_, Self>, entry: Arc<Entry>, outcome: Result<(), PersistError>) {
         let id = entry.id;
         if outcome.is_err() {
             self.counters.lost += 1;
             return cx.notify(Event::Lost(id));
         }
-        let (seen, folded) = self.book.insert(entry);
+        let (seen, folded) = self.log.insert(entry);
         if seen == Seen::Old {
-            // Ten thousand entries came while the disk wrote this one.
-            self.journal.folded(id);
+            // Enough newer entries to fill the log arrived while this one was being written.
+            self.journal.on_folded(id);
         }
-        folded.into_iter().for_each(|id| self.folded(id));
+        if let Some(id) = folded {
+            self.on_folded(id);
+        }
         self.counters.stored += 1;
-        self.unshared = self.unshared.max(Some(id));
+        self.unreplicated = self.unreplicated.max(Some(id));
         cx.notify(Event::Stored(id));
-        // Not in a second: whoever asked may end this node at once.
-        self.hand_on(cx);
+        // Replicate now instead of at the next comparison, because the caller may stop this node immediately.
+        self.replicate_local_entries(cx);
         self.flush(cx);
     }
 
-    /// Calls a random peer while nobody has been given what was asked for here. A digest would leave the call to the peer,
-    /// which may be waiting after one of its own.
-    fn hand_on(&mut self, cx: &mut Context<'_, Self>) {
-        if self.unshared.is_none_or(|id| self.book.get(&id).is_none()) {
+    /// Starts a sync session if the newest local entry has not been sent to any peer.
+    ///
+    /// Sending a digest is not enough: it relies on the peer to start the session, and the peer may be in backoff.
+    fn replicate_local_entries(&mut self, cx: &mut Context<'_, Self>) {
+        if self.unreplicated.is_none_or(|id| self.log.get(&id).is_none()) {
             return;
         }
-        self.call(cx);
+        self.sync_with_random_peer(cx);
     }
 
-    fn call(&mut self, cx: &mut Context<'_, Self>) {
+    fn sync_with_random_peer(&mut self, cx: &mut Context<'_, Self>) {
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
-        out.into_iter().for_each(|peer| self.ask(cx, peer, true));
+        out.into_iter().for_each(|peer| self.start_session(cx, peer, true));
     }
 
-    /// Tells one random peer the digest: equal histories cost this and no more.
-    fn compare(&mut self, cx: &mut Context<'_, Self>) {
+    /// Sends the digest to one random peer. This is the only traffic while histories are equal.
+    fn send_digest(&mut self, cx: &mut Context<'_, Self>) {
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
         for peer in out {
-            cx.send(peer, Message::Digest(mark(self.book.digest(), self.me, peer)));
+            cx.send(peer, Message::Digest(short_digest(self.log.digest(), self.me, peer)));
             self.counters.compared += 1;
         }
-        self.compared = cx.now;
+        self.digest_sent_at = cx.now;
         cx.set(Timer::Compare, self.config.compare * 3 / 2);
     }
 
-    /// A packet leaves anyway, as one does each second for a random member where failures are looked for: it carries the
-    /// digest, which then needs no packet and no wake-up of its own.
-    fn ride(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
-        let due = cx.now.since(self.compared) >= self.config.compare * 9 / 10;
-        if due && cx.peers.is_member(to) && room.offer(Message::Digest(mark(self.book.digest(), self.me, to))).is_ok() {
+    /// Piggybacks the digest on an outgoing packet if a comparison is due.
+    ///
+    /// The failure detector probes a random member every second, so the digest normally needs no packet or wakeup of its own.
+    fn piggyback_digest(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
+        let due = cx.now.since(self.digest_sent_at) >= self.config.compare * 9 / 10;
+        if due && cx.peers.is_member(to) && room.offer(Message::Digest(short_digest(self.log.digest(), self.me, to))).is_ok() {
             self.counters.compared += 1;
-            self.compared = cx.now;
-            // What the disk lost is written again when the timer is due.
+            self.digest_sent_at = cx.now;
+            // The timer also retries failed writes, so it is not postponed while any are pending.
             if self.journal.is_quiet() {
                 cx.set(Timer::Compare, self.config.compare * 3 / 2);
             }
@@ -262,11 +272,11 @@ impl History {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer)) else {
             return cx.reject(from, "digest of a stranger");
         };
-        if digest == mark(self.book.digest(), peer, self.me) || mutant("histories compare equal always") {
-            self.met = true;
+        if digest == short_digest(self.log.digest(), peer, self.me) || mutant("histories compare equal always") {
+            self.synced = true;
         } else {
             self.counters.differed += 1;
-            self.ask(cx, peer, false);
+            self.start_session(cx, peer, false);
         }
     }
 }
@@ -277,7 +287,7 @@ impl Protocol for History {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        (self.begun, self.compared) = (cx.now, cx.now);
+        (self.started, self.digest_sent_at) = (cx.now, cx.now);
         let first = cx.rng.between(Duration::ZERO, self.config.compare);
         cx.set(Timer::Compare, first);
         self.flush(cx);
@@ -285,7 +295,7 @@ impl Protocol for History {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match (from.path.stream(), message) {
-            (Some(stream), message) => self.on_word(cx, from, stream, message),
+            (Some(stream), message) => self.on_stream_message(cx, from, stream, message),
             (None, Message::Digest(digest)) => self.on_digest(cx, from, digest),
             (None, _) => cx.reject(from, "part of a conversation by datagram"),
         }
@@ -294,29 +304,29 @@ impl Protocol for History {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Compare => {
-                self.compare(cx);
-                self.hand_on(cx);
+                self.send_digest(cx);
+                self.replicate_local_entries(cx);
                 self.flush(cx);
             }
             Timer::Finish => self.sessions.finish(|stream| cx.close(stream)),
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, what: StreamNews) {
-        match what {
-            StreamNews::Opened => self.on_opened(cx, stream),
-            StreamNews::Closed(why) => self.on_closed(cx, stream, why),
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        match event {
+            StreamEvent::Opened => self.on_opened(cx, stream),
+            StreamEvent::Closed(reason) => self.on_closed(cx, stream, reason),
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         if let Some(i) = self.pending.iter().position(|pending| pending.0 == receipt) {
             let (_, entry) = self.pending.remove(i);
-            return self.on_own(cx, entry, outcome);
+            return self.on_local_entry_stored(cx, entry, outcome);
         }
-        match (self.journal.stored(&self.book, receipt, outcome.is_ok()), outcome) {
+        match (self.journal.stored(&self.log, receipt, outcome.is_ok()), outcome) {
             (Some(_), Ok(())) => self.flush(cx),
-            (Some(entries), Err(Lost)) => {
+            (Some(entries), Err(PersistError)) => {
                 self.counters.unsaved += 1;
                 cx.notify(Event::Unsaved(entries));
             }
@@ -326,14 +336,14 @@ impl Protocol for History {
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         match to {
-            Outlet::Packet(peer) => self.ride(cx, peer, room),
+            Outlet::Packet(peer) => self.piggyback_digest(cx, peer, room),
             Outlet::Stream(stream) => self.fill_stream(cx, stream, room),
         }
     }
 }
 
-/// What stands for a digest when `from` tells `to`.
-fn mark(digest: u64, from: PeerId, to: PeerId) -> u16 {
+/// Reduces a digest to the 16 bits that are sent, salted with the sender and the receiver.
+fn short_digest(digest: u64, from: PeerId, to: PeerId) -> u16 {
     (mix(digest ^ mix(from.0 ^ mix(to.0))) >> 48) as u16
 }
 
@@ -342,9 +352,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn histories_that_look_equal_to_one_pair_do_not_to_the_next() {
-        let equal = |a: u64, b: u64, from, to| mark(a, PeerId(from), PeerId(to)) == mark(b, PeerId(from), PeerId(to));
-        let other = (8..).find(|other| equal(7, *other, 1, 2)).expect("one in 65,536");
+    fn digest_collision_for_one_pair_does_not_affect_other_pairs() {
+        let equal =
+            |a: u64, b: u64, from, to| short_digest(a, PeerId(from), PeerId(to)) == short_digest(b, PeerId(from), PeerId(to));
+        let other = (8..).find(|other| equal(7, *other, 1, 2)).expect("one in 65,536 digests collides");
         assert!(!equal(7, other, 2, 1) && !equal(7, other, 1, 3));
     }
 }

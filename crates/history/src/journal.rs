@@ -1,28 +1,30 @@
-use crate::book::Book;
+//! Persists received entries and the checkpoint in the background, and restores them at startup.
+
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, EntryId};
+use crate::entry_log::EntryLog;
 use bruit_proto::{Batch, Malformed, Reader, Receipt, Restored};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What the keys of entries begin with.
-const ENTRY: u8 = b'e';
+/// The first byte of an entry's key.
+const ENTRY_PREFIX: u8 = b'e';
 /// The key of the checkpoint.
-const CHECKPOINT: &[u8] = b"c";
+const CHECKPOINT_KEY: &[u8] = b"c";
 
-/// Entries in one batch: 1,024 of at most 22 + 1 + 10 + 2 x 130 bytes and 21 of key are 320 KB.
+/// Maximum number of entries per batch. At up to 22 + 1 + 10 + 2 x 130 bytes of value and 21 of key each, that is 320 KB.
 const MAX_BATCH: usize = 1_024;
-/// Deletions that wait: 10,000, a whole book. What is forgotten here is deleted at the next start.
-const MAX_DELETE: usize = 10_000;
+/// Maximum number of pending deletions, the size of a full log. Rows beyond this limit are deleted at the next startup.
+const MAX_PENDING_DELETES: usize = 10_000;
 
-/// What the disk lacks of what the book learned: at most one batch under way, the next holds all that came meanwhile.
+/// The changes to the log that are not persisted yet. At most one batch is in flight, and later changes accumulate for the next.
 ///
-/// The checkpoint is written in the batch that leaves no entry unwritten, and with it what it stands for is deleted. So
-/// the disk holds a checkpoint only beside the full book that it stands below.
+/// The checkpoint is written, and the folded entries are deleted, only in a batch that leaves no entry unwritten. So a persisted
+/// checkpoint always has a full log above it.
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
-    due: Changes,
-    writing: Option<(Receipt, Changes)>,
+    pending: Changes,
+    in_flight: Option<(Receipt, Changes)>,
 }
 
 #[derive(Debug, Default)]
@@ -33,90 +35,90 @@ struct Changes {
 }
 
 impl Journal {
-    /// An entry is in the book and not on the disk.
+    /// Schedules an entry to be written.
     pub(crate) fn put(&mut self, id: EntryId) {
-        self.due.put.insert(id);
+        self.pending.put.insert(id);
     }
 
-    /// An entry is in the checkpoint now.
-    pub(crate) fn folded(&mut self, id: EntryId) {
-        self.due.checkpoint = true;
-        if !self.due.put.remove(&id) && self.due.delete.len() < MAX_DELETE {
-            self.due.delete.insert(id);
+    /// Schedules the deletion of a folded entry, and a write of the checkpoint.
+    pub(crate) fn on_folded(&mut self, id: EntryId) {
+        self.pending.checkpoint = true;
+        if !self.pending.put.remove(&id) && self.pending.delete.len() < MAX_PENDING_DELETES {
+            self.pending.delete.insert(id);
         }
     }
 
-    /// The checkpoint is another.
-    pub(crate) fn checkpoint(&mut self) {
-        self.due.checkpoint = true;
+    /// Schedules a write of the checkpoint.
+    pub(crate) fn checkpoint_changed(&mut self) {
+        self.pending.checkpoint = true;
     }
 
-    /// Whether nothing waits, what is under way left out.
+    /// Returns whether no changes are pending, not counting the batch in flight.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.waiting() == 0 && !self.due.checkpoint
+        self.pending_len() == 0 && !self.pending.checkpoint
     }
 
-    /// How many changes wait, those under way left out.
-    fn waiting(&self) -> usize {
-        self.due.put.len() + self.due.delete.len()
+    /// Returns the number of pending writes and deletions, not counting the batch in flight.
+    fn pending_len(&self) -> usize {
+        self.pending.put.len() + self.pending.delete.len()
     }
 
-    /// Writes the next batch, if there is something to write and nothing under way.
-    pub(crate) fn flush(&mut self, book: &Book, persist: impl FnOnce(Batch) -> Receipt) {
-        if self.writing.is_some() || self.is_quiet() {
+    /// Writes the next batch, unless nothing is pending or a batch is in flight.
+    pub(crate) fn flush(&mut self, log: &EntryLog, persist: impl FnOnce(Batch) -> Receipt) {
+        if self.in_flight.is_some() || self.is_quiet() {
             return;
         }
-        let mut now = Changes::default();
-        while let Some(id) = self.due.put.pop_first() {
-            now.put.insert(id);
-            if now.put.len() == MAX_BATCH {
+        let mut changes = Changes::default();
+        while let Some(id) = self.pending.put.pop_first() {
+            changes.put.insert(id);
+            if changes.put.len() == MAX_BATCH {
                 break;
             }
         }
-        if self.due.put.is_empty() {
-            now.delete = std::mem::take(&mut self.due.delete);
-            now.checkpoint = std::mem::take(&mut self.due.checkpoint);
+        if self.pending.put.is_empty() {
+            changes.delete = std::mem::take(&mut self.pending.delete);
+            changes.checkpoint = std::mem::take(&mut self.pending.checkpoint);
         }
-        let mut batch: Batch = now.put.iter().filter_map(|id| Some(record(book.get(id)?))).collect();
-        batch.extend(now.delete.iter().map(|id| (key(id), None)));
-        if now.checkpoint {
-            batch.push((CHECKPOINT.to_vec(), book.checkpoint().map(|checkpoint| bytes(|out| checkpoint.encode(out)))));
+        let mut batch: Batch = changes.put.iter().filter_map(|id| Some(record(log.get(id)?))).collect();
+        batch.extend(changes.delete.iter().map(|id| (key(id), None)));
+        if changes.checkpoint {
+            batch.push((CHECKPOINT_KEY.to_vec(), log.checkpoint().map(|checkpoint| bytes(|out| checkpoint.encode(out)))));
         }
-        self.writing = Some((persist(batch), now));
+        self.in_flight = Some((persist(batch), changes));
     }
 
-    /// The batch under way is on the disk, or is to be written again. `None`: this receipt is another's. How many entries
-    /// it held.
-    pub(crate) fn stored(&mut self, book: &Book, receipt: Receipt, safe: bool) -> Option<usize> {
-        let (_, changes) = self.writing.take_if(|(writing, _)| *writing == receipt)?;
+    /// Handles the outcome of the batch in flight, and queues its changes again if it failed. Returns the number of entries in
+    /// the batch, or `None` if the receipt belongs to another write.
+    pub(crate) fn stored(&mut self, log: &EntryLog, receipt: Receipt, succeeded: bool) -> Option<usize> {
+        let (_, changes) = self.in_flight.take_if(|(in_flight, _)| *in_flight == receipt)?;
         let entries = changes.put.len();
-        if !safe {
-            self.due.put.extend(changes.put.into_iter().filter(|id| book.get(id).is_some()));
-            let room = MAX_DELETE.saturating_sub(self.due.delete.len());
-            self.due.delete.extend(changes.delete.into_iter().take(room));
-            self.due.checkpoint |= changes.checkpoint;
+        if !succeeded {
+            self.pending.put.extend(changes.put.into_iter().filter(|id| log.get(id).is_some()));
+            let room = MAX_PENDING_DELETES.saturating_sub(self.pending.delete.len());
+            self.pending.delete.extend(changes.delete.into_iter().take(room));
+            self.pending.checkpoint |= changes.checkpoint;
         }
         Some(entries)
     }
 }
 
-/// An entry as it lies on the disk.
+/// Returns the key and value under which an entry is persisted.
 pub(crate) fn record(entry: &Arc<Entry>) -> (Vec<u8>, Option<Vec<u8>>) {
     (key(&entry.id), Some(bytes(|out| entry.encode(out))))
 }
 
-/// What a disk held: entries, a checkpoint, and how many records were damaged.
+/// Decodes the persisted state. Returns the entries, the checkpoint, and the number of damaged records.
 pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoint>, u64) {
     let (mut entries, mut checkpoint, mut damaged) = (Vec::new(), None, 0);
     for (name, value) in restored.iter() {
         let mut value = Reader::new(value);
-        if name == CHECKPOINT {
-            match whole(Checkpoint::decode(&mut value), value) {
+        if name == CHECKPOINT_KEY {
+            match require_end(Checkpoint::decode(&mut value), value) {
                 Ok(found) => checkpoint = Some(found),
                 Err(_) => damaged += 1,
             }
         } else {
-            match whole(Entry::decode(&mut value), value) {
+            match require_end(Entry::decode(&mut value), value) {
                 Ok(entry) if key(&entry.id) == name => entries.push(Arc::new(entry)),
                 _ => damaged += 1,
             }
@@ -125,14 +127,14 @@ pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoin
     (entries, checkpoint, damaged)
 }
 
-fn whole<T>(decoded: Result<T, Malformed>, rest: Reader<'_>) -> Result<T, Malformed> {
+fn require_end<T>(decoded: Result<T, Malformed>, rest: Reader<'_>) -> Result<T, Malformed> {
     decoded.and_then(|value| if rest.is_empty() { Ok(value) } else { Err(Malformed("more than a record")) })
 }
 
-/// Keys sort as entries do.
+/// Returns the key of an entry. Keys sort in the same order as entries.
 fn key(id: &EntryId) -> Vec<u8> {
     let fields = [&id.ltime.to_be_bytes()[..], &id.origin.0.to_be_bytes(), &id.serial.to_be_bytes()].concat();
-    [&[ENTRY], &fields[..]].concat()
+    [&[ENTRY_PREFIX], &fields[..]].concat()
 }
 
 fn bytes(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
@@ -144,7 +146,7 @@ fn bytes(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::What;
+    use crate::entry::Operation;
     use bruit_proto::{PeerId, Rng, Wall};
     use std::collections::BTreeMap;
 
@@ -152,44 +154,46 @@ mod tests {
 
     fn entry(ltime: u64) -> Arc<Entry> {
         let id = EntryId { ltime, origin: PeerId(1), serial: 1 };
-        Arc::new(Entry { id, what: What::Join, node: "n".into(), by: "b".into(), at: Wall(1) })
+        Arc::new(Entry { id, what: Operation::Join, node: "n".into(), by: "b".into(), at: Wall(1) })
     }
 
-    /// Batches are lost, and come in the middle of news, more than one holds: after each the disk is one to start from,
-    /// and in the end it holds the book and no more.
+    /// Batches fail at random while entries arrive, sometimes more than fit in one batch. The disk must hold a valid history
+    /// after every batch, and exactly the log at the end.
     #[test]
-    fn the_disk_is_a_history_after_every_batch() {
-        let (mut book, mut journal, mut dice) = (Book::new(LIMIT), Journal::default(), Rng::seeded(1));
+    fn disk_holds_a_valid_history_after_every_batch() {
+        let (mut log, mut journal, mut rng) = (EntryLog::new(LIMIT), Journal::default(), Rng::seeded(1));
         let mut disk: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
         let (mut next, mut receipts) = (1, 0);
-        while next <= 9_000 || journal.writing.is_some() || journal.waiting() > 0 {
-            for _ in 0..dice.below(900) {
+        while next <= 9_000 || journal.in_flight.is_some() || journal.pending_len() > 0 {
+            for _ in 0..rng.below(900) {
                 if next <= 9_000 {
-                    let (_, folded) = book.insert(entry(next));
+                    let (_, folded) = log.insert(entry(next));
                     journal.put(entry(next).id);
-                    folded.into_iter().for_each(|id| journal.folded(id));
+                    if let Some(id) = folded {
+                        journal.on_folded(id);
+                    }
                     next += 1;
                 }
             }
             let mut batch = Batch::new();
-            journal.flush(&book, |what| {
-                batch = what;
+            journal.flush(&log, |changes| {
+                batch = changes;
                 receipts += 1;
                 Receipt(receipts)
             });
-            let safe = dice.chance(700_000);
-            for (key, value) in batch.into_iter().filter(|_| safe) {
+            let succeeded = rng.chance(700_000);
+            for (key, value) in batch.into_iter().filter(|_| succeeded) {
                 match value {
                     Some(value) => drop(disk.insert(key, value)),
                     None => drop(disk.remove(&key)),
                 }
             }
-            journal.stored(&book, Receipt(receipts), safe);
+            journal.stored(&log, Receipt(receipts), succeeded);
             let (entries, checkpoint, damaged) = restore(&Restored::new(disk.clone()));
             let above = entries.iter().filter(|entry| Some(entry.id) > checkpoint.map(|c| c.upto)).count();
             assert!(damaged == 0 && (checkpoint.is_none() || above >= LIMIT), "{above} entries above a checkpoint");
         }
         let (entries, checkpoint, _) = restore(&Restored::new(disk));
-        assert!(entries.iter().eq(book.iter()) && checkpoint == book.checkpoint());
+        assert!(entries.iter().eq(log.iter()) && checkpoint == log.checkpoint());
     }
 }

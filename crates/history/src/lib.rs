@@ -1,52 +1,56 @@
-//! Membership-change history: every join and leave that an operator asked for, persisted and reconciled.
+//! A persistent, replicated history of the joins and leaves that operators requested.
 //!
-//! DeCandia et al. 2007, "Dynamo: Amazon's highly available key-value store", section 4.8.1: the node that is asked
-//! writes the change and its time to a persistent store; the changes form a history; each node contacts a random peer
-//! every second and the two reconcile their histories.
+//! The design follows DeCandia et al. 2007, "Dynamo: Amazon's highly available key-value store", section 4.8.1. The node that
+//! serves a request persists the change and its time. Every second, each node contacts a random peer, and the two reconcile
+//! their histories.
 //!
 //! ```text
-//!   append(..) ──persist──> on_stored: safe ──> Book ── Event::Stored: acknowledge
-//!                                     lost ──> Event::Lost: it never happened
+//!   append(..) ──persist──> on_stored: success ──> EntryLog ──> Event::Stored: acknowledge the request
+//!                                      failure ──> Event::Lost: the entry is discarded
 //!
-//!   each second, to one random peer,
-//!   on a packet that leaves anyway:   Message::Digest    equal     nothing more
-//!                                                        differs   the receiver opens a conversation:
+//!   Message::Digest, piggybacked each second to one random peer:  match      nothing to do
+//!                                                                 mismatch   the receiver starts a sync session
 //!
-//!   turns: sums over ranges of the order of entries, split by eight where they differ, listed where they are short;
-//!          then the entries that each lacks, both ways, persisted as they come
+//!   sync session: the nodes take turns comparing checksums of id ranges, split differing ranges in eight, list short
+//!                 ranges, and send each other the missing entries
 //! ```
 //!
-//! * **Order and identity** are one: an [`EntryId`] is (Lamport time, origin, serial). Serials start at a random number
-//!   in each process, so a node whose disk was lost collides with nothing that it said before.
-//! * **What is kept** is the [`Book`]: the greatest entries, 10,000 of them, and a [`Checkpoint`] of the rest, on which
-//!   all agree. `book.rs` says why that converges, and why no peer's checkpoint can remove an entry.
-//! * **The disk** is a neighbour that answers late or says no. An entry is part of the history once it is on its origin's
-//!   disk; what others said is kept in memory at once and written behind, in batches, again until it succeeds.
-//! * **What it costs**: three bytes a second and node while all agree, in packets that leave anyway; 281 bytes in two turns
-//!   to find the newest of 10,000 entries, 1.2 KB in six to find any other (`docs/papers/dynamo.md`).
-//! * **Why a comparison of its own** beside `bruit-antientropy`: its words are part of wire format 1, which agents of all versions
-//!   speak; and most often only the newest entries differ, of which the first turn lists sixteen.
+//! # Design
 //!
-//! Whose history it is, nobody checks here: sealing keeps strangers out, and a member with a bug can add entries, and
-//! push old ones out by ten thousand new ones, but can neither change nor remove one.
+//! * **Ordering.** An [`EntryId`] is (Lamport time, origin, serial), and both identifies and orders an entry. Serials start at a
+//!   random value in each process, so a node that has lost its disk does not reuse an id.
+//! * **Retention.** The [`EntryLog`] retains the 10,000 highest entries and a [`Checkpoint`] of the rest. Its documentation
+//!   explains why both converge, and why a peer's checkpoint cannot remove an entry.
+//! * **Persistence.** Writes are asynchronous and may fail. A local entry becomes part of the history only once it is persisted.
+//!   Received entries are added in memory immediately and written in batches, which are retried until they succeed.
+//! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000 entries, finding the newest takes
+//!   281 bytes in two turns, and finding any other takes 1.2 KB in six (`docs/papers/dynamo.md`).
+//! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all versions support. Also,
+//!   usually only the newest entries differ, and the first turn lists sixteen of them.
+//!
+//! This crate does not authenticate entries, and relies on encryption to exclude non-members. A faulty member can add entries,
+//! and can displace old ones by adding 10,000 new ones, but cannot otherwise change or remove an entry.
 
-mod book;
 mod checkpoint;
-mod compare;
 mod config;
 mod counters;
+mod deprecated;
 mod entry;
+mod entry_log;
 mod history;
 mod journal;
 mod message;
 mod notation;
+mod reconcile;
 mod session;
 mod wire;
 
-pub use book::Book;
 pub use checkpoint::Checkpoint;
 pub use config::{BadConfig, Config};
 pub use counters::Counters;
-pub use entry::{Entry, EntryId, Refused, What};
+#[allow(deprecated)]
+pub use deprecated::*;
+pub use entry::{Entry, EntryId, Operation, Refused};
+pub use entry_log::EntryLog;
 pub use history::{Event, History, Timer};
-pub use message::{Holds, Message, Range, Sum, Turn};
+pub use message::{Checksum, Message, Range, RangeSummary, Turn};

@@ -2,74 +2,77 @@ use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, EntryId};
 use std::sync::Arc;
 
-/// What copies of [`History`](crate::History) say to each other.
+/// A message of the [`History`](crate::History) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Two bytes for all I have, salted with who tells whom: histories that look equal to one pair by chance do not to the
-    /// next. By datagram, each second to one peer.
+    /// A 16-bit digest of the sender's history, sent in a datagram to one peer each second. It is salted with the sender and the
+    /// receiver, so a collision affects only one pair of nodes.
     Digest(u16),
-    /// An entry that you lack; in a conversation.
+    /// An entry that the receiver lacks, sent in a sync session.
     Entry(Arc<Entry>),
-    /// Ends what I say this time: now you.
+    /// The last message of the sender's turn in a sync session. The receiver responds next.
     Turn(Turn),
-    /// I am in enough conversations already.
+    /// Refuses a sync session because too many are active.
     Busy,
 }
 
-/// What one side knows of the difference, and what it lacks. An empty one is its last.
+/// One step of a sync session: the ranges that may still differ, and the entries that the sender lacks.
+///
+/// An empty turn is the sender's last.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Turn {
-    /// I take nothing at or below this one's end.
+    /// The sender's checkpoint. The sender discards entries at or below it.
     pub checkpoint: Option<Checkpoint>,
-    /// What may still differ: ranges side by side, in order; nothing is said of what lies after the last.
+    /// Adjacent ranges in ascending order. Ids above the last range are not compared.
     pub ranges: Vec<Range>,
-    /// Entries that I lack.
+    /// The entries that the sender lacks.
     pub want: Vec<EntryId>,
 }
 
 impl Turn {
-    /// The most ranges, listed ids and wanted ids together: 4,096. A range takes at most 22 bytes of end, 1 of kind, 3 of
-    /// count and 8 of sum, an id at most 22, so the whole stays below 4,096 x 34 + 48 = 139,312 bytes, half a frame. What
-    /// does not fit still differs at the next conversation.
+    /// Maximum total number of ranges, listed ids and wanted ids in a turn. Further differences are left to the next session.
+    ///
+    /// A range takes at most 34 bytes (22 for its end, 1 for its kind, 3 for the count and 8 for the sum), and an id at most 22.
+    /// So a turn stays below 4,096 x 34 + 48 = 139,312 bytes, about half a frame.
     pub const MAX_PIECES: usize = 4_096;
 
-    /// Whether nothing is left to say.
+    /// Returns whether the turn is empty, which ends the session.
     pub fn is_last(&self) -> bool {
         self.ranges.is_empty() && self.want.is_empty()
     }
 }
 
-/// A piece of the order of all entries, from the end of the range before it, and what I hold of it.
+/// A range of entry ids that starts after the end of the previous range, with a summary of the sender's entries in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
-    /// Its end, which belongs to it.
+    /// The inclusive end of the range.
     pub upto: EntryId,
-    /// What I hold of it.
-    pub holds: Holds,
+    /// The sender's entries in the range.
+    pub holds: RangeSummary,
 }
 
-/// What somebody holds of a range.
+/// A summary of the entries that a node has in a [`Range`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holds {
-    /// Of no interest here: it is equal, or settled.
+pub enum RangeSummary {
+    /// The range needs no comparison, because it is equal or already reconciled.
     Skip,
-    /// These many, with this sum.
-    Sum(Sum),
-    /// Exactly these.
+    /// The checksum of the entries.
+    Sum(Checksum),
+    /// The ids of all entries.
     List(Vec<EntryId>),
 }
 
-/// A fingerprint of a set of entries: equal sets have equal ones.
+/// An order-independent checksum of a set of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct Sum {
-    /// How many.
+pub struct Checksum {
+    /// The number of entries.
     pub count: u32,
-    /// The sum of their prints.
+    /// The wrapping sum of the entries' fingerprints.
     pub sum: u64,
 }
 
-impl Sum {
-    pub(crate) fn with(self, id: &EntryId) -> Sum {
-        Sum { count: self.count + 1, sum: self.sum.wrapping_add(id.print()) }
+impl Checksum {
+    pub(crate) fn with(self, id: &EntryId) -> Checksum {
+        Checksum { count: self.count + 1, sum: self.sum.wrapping_add(id.fingerprint()) }
     }
 }

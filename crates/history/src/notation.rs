@@ -1,4 +1,4 @@
-//! How messages are written down.
+//! The human-readable notation of messages, used in traces and by `bruit decode`.
 
 use crate::message::Message;
 use bruit_proto::{Notation, PeerId};

@@ -1,49 +1,51 @@
-use crate::compare::Answer;
+//! Sync sessions: anti-entropy with one peer over a stream.
+
 use crate::config::Config;
 use crate::entry::EntryId;
 use crate::history::{Event, History, Timer};
 use crate::message::{Message, Turn};
+use crate::reconcile::Response;
 use bruit_kit::{Limits, Session, Sessions};
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Why};
+use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId};
 
-/// A call that nobody has answered for so long met a cut; another may get through. By satellite two round trips, the dial and the
-/// first word, take 2.4 s.
-const UNANSWERED: Duration = Duration::from_secs(4);
+/// Time after which an outbound session without a response is abandoned, so that another one can be tried. Over a satellite
+/// link, the two round trips to connect and exchange the first turn take 2.4 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Sessions in turns. Each queues entries to give, at most a book and what a turn may want, 10,000 + 4,096 ids of 24 bytes,
-/// 340 KB; then one turn.
+/// The active sync sessions. Each queues the ids of the entries to send, followed by one turn. The queue holds at most a full log
+/// and the ids wanted by one turn: 10,000 + 4,096 ids of 24 bytes, or 340 KB.
 ///
 /// ```text
-///   opener                                         other
-///   turn: sum of the older, the newest listed -->
-///                                             <--  entries that the opener lacks
-///                                             <--  turn: sums of eighths of what differs, lists, wants
-///   entries; turn: sums of eighths of those   -->
-///                                             <--  entries; an empty turn: nothing left; close
-///   close                                     -->
+///   initiator                                            responder
+///   turn: checksum of older ids, list of newest ids -->
+///                                                   <--  entries that the initiator lacks
+///                                                   <--  turn: checksums of subranges, id lists, wanted ids
+///   entries; turn: checksums of smaller subranges   -->
+///                                                   <--  entries; empty turn; close
+///   close                                           -->
 /// ```
-pub(crate) type TurnSessions = Sessions<(), Turn, EntryId>;
+pub(crate) type SyncSessions = Sessions<(), Turn, EntryId>;
 
-pub(crate) fn sessions(me: PeerId, config: &Config) -> TurnSessions {
+pub(crate) fn sessions(me: PeerId, config: &Config) -> SyncSessions {
     let Config { every, every_max, longest, .. } = *config;
-    Sessions::new(me, Limits { every, every_max, unanswered: UNANSWERED, longest })
+    Sessions::new(me, Limits { every, every_max, unanswered: RESPONSE_TIMEOUT, longest })
 }
 
-/// My turn, after the entries that the other lacks. An empty one is my last.
-fn speak(session: &mut Session<(), Turn, EntryId>, answer: Answer) {
-    let Answer { give, ranges, want, .. } = answer;
+/// Queues the entries that the peer lacks, followed by the local turn. An empty turn ends the session.
+fn queue_turn(session: &mut Session<(), Turn, EntryId>, response: Response) {
+    let Response { to_send, ranges, want, .. } = response;
     let turn = Turn { checkpoint: None, ranges, want };
     let last = turn.is_last();
-    session.give(give);
-    session.say(turn);
+    session.queue_items(to_send);
+    session.queue_message(turn);
     if last {
         session.end();
     }
 }
 
 impl History {
-    /// Begins a session, unless one of ours is under way or, if it is not `urgent`, was a while ago.
-    pub(crate) fn ask(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, urgent: bool) {
+    /// Starts a sync session, unless an outbound one is active or the backoff has not expired. `urgent` skips the backoff.
+    pub(crate) fn start_session(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, urgent: bool) {
         if self.sessions.may_begin(cx.now, urgent, |stream| cx.close(stream)) {
             self.counters.asked += 1;
             let stream = cx.open(peer, Class::Bulk, self.config.silence);
@@ -53,23 +55,23 @@ impl History {
     }
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if let Some(session) = self.sessions.get(stream).filter(|session| session.is_dialled()) {
-            speak(session, Answer::opening(&self.book));
+        if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
+            queue_turn(session, Response::opening(&self.log));
             cx.wake(stream);
         }
     }
 
-    /// A word of a session.
-    pub(crate) fn on_word(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
+    /// Handles a message that arrived on a stream.
+    pub(crate) fn on_stream_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId, message: Message) {
         match message {
             Message::Turn(turn) => self.on_turn(cx, from, stream, &turn),
             Message::Entry(entry) => {
                 if self.sessions.get(stream).is_none() {
                     return cx.reject(from, "an entry in no conversation");
                 }
-                let news = self.learn(cx, from, entry);
+                let is_new = self.receive_entry(cx, from, entry);
                 if let Some(session) = self.sessions.get(stream) {
-                    session.moved |= news;
+                    session.moved |= is_new;
                 }
             }
             Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
@@ -82,14 +84,14 @@ impl History {
         if self.sessions.get(stream).is_none() && !self.admit(cx, from, stream) {
             return;
         }
-        // Nobody is answered before it took the last answer, so nothing piles up.
-        if !self.sessions.get(stream).is_some_and(|session| session.is_silent() && session.hears()) {
+        // Accept a turn only after the previous response has been sent, which bounds the queue.
+        if !self.sessions.get(stream).is_some_and(|session| session.is_queue_empty() && session.accept_turn()) {
             return cx.reject(from, "a turn out of turn");
         }
-        let adopted = turn.checkpoint.is_some_and(|checkpoint| self.book.adopt(checkpoint));
+        let adopted = turn.checkpoint.is_some_and(|checkpoint| self.log.adopt(checkpoint));
         if adopted {
             self.counters.adopted += 1;
-            self.journal.checkpoint();
+            self.journal.checkpoint_changed();
             self.flush(cx);
         }
         let Some(session) = self.sessions.get(stream) else { return };
@@ -98,12 +100,12 @@ impl History {
             session.end();
             cx.set(Timer::Finish, Duration::ZERO);
         } else {
-            speak(session, Answer::to(&self.book, turn));
+            queue_turn(session, Response::to_turn(&self.log, turn));
             cx.wake(stream);
         }
     }
 
-    /// A session of somebody else begins, if there is room for it.
+    /// Accepts an inbound session, or refuses it with `Message::Busy`. Returns whether it was accepted.
     fn admit(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
         if self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
             self.counters.answered += 1;
@@ -115,23 +117,23 @@ impl History {
         false
     }
 
-    /// A session has credit. A turn takes the checkpoint of the moment along.
+    /// Writes a session's queued messages to its stream, as far as flow control allows. Each turn carries the current checkpoint.
     pub(crate) fn fill_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, room: &mut Room<'_, Message>) {
-        let (Some(session), book) = (self.sessions.get(stream), &self.book) else { return };
-        let turn = |turn: &Turn| Message::Turn(Turn { checkpoint: book.checkpoint(), ..turn.clone() });
-        let given = session.fill(room, turn, |id| book.get(id).cloned().map(Message::Entry));
+        let (Some(session), log) = (self.sessions.get(stream), &self.log) else { return };
+        let turn = |turn: &Turn| Message::Turn(Turn { checkpoint: log.checkpoint(), ..turn.clone() });
+        let sent = session.fill(room, turn, |id| log.get(id).cloned().map(Message::Entry));
         if session.is_done() {
             cx.set(Timer::Finish, Duration::ZERO);
         }
-        self.counters.given += given.len() as u64;
-        if let Some(id) = self.unshared.take_if(|id| given.contains(id)) {
+        self.counters.given += sent.len() as u64;
+        if let Some(id) = self.unreplicated.take_if(|id| sent.contains(id)) {
             cx.notify(Event::Shared(id));
         }
     }
 
-    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, why: Why) {
+    pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
-        self.met |= why == Why::Done && session.is_heard();
-        self.counters.failed += u64::from(session.is_ours() && why != Why::Done);
+        self.synced |= reason == CloseReason::Done && session.has_peer_responded();
+        self.counters.failed += u64::from(session.is_outbound() && reason != CloseReason::Done);
     }
 }

@@ -1,6 +1,8 @@
+//! The wire encoding of [`Message`].
+
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, EntryId};
-use crate::message::{Holds, Message, Range, Sum, Turn};
+use crate::message::{Checksum, Message, Range, RangeSummary, Turn};
 use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
 use std::sync::Arc;
 
@@ -13,6 +15,8 @@ const SKIP: u8 = 0;
 const SUM: u8 = 1;
 const LIST: u8 = 2;
 
+/// Each message starts with its tag. The numbers after field names are sizes in bytes.
+///
 /// ```text
 /// 48 digest  2
 /// 49 entry   id | change 1 (1 join, 2 leave, 3 force-leave, 4 prune) | wall varint, ms | node | by
@@ -24,8 +28,8 @@ const LIST: u8 = 2;
 ///    ids         count varint, then each
 ///    node, by    length varint, then bytes (at most 128 each)
 /// ```
-/// The ends of ranges ascend, and so do the ids of a list, within their range. Ranges, listed and wanted ids are at most
-/// 4,096 together.
+/// The ends of the ranges must ascend. The ids of a list must ascend and lie within their range. A turn has at most 4,096 ranges,
+/// listed ids and wanted ids in total.
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
@@ -40,7 +44,9 @@ impl Wire for Message {
             Message::Turn(turn) => {
                 out.push(TURN);
                 out.push(u8::from(turn.checkpoint.is_some()));
-                turn.checkpoint.iter().for_each(|checkpoint| checkpoint.encode(out));
+                if let Some(checkpoint) = &turn.checkpoint {
+                    checkpoint.encode(out);
+                }
                 put_varint(out, turn.ranges.len() as u64);
                 turn.ranges.iter().for_each(|range| put_range(out, range));
                 put_ids(out, &turn.want);
@@ -63,9 +69,9 @@ impl Wire for Message {
         let ids = |ids: &Vec<EntryId>| varint_size(ids.len() as u64) + ids.iter().map(EntryId::size).sum::<usize>();
         let range = |range: &Range| {
             let holds = match &range.holds {
-                Holds::Skip => 0,
-                Holds::Sum(sum) => varint_size(sum.count.into()) + 8,
-                Holds::List(list) => ids(list),
+                RangeSummary::Skip => 0,
+                RangeSummary::Sum(sum) => varint_size(sum.count.into()) + 8,
+                RangeSummary::List(list) => ids(list),
             };
             range.upto.size() + 1 + holds
         };
@@ -84,13 +90,13 @@ impl Wire for Message {
 fn put_range(out: &mut Vec<u8>, range: &Range) {
     range.upto.encode(out);
     match &range.holds {
-        Holds::Skip => out.push(SKIP),
-        Holds::Sum(sum) => {
+        RangeSummary::Skip => out.push(SKIP),
+        RangeSummary::Sum(sum) => {
             out.push(SUM);
             put_varint(out, sum.count.into());
             out.extend_from_slice(&sum.sum.to_be_bytes());
         }
-        Holds::List(list) => {
+        RangeSummary::List(list) => {
             out.push(LIST);
             put_ids(out, list);
         }
@@ -102,10 +108,10 @@ fn put_ids(out: &mut Vec<u8>, ids: &[EntryId]) {
     ids.iter().for_each(|id| id.encode(out));
 }
 
-/// Counts down what a turn may hold.
-struct Pieces(usize);
+/// The number of ranges and ids that the turn being decoded may still contain.
+struct ItemBudget(usize);
 
-impl Pieces {
+impl ItemBudget {
     fn take(&mut self, input: &mut Reader<'_>) -> Result<usize, Malformed> {
         let count = usize::try_from(input.varint()?).ok().filter(|count| *count <= self.0);
         let count = count.ok_or(Malformed("more pieces than a turn may have"))?;
@@ -113,7 +119,7 @@ impl Pieces {
         Ok(count)
     }
 
-    /// Ids, of which each takes at least 13 bytes: there is no list longer than what came.
+    /// Decodes a list of ids. Each takes at least 13 bytes of input, which bounds the allocation.
     fn ids(&mut self, input: &mut Reader<'_>) -> Result<Vec<EntryId>, Malformed> {
         let count = self.take(input)?;
         (0..count).map(|_| EntryId::decode(input)).collect()
@@ -126,35 +132,35 @@ fn turn(input: &mut Reader<'_>) -> Result<Turn, Malformed> {
         1 => Some(Checkpoint::decode(input)?),
         _ => return Err(Malformed("a flag is 0 or 1")),
     };
-    let mut pieces = Pieces(Turn::MAX_PIECES);
+    let mut budget = ItemBudget(Turn::MAX_PIECES);
     let (mut ranges, mut from) = (Vec::new(), None);
-    for _ in 0..pieces.take(input)? {
-        let range = range(input, &mut pieces, from)?;
+    for _ in 0..budget.take(input)? {
+        let range = range(input, &mut budget, from)?;
         from = Some(range.upto);
         ranges.push(range);
     }
-    Ok(Turn { checkpoint, ranges, want: pieces.ids(input)? })
+    Ok(Turn { checkpoint, ranges, want: budget.ids(input)? })
 }
 
-fn range(input: &mut Reader<'_>, pieces: &mut Pieces, from: Option<EntryId>) -> Result<Range, Malformed> {
+fn range(input: &mut Reader<'_>, budget: &mut ItemBudget, from: Option<EntryId>) -> Result<Range, Malformed> {
     let upto = EntryId::decode(input)?;
     if from >= Some(upto) {
         return Err(Malformed("ranges out of order"));
     }
     let holds = match input.u8()? {
-        SKIP => Holds::Skip,
+        SKIP => RangeSummary::Skip,
         SUM => {
             let count = u32::try_from(input.varint()?).map_err(|_| Malformed("a count beyond all bounds"))?;
-            Holds::Sum(Sum { count, sum: input.u64()? })
+            RangeSummary::Sum(Checksum { count, sum: input.u64()? })
         }
         LIST => {
-            let list = pieces.ids(input)?;
+            let list = budget.ids(input)?;
             let (first, last) = (list.first().copied(), list.last().copied());
             let within = first.is_none() || (from < first && last <= Some(upto));
             if !within || list.windows(2).any(|pair| pair[0] >= pair[1]) {
                 return Err(Malformed("a list out of order"));
             }
-            Holds::List(list)
+            RangeSummary::List(list)
         }
         _ => return Err(Malformed("an unknown kind of range")),
     };
@@ -164,7 +170,7 @@ fn range(input: &mut Reader<'_>, pieces: &mut Pieces, from: Option<EntryId>) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::What;
+    use crate::entry::Operation;
     use bruit_proto::{PeerId, Wall};
 
     fn id(ltime: u64) -> EntryId {
@@ -172,16 +178,16 @@ mod tests {
     }
 
     fn entry(node: &str, by: &str) -> Message {
-        let entry = Entry { id: id(300), what: What::ForceLeave, node: node.into(), by: by.into(), at: Wall(5) };
+        let entry = Entry { id: id(300), what: Operation::ForceLeave, node: node.into(), by: by.into(), at: Wall(5) };
         Message::Entry(Arc::new(entry))
     }
 
     fn turn() -> Turn {
         let range = |ltime, holds| Range { upto: id(ltime), holds };
         let ranges = vec![
-            range(1, Holds::Skip),
-            range(2, Holds::Sum(Sum { count: 300, sum: 7 })),
-            range(9, Holds::List(vec![id(8), id(9)])),
+            range(1, RangeSummary::Skip),
+            range(2, RangeSummary::Sum(Checksum { count: 300, sum: 7 })),
+            range(9, RangeSummary::List(vec![id(8), id(9)])),
         ];
         Turn { checkpoint: Some(Checkpoint { upto: id(1), count: 1, sum: 2 }), ranges, want: vec![id(4)] }
     }
@@ -208,7 +214,7 @@ mod tests {
         }
     }
 
-    /// The bytes of one of each, for whoever writes another codec.
+    /// Test vectors for every message, also intended for other implementations.
     #[test]
     fn vectors() {
         let hex = |message: &Message| bytes(message).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -222,26 +228,26 @@ mod tests {
     }
 
     #[test]
-    fn bounds_hold_at_the_door() {
-        let refuses = |message: Message| Message::decode(&mut Reader::new(&bytes(&message))).unwrap_err().0;
+    fn decoder_enforces_limits() {
+        let error_for = |message: Message| Message::decode(&mut Reader::new(&bytes(&message))).unwrap_err().0;
         let ranges = |ranges: Vec<Range>| Message::Turn(Turn { ranges, ..Turn::default() });
-        let skip = |ltime| Range { upto: id(ltime), holds: Holds::Skip };
-        let list = |ids: Vec<EntryId>| Range { upto: id(9), holds: Holds::List(ids) };
-        assert_eq!(refuses(ranges(vec![skip(2), skip(2)])), "ranges out of order");
-        assert_eq!(refuses(ranges(vec![list(vec![id(3), id(3)])])), "a list out of order");
-        assert_eq!(refuses(ranges(vec![list(vec![id(10)])])), "a list out of order");
-        assert_eq!(refuses(ranges(vec![skip(2), list(vec![id(2)])])), "a list out of order");
+        let skip = |ltime| Range { upto: id(ltime), holds: RangeSummary::Skip };
+        let list = |ids: Vec<EntryId>| Range { upto: id(9), holds: RangeSummary::List(ids) };
+        assert_eq!(error_for(ranges(vec![skip(2), skip(2)])), "ranges out of order");
+        assert_eq!(error_for(ranges(vec![list(vec![id(3), id(3)])])), "a list out of order");
+        assert_eq!(error_for(ranges(vec![list(vec![id(10)])])), "a list out of order");
+        assert_eq!(error_for(ranges(vec![skip(2), list(vec![id(2)])])), "a list out of order");
         let want = (0..4_096).map(id).collect();
         assert_eq!(
-            refuses(Message::Turn(Turn { ranges: vec![skip(1)], want, checkpoint: None })),
+            error_for(Message::Turn(Turn { ranges: vec![skip(1)], want, checkpoint: None })),
             "more pieces than a turn may have"
         );
-        assert_eq!(refuses(entry("", "ops")), "an entry about nobody");
-        assert_eq!(refuses(entry(&"n".repeat(129), "ops")), "longer than its bound");
-        let at = |id| Entry { id, what: What::Join, node: "n".into(), by: "".into(), at: Wall(0) };
+        assert_eq!(error_for(entry("", "ops")), "an entry about nobody");
+        assert_eq!(error_for(entry(&"n".repeat(129), "ops")), "longer than its bound");
+        let at = |id| Entry { id, what: Operation::Join, node: "n".into(), by: "".into(), at: Wall(0) };
         for id in [id(0), id(1 << 49), EntryId { origin: PeerId::NONE, ..id(1) }, EntryId { origin: PeerId::contact(1), ..id(1) }]
         {
-            assert_eq!(refuses(Message::Entry(Arc::new(at(id)))), "an entry of no node or no time");
+            assert_eq!(error_for(Message::Entry(Arc::new(at(id)))), "an entry of no node or no time");
         }
         assert_eq!(Message::decode(&mut Reader::new(&[52])), Err(Malformed::UNKNOWN));
     }

@@ -2,5 +2,5 @@
 
 mod behaviour;
 mod common;
+mod conformance;
 mod folding;
-mod laws;

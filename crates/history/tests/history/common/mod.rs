@@ -1,11 +1,11 @@
-//! Histories in a harness whose sites have disks.
+//! A test cluster of `History` nodes with simulated disks.
 
 #![allow(dead_code, unreachable_pub)]
 
 #[path = "../../../../events/tests/events/common/story.rs"]
 pub mod story;
 
-use bruit_history::{Config, Counters, Entry, EntryId, Event, History, Refused, What};
+use bruit_history::{Config, Counters, Entry, EntryId, Event, History, Operation, Refused};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Restored};
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// `n` nodes whose packets are lost with probability `loss` in a hundred, and which keep `limit` entries.
+    /// Creates `n` nodes that retain `limit` entries, with `loss` percent packet loss.
     pub fn new(n: u32, seed: u64, loss: u32, limit: usize) -> Cluster {
         Cluster::with(n, seed, loss, Config { limit, ..Config::default() })
     }
@@ -30,27 +30,27 @@ impl Cluster {
         Cluster { net, n, config, session: 1_000 }
     }
 
-    /// As [`with`](Cluster::with), after the time in which a node refuses to add.
+    /// Creates a cluster, and runs it past the startup period in which nodes refuse entries.
     pub fn settled(n: u32, seed: u64, loss: u32, limit: usize) -> Cluster {
         let mut cluster = Cluster::new(n, seed, loss, limit);
         cluster.run(5);
         cluster
     }
 
-    /// Passes time in seconds.
+    /// Advances virtual time by this many seconds.
     pub fn run(&mut self, seconds: u64) {
         self.net.run(Duration::from_secs(seconds));
     }
 
-    pub fn try_append(&mut self, i: u32, what: What, node: &str) -> Result<EntryId, Refused> {
+    pub fn try_append(&mut self, i: u32, what: Operation, node: &str) -> Result<EntryId, Refused> {
         self.net.turn(i, |history, cx| history.append(cx, what, node, "ops"))
     }
 
     pub fn append(&mut self, i: u32, node: &str) -> EntryId {
-        self.try_append(i, What::Join, node).expect("within the bounds")
+        self.try_append(i, Operation::Join, node).expect("the entry is accepted")
     }
 
-    /// `count` entries at node `i`, as fast as its disk takes them.
+    /// Appends `count` entries on node `i`, as fast as its disk allows.
     pub fn append_many(&mut self, i: u32, count: usize) {
         for k in 0..count {
             self.append(i, &format!("node-{k}"));
@@ -61,8 +61,8 @@ impl Cluster {
         self.net.run(Duration::from_millis(2));
     }
 
-    /// Nothing passes between the first `k` nodes and the others.
-    pub fn split(&mut self, k: u32) {
+    /// Partitions the first `k` nodes from the others.
+    pub fn partition(&mut self, k: u32) {
         for a in 1..=k {
             for b in k + 1..=self.n {
                 self.net.cut(a, b);
@@ -71,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// A new process at site `i`, with what its disk holds.
+    /// Restarts node `i` from the contents of its disk.
     pub fn restart(&mut self, i: u32) {
         self.restart_with(i, self.net.disk(i).clone());
     }
@@ -83,36 +83,36 @@ impl Cluster {
     }
 
     pub fn entries(&self, i: u32) -> Vec<Arc<Entry>> {
-        self.net.site(i).book().iter().cloned().collect()
+        self.net.site(i).log().iter().cloned().collect()
     }
 
     pub fn ids(&self, i: u32) -> Vec<EntryId> {
         self.entries(i).iter().map(|entry| entry.id).collect()
     }
 
-    /// Whether all have the same entries and the same checkpoint, and digests that say so.
+    /// Returns whether all nodes have the same entries, checkpoint and digest.
     pub fn all_equal(&self) -> bool {
-        let of = |i| {
-            let book = self.net.site(i).book();
-            (self.entries(i), book.checkpoint(), book.digest())
+        let state = |i| {
+            let log = self.net.site(i).log();
+            (self.entries(i), log.checkpoint(), log.digest())
         };
-        (2..=self.n).all(|i| of(i) == of(1))
+        (2..=self.n).all(|i| state(i) == state(1))
     }
 
-    /// Until all are equal; how long it took.
-    pub fn until_equal(&mut self, span: Duration) -> Option<Duration> {
+    /// Runs until all histories are equal. Returns the elapsed time, or `None` on timeout.
+    pub fn until_equal(&mut self, timeout: Duration) -> Option<Duration> {
         let n = self.n;
-        let digest = |net: &Harness<History>, i| net.site(i).book().digest();
-        let took = self.net.run_until(span, |net| (2..=n).all(|i| digest(net, i) == digest(net, 1)))?;
-        assert!(self.all_equal(), "equal digests of unequal histories");
+        let digest = |net: &Harness<History>, i| net.site(i).log().digest();
+        let took = self.net.run_until(timeout, |net| (2..=n).all(|i| digest(net, i) == digest(net, 1)))?;
+        assert!(self.all_equal(), "the digests match but the histories differ");
         Some(took)
     }
 
-    pub fn sum(&self, of: impl Fn(Counters) -> u64) -> u64 {
-        (1..=self.n).map(|i| of(self.net.site(i).counters())).sum()
+    pub fn sum(&self, counter: impl Fn(Counters) -> u64) -> u64 {
+        (1..=self.n).map(|i| counter(self.net.site(i).counters())).sum()
     }
 
-    /// What node `i` told of its own entries since the last call: stored and lost.
+    /// Returns the local entries that node `i` has reported as stored and as lost since the last call.
     pub fn outcomes(&mut self, i: u32) -> (Vec<EntryId>, Vec<EntryId>) {
         let (mut stored, mut lost) = (Vec::new(), Vec::new());
         for event in self.net.events(i) {
