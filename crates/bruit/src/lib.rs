@@ -147,8 +147,8 @@ pub use bruit_stacks as stacks;
 pub use bruit_stacks::aggregate::Schema;
 #[cfg(feature = "aggregate")]
 pub use bruit_stacks::aggregate::{Config as AggregateConfig, QuantileSketch, Query};
-pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, Standing};
-pub use bruit_stacks::history::{Entry, EntryId, What};
+pub use bruit_stacks::events::{Delivered, EventId, Filter, Infection, InfectionState};
+pub use bruit_stacks::history::{Entry, EntryId, Operation};
 #[cfg(feature = "state")]
 pub use bruit_stacks::state::{
     Config as StateConfig, Detector, Disagreement, Endpoint, Exchange, HeartbeatStats, Key, NotRemoved, Value,
@@ -205,3 +205,5 @@ pub use bruit_stacks::aggregate::{Question, Sketch};
 pub use bruit_stacks::state::{Doubt, Pulse};
 #[allow(deprecated)]
 pub use bruit_stacks::swim::{Case, Ended, Step, Tried};
+#[allow(deprecated)]
+pub use bruit_stacks::{events::Standing, history::What};
