@@ -18,7 +18,7 @@ fn recover(log: Vec<u8>) -> Option<Rows> {
     };
     let mut expected = rows.clone();
     expected.insert(b"after".into(), b"recovery".into());
-    table.keep(&[vec![(b"after".into(), Some(b"recovery".into()))]]).expect("a recovered log accepts writes");
+    table.commit(&[vec![(b"after".into(), Some(b"recovery".into()))]]).expect("a recovered log accepts writes");
     while table.step() {}
     let (_, reopened, damage) = Table::open(table.medium().clone()).expect("a recovered log opens");
     assert_eq!((reopened, damage), (expected, None));
@@ -47,7 +47,7 @@ fn mutated(input: &mut Choices<'_>) {
     };
     let batches: Vec<Batch> = (0..=input.byte() % 8).map(|_| (0..=input.byte() % 4).map(|_| change(input)).collect()).collect();
     let (mut table, ..) = Table::open(Memory::default()).expect("an empty medium opens");
-    table.keep(&batches).expect("the medium has room");
+    table.commit(&batches).expect("the medium has room");
     let original = table.medium().log.clone().expect("a log was written");
     assert_eq!(recover(original.clone()), Some(table.rows()));
     let mut log = original;

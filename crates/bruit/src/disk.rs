@@ -119,7 +119,7 @@ fn open(dir: &Arc<Directory>, name: &str, options: Options) -> io::Result<(Log<F
     })?;
     let exists = table.length() > 0 || damage.is_some();
     // Startup fails if a new log cannot be created. An existing log that is unwritable is only reported as failing.
-    let failing = if exists || name == MAIN_LOG { table.settle().err() } else { None };
+    let failing = if exists || name == MAIN_LOG { table.ensure_writable().err() } else { None };
     match failing {
         Some(error) if !exists => Err(error),
         failing => Ok((Log(table, failing.map(|error| error.to_string())), rows, damage)),

@@ -1,66 +1,67 @@
-//! Writes a log anew without its past, a slice at a time, from the log itself: no rows are in memory.
+//! Incremental compaction: copies the live rows of a log into a new log, without loading the rows into memory.
+//!
+//! The log is processed in windows, each with as many keys as fit in an [`Index`].
 //!
 //! ```text
 //!  from         to                    end            length
-//!   | window     |  what comes later   |  appended since |
+//!   | window     |  later records      |  appended since |
 //!   1 index  ---->
-//!                2 outdate ----------->
-//!   3 write  ---->                          and again from `to` on, until `to` is `end`
+//!                2 supersede --------->
+//!   3 write  ---->                          repeat from `to`, until `to` is `end`
 //!                                      4 copy ---------->
 //! ```
-//! 1. The keys of a window, as many as an [`Index`] takes, and where in the window each was written last.
-//! 2. Those that are written again behind the window are out of date.
-//! 3. The rest of the window is live, and written. Deletes are not: what they delete lies in this window or in one before, where
-//!    it was found to be out of date.
-//! 4. What was appended since this began is copied as it is, deletes included, until nothing is left.
+//! 1. Index the offset of the last change to each key in the window.
+//! 2. Mark the keys that are changed again after the window as superseded.
+//! 3. Write the remaining rows, which are live. Deletions are dropped: the rows that they delete are in this window or an earlier
+//!    one, where they were found to be superseded.
+//! 4. Copy the records appended since compaction started, including deletions, until none are left.
 //!
-//! So the next log says at each moment what the log said when this began, and then in the same order what it says since. `n`
-//! windows read the log `n / 2` times over: twice for a million keys, five times for ten.
+//! The new log thus contains a snapshot from the start of compaction, followed by all later changes in order. With `n` windows,
+//! the log is read `n / 2` times: twice for a million keys, five times for ten million.
 
 use crate::damage::Damage;
 use crate::index::Index;
 use crate::log_entry::{CHUNK, MAGIC, changes, put_change, record};
-use crate::medium::{Medium, Which};
+use crate::medium::{LogFile, Medium};
 use crate::scan::{Found, Scan};
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 
-/// Bytes of the next log that are written before they are synchronised: 1 MiB. A write to any log on the same disk may have to
-/// wait for as much.
-const UNSYNCED: usize = 1 << 20;
+/// The new log is synced after every 1 MiB. A write to any log on the same disk may have to wait for that much data.
+const SYNC_INTERVAL: usize = 1 << 20;
 
 /// Receives the live rows of a log.
 pub(crate) trait Sink<M> {
-    /// Takes encoded changes, to be written as one record.
+    /// Writes encoded changes as one record.
     fn write(&mut self, medium: &mut M, changes: &[u8]) -> io::Result<()>;
 
     /// Marks the keys of a window that are superseded by changes outside the log.
-    fn outdate(&self, _index: &mut Index) {}
+    fn supersede(&self, _index: &mut Index) {}
 
-    /// Whether [`checkpoint`](Sink::checkpoint) should be called for offset `at`.
+    /// Returns whether [`checkpoint`](Sink::checkpoint) should be called for offset `at`.
     fn wants_checkpoint(&self, _at: usize) -> bool {
         false
     }
 
-    /// All live rows before offset `at` were written, except for those of damaged records.
+    /// Called when all live rows before offset `at` have been written, except for those of damaged records.
     fn checkpoint(&mut self, _medium: &mut M, _at: usize, _damaged: bool) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// A log that is being written to take the old one's place.
+/// A new log that is being written to replace the current one.
 #[derive(Clone, Debug)]
-pub(crate) struct Next {
+pub(crate) struct NextLog {
     length: usize,
     unsynced: usize,
 }
 
-impl Next {
-    pub(crate) fn begin(medium: &mut impl Medium) -> io::Result<Next> {
+impl NextLog {
+    pub(crate) fn begin(medium: &mut impl Medium) -> io::Result<NextLog> {
         medium.discard();
         medium.write_next(MAGIC)?;
-        Ok(Next { length: MAGIC.len(), unsynced: 0 })
+        Ok(NextLog { length: MAGIC.len(), unsynced: 0 })
     }
 
     pub(crate) fn length(&self) -> usize {
@@ -68,13 +69,13 @@ impl Next {
     }
 }
 
-impl<M: Medium> Sink<M> for Next {
+impl<M: Medium> Sink<M> for NextLog {
     fn write(&mut self, medium: &mut M, changes: &[u8]) -> io::Result<()> {
         let record = record(self.length, changes);
         medium.write_next(&record)?;
         self.length += record.len();
         self.unsynced += record.len();
-        if self.unsynced >= UNSYNCED {
+        if self.unsynced >= SYNC_INTERVAL {
             medium.sync_next()?;
             self.unsynced = 0;
         }
@@ -83,60 +84,60 @@ impl<M: Medium> Sink<M> for Next {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Work {
+enum Pass {
     Index,
-    Outdate,
+    Supersede,
     Write,
     Copy,
 }
 
-/// The place of a change.
+/// The position of a change in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Position {
     at: usize,
-    /// Where its record begins.
+    /// The offset of the record that contains the change.
     record: usize,
 }
 
 /// A compaction in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Compaction {
-    work: Work,
+    pass: Pass,
     scan: Scan,
     index: Index,
-    from: Place,
-    to: Place,
+    from: Position,
+    to: Position,
     end: usize,
     /// Encoded changes that the sink has not received yet.
     out: Vec<u8>,
     damage: Option<Damage>,
     /// The offsets of the records that `damage` counts. A record is read in several passes, and may look damaged in only some.
-    holes: BTreeSet<usize>,
+    damaged_offsets: BTreeSet<usize>,
 }
 
 impl Compaction {
     /// Compacts the records in this range of the log.
     pub(crate) fn new(records: Range<usize>) -> Compaction {
-        let place = |at| Place { at, record: at };
+        let position = |at| Position { at, record: at };
         Compaction {
-            work: Work::Index,
-            scan: Scan::new(Which::Log, records.start),
+            pass: Pass::Index,
+            scan: Scan::new(LogFile::Log, records.start),
             index: Index::new(records.len()),
-            from: place(records.start),
-            to: place(records.end),
+            from: position(records.start),
+            to: position(records.end),
             end: records.end,
             out: Vec::new(),
             damage: None,
-            holes: BTreeSet::new(),
+            damaged_offsets: BTreeSet::new(),
         }
     }
 
     /// Copies the intact records from offset `start` on, including obsolete changes.
-    pub(crate) fn copy(which: Which, start: usize) -> Compaction {
-        Compaction { work: Work::Copy, scan: Scan::new(which, start), ..Compaction::new(start..start) }
+    pub(crate) fn copy(file: LogFile, start: usize) -> Compaction {
+        Compaction { pass: Pass::Copy, scan: Scan::new(file, start), ..Compaction::new(start..start) }
     }
 
-    /// The damaged records that were left out.
+    /// Returns a report of the damaged records that were skipped.
     pub(crate) fn into_damage(self) -> Option<Damage> {
         self.damage
     }
@@ -147,11 +148,11 @@ impl Compaction {
         Ok(self.damage)
     }
 
-    /// Processes about `slice` bytes of the log, which has this `length` now and has grown by `appended` since the last step.
-    /// Returns true when nothing is left.
+    /// Processes about `slice` bytes of the log, whose current length is `length` and which has grown by `appended` bytes since
+    /// the last step. Returns `true` when the compaction is complete.
     ///
     /// # Errors
-    /// The medium's: the compaction cannot continue.
+    /// Returns the medium's I/O error. The compaction cannot continue.
     pub(crate) fn step<M: Medium>(
         &mut self,
         medium: &mut M,
@@ -161,40 +162,41 @@ impl Compaction {
         appended: usize,
     ) -> io::Result<bool> {
         // Copying must outpace appending, or it would never end.
-        let slice = if self.work == Work::Copy { slice + 2 * appended } else { slice };
+        let slice = if self.pass == Pass::Copy { slice + 2 * appended } else { slice };
         let mut done = 0;
         while done < slice {
             let record = self.scan.at();
-            let end = if self.work == Work::Copy { length } else { self.end };
-            let behind = self.work == Work::Write && record >= self.to.at;
-            let found = if behind { None } else { self.scan.next(medium, end)? };
-            let goes_on = match found {
+            let end = if self.pass == Pass::Copy { length } else { self.end };
+            let past_window = self.pass == Pass::Write && record >= self.to.at;
+            let found = if past_window { None } else { self.scan.next(medium, end)? };
+            let continues = match found {
                 None => false,
                 // Every record here was acknowledged, so damage that looks like a torn append is corruption too.
                 Some(Found::Damaged { why, length, .. }) => {
-                    if self.holes.insert(record) {
+                    if self.damaged_offsets.insert(record) {
                         Damage::add(&mut self.damage, why, record, length);
                     }
                     true
                 }
                 Some(Found::Record { changes: encoded, at }) => {
-                    let places = changes(encoded).map_while(Result::ok);
-                    let mut places = places.map(|change| (Place { at: at + change.at, record }, change));
-                    match self.work {
-                        Work::Index => {
-                            let full =
-                                places.find(|(place, change)| place.at >= self.from.at && !self.index.set(change.key, place.at));
-                            self.to = full.as_ref().map_or(self.to, |(place, _)| *place);
+                    let positions = changes(encoded).map_while(Result::ok);
+                    let mut positions = positions.map(|change| (Position { at: at + change.at, record }, change));
+                    match self.pass {
+                        Pass::Index => {
+                            let full = positions.find(|(position, change)| {
+                                position.at >= self.from.at && !self.index.set(change.key, position.at)
+                            });
+                            self.to = full.as_ref().map_or(self.to, |(position, _)| *position);
                             full.is_none()
                         }
-                        Work::Outdate => {
-                            let later = places.filter(|(place, _)| place.at >= self.to.at);
-                            later.for_each(|(_, change)| self.index.outdate(change.key));
+                        Pass::Supersede => {
+                            let later = positions.filter(|(position, _)| position.at >= self.to.at);
+                            later.for_each(|(_, change)| self.index.supersede(change.key));
                             true
                         }
-                        Work::Write => {
-                            for (place, change) in places {
-                                if change.value.is_some() && self.index.is_last(change.key, place.at) {
+                        Pass::Write => {
+                            for (position, change) in positions {
+                                if change.value.is_some() && self.index.is_last(change.key, position.at) {
                                     put_change(&mut self.out, change.key, change.value);
                                     if self.out.len() >= CHUNK {
                                         flush(&mut self.out, medium, sink)?;
@@ -203,7 +205,7 @@ impl Compaction {
                             }
                             true
                         }
-                        Work::Copy => {
+                        Pass::Copy => {
                             sink.write(medium, encoded)?;
                             true
                         }
@@ -212,41 +214,41 @@ impl Compaction {
             };
             let at = self.scan.at();
             done += at - record;
-            if self.work == Work::Write && at <= self.to.at && sink.wants_checkpoint(at) {
+            if self.pass == Pass::Write && at <= self.to.at && sink.wants_checkpoint(at) {
                 flush(&mut self.out, medium, sink)?;
                 sink.checkpoint(medium, at, self.damage.is_some())?;
             }
-            if !goes_on && self.turn(medium, sink)? {
+            if !continues && self.next_pass(medium, sink)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Moves on to the next pass. Returns true if there is none.
-    fn turn<M: Medium>(&mut self, medium: &mut M, sink: &mut impl Sink<M>) -> io::Result<bool> {
+    /// Advances to the next pass. Returns `true` if the last pass has finished.
+    fn next_pass<M: Medium>(&mut self, medium: &mut M, sink: &mut impl Sink<M>) -> io::Result<bool> {
         let is_last = self.to.at == self.end;
-        let (work, at) = match self.work {
-            Work::Index if !is_last => (Work::Outdate, self.to.record),
-            Work::Index | Work::Outdate => {
-                sink.outdate(&mut self.index);
-                (Work::Write, self.from.record)
+        let (pass, at) = match self.pass {
+            Pass::Index if !is_last => (Pass::Supersede, self.to.record),
+            Pass::Index | Pass::Supersede => {
+                sink.supersede(&mut self.index);
+                (Pass::Write, self.from.record)
             }
-            Work::Write => {
+            Pass::Write => {
                 flush(&mut self.out, medium, sink)?;
                 if is_last {
                     self.index = Index::new(0);
-                    (Work::Copy, self.end)
+                    (Pass::Copy, self.end)
                 } else {
                     self.index.clear();
-                    self.from = std::mem::replace(&mut self.to, Place { at: self.end, record: self.end });
-                    (Work::Index, self.from.record)
+                    self.from = std::mem::replace(&mut self.to, Position { at: self.end, record: self.end });
+                    (Pass::Index, self.from.record)
                 }
             }
-            Work::Copy => return Ok(true),
+            Pass::Copy => return Ok(true),
         };
-        self.work = work;
-        self.scan.go(at);
+        self.pass = pass;
+        self.scan.seek(at);
         Ok(false)
     }
 }

@@ -4,11 +4,11 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "corruption")]
 pub struct Damage {
-    /// What is wrong at the first damaged place.
+    /// A description of the first damaged record.
     pub why: &'static str,
-    /// The number of intact bytes before that place.
+    /// The number of intact bytes before the first damaged record.
     pub good: usize,
-    /// The number of bytes that were dropped, there and at later places.
+    /// The total number of bytes that were dropped.
     pub lost: usize,
     /// The name under which the damaged log was kept. Empty if there was no log, or no space to keep it.
     pub aside: String,

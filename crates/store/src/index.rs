@@ -1,104 +1,107 @@
+//! A bounded hash table that maps keys to log offsets during compaction.
+
 use bruit_proto::mix;
 
-/// Keys at most: a million. With [`KEYS`] that is 64 MiB: 16 in slots, 16 in entries, 32 in keys.
-const ENTRIES: usize = 1 << 20;
-/// Bytes of keys at most: 32 MiB, which has room for any one key.
-const KEYS: usize = 32 << 20;
-/// Bytes of a log for each entry that there is room for: rows are seldom shorter, and if they are, more windows do.
-const PER_ENTRY: usize = 32;
-/// Beyond [`SMALL`] entries, an index has at most one for every 512 bytes of log. An entry takes about 50 bytes and at most half
-/// of a log is obsolete, so compaction needs less than a fifth of the size of the live rows on disk.
-const PER_ENTRY_WHEN_LARGE: usize = 512;
+/// Maximum number of entries. A full index takes 64 MiB: 16 for slots, 16 for entries and 32 for keys.
+const MAX_ENTRIES: usize = 1 << 20;
+/// Maximum total size of the keys: 32 MiB, which fits any single key.
+const MAX_KEY_BYTES: usize = 32 << 20;
+/// The number of log bytes assumed per entry. Rows are rarely shorter, and if they are, compaction uses more windows.
+const LOG_BYTES_PER_ENTRY: usize = 32;
+/// Beyond [`BASE_ENTRIES`] entries, an index has at most one for every 512 bytes of log. An entry takes about 50 bytes and at
+/// most half of a log is obsolete, so compaction needs less than a fifth of the size of the live rows on disk.
+const LOG_BYTES_PER_ENTRY_WHEN_LARGE: usize = 512;
 /// The number of entries that any index may have: 3 MiB.
-const SMALL: usize = 1 << 16;
-/// What is as large as this, 33 MiB, an allocator maps by itself, and the system has it back when it is freed. Of less it may
-/// keep some for each thread.
-const MAPPED: usize = 33 << 20;
-/// From this size on, 128 KiB, that is worth a call to the system.
-const LARGE: usize = 128 << 10;
-/// Slots that are looked at for one key. Of a million keys in two million slots, the one that lies furthest from its own lies
-/// some 70 away; keys that were chosen to collide fill an index early, and cost no more time than others.
-const PROBES: usize = 256;
-/// The place of a key that is written again later.
-const LATER: usize = usize::MAX;
+const BASE_ENTRIES: usize = 1 << 16;
+/// An allocation of 33 MiB gets its own memory mapping, which is returned to the operating system when it is freed. The allocator
+/// may keep smaller ones in per-thread caches.
+const MMAP_SIZE: usize = 33 << 20;
+/// The allocation size from which a separate mapping is worth the system call.
+const MMAP_THRESHOLD: usize = 128 << 10;
+/// Maximum number of slots probed per key. With a million keys in two million slots, the longest probe sequence is about 70. Keys
+/// crafted to collide only fill the index early, and do not slow it down.
+const MAX_PROBES: usize = 256;
+/// The offset stored for a key that is superseded by a later change.
+const SUPERSEDED: usize = usize::MAX;
 
-/// Where each of some keys was written last. It holds the keys themselves: no two are ever taken for one.
+/// Maps keys to the offset of their last change. It stores complete keys, so hash collisions cannot confuse two of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Index {
-    /// Open addressing with linear probing: the upper half of a key's hash, and the number of its entry plus one; 0 is free.
+    /// Open addressing with linear probing. A slot holds the upper half of the key's hash and the entry index plus one, or 0 if
+    /// it is free.
     slots: Vec<u64>,
     entries: Vec<Entry>,
-    /// All keys, one after another.
+    /// All keys, concatenated.
     keys: Vec<u8>,
     seed: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    place: usize,
-    /// The end of its key, which begins where that of the entry before ends.
+    offset: usize,
+    /// The end of the key in `Index::keys`. The key starts where the previous entry's key ends.
     end: usize,
 }
 
 impl Index {
-    /// For the keys of a log of this many bytes, or some of them. Memory for entries and keys that is not needed is not touched.
+    /// Creates an index sized for a log of `log` bytes. It may not fit all keys. Unused entry and key memory is never touched.
     pub(crate) fn new(log: usize) -> Index {
-        let most = 1 << (log / PER_ENTRY_WHEN_LARGE).clamp(SMALL, ENTRIES).ilog2();
-        let entries = (log / PER_ENTRY).next_power_of_two().clamp(64, most);
-        let mut slots = room(2 * entries);
+        let max_entries = 1 << (log / LOG_BYTES_PER_ENTRY_WHEN_LARGE).clamp(BASE_ENTRIES, MAX_ENTRIES).ilog2();
+        let entries = (log / LOG_BYTES_PER_ENTRY).next_power_of_two().clamp(64, max_entries);
+        let mut slots = allocate(2 * entries);
         slots.resize(2 * entries, 0);
         Index {
             slots,
-            entries: room(entries),
-            keys: room(log.min(KEYS)),
-            // Differs from node to node, so that nobody chooses keys that collide on all of them.
+            entries: allocate(entries),
+            keys: allocate(log.min(MAX_KEY_BYTES)),
+            // The log length varies between nodes, so crafted keys do not collide on all of them.
             seed: mix(log as u64),
         }
     }
 
-    /// Forgets all.
+    /// Removes all keys.
     pub(crate) fn clear(&mut self) {
         self.slots.fill(0);
         self.entries.clear();
         self.keys.clear();
     }
 
-    /// This key was written there; false if there is no room for it. There always is for the first.
-    pub(crate) fn set(&mut self, key: &[u8], place: usize) -> bool {
+    /// Records the offset of a change to `key`. Returns `false` if the index is full. The first key always fits.
+    pub(crate) fn set(&mut self, key: &[u8], offset: usize) -> bool {
         let (slot, tag) = match self.find(key) {
             Found::Entry(entry) => {
-                self.entries[entry].place = place;
+                self.entries[entry].offset = offset;
                 return true;
             }
             Found::Free(slot, tag) => (slot, tag),
-            Found::Crowded => return false,
+            Found::ProbeLimit => return false,
         };
-        let full = self.entries.len() == self.slots.len() / 2 || self.keys.len() + key.len() > KEYS;
+        let full = self.entries.len() == self.slots.len() / 2 || self.keys.len() + key.len() > MAX_KEY_BYTES;
         if full && !self.entries.is_empty() {
             return false;
         }
         self.keys.extend_from_slice(key);
-        self.entries.push(Entry { place, end: self.keys.len() });
+        self.entries.push(Entry { offset, end: self.keys.len() });
         self.slots[slot] = tag | self.entries.len() as u64;
         true
     }
 
-    /// This key is written again later.
-    pub(crate) fn outdate(&mut self, key: &[u8]) {
+    /// Marks a key as superseded by a later change.
+    pub(crate) fn supersede(&mut self, key: &[u8]) {
         if let Found::Entry(entry) = self.find(key) {
-            self.entries[entry].place = LATER;
+            self.entries[entry].offset = SUPERSEDED;
         }
     }
 
-    /// Whether this is where the key was written last.
-    pub(crate) fn is_last(&self, key: &[u8], place: usize) -> bool {
-        matches!(self.find(key), Found::Entry(entry) if self.entries[entry].place == place)
+    /// Returns whether the last change to `key` is at `offset`.
+    pub(crate) fn is_last(&self, key: &[u8], offset: usize) -> bool {
+        matches!(self.find(key), Found::Entry(entry) if self.entries[entry].offset == offset)
     }
 
     fn find(&self, key: &[u8]) -> Found {
         let hash = self.hash(key);
         let (tag, mask) = (hash >> 32 << 32, self.slots.len() - 1);
-        for slot in (0..PROBES).map(|probe| (hash as usize).wrapping_add(probe) & mask) {
+        for slot in (0..MAX_PROBES).map(|probe| (hash as usize).wrapping_add(probe) & mask) {
             let found = self.slots[slot];
             if found == 0 {
                 return Found::Free(slot, tag);
@@ -108,7 +111,7 @@ impl Index {
                 return Found::Entry(entry);
             }
         }
-        Found::Crowded
+        Found::ProbeLimit
     }
 
     fn key(&self, entry: usize) -> &[u8] {
@@ -124,18 +127,18 @@ impl Index {
     }
 }
 
-/// Memory for so many that is gone when it is freed; what of it is not needed is not touched.
-fn room<T>(many: usize) -> Vec<T> {
-    let mapped = if many * size_of::<T>() < LARGE { 0 } else { MAPPED / size_of::<T>() };
-    Vec::with_capacity(many.max(mapped))
+/// Allocates a vector whose memory, if large, returns to the operating system when it is freed. Unused capacity is not touched.
+fn allocate<T>(capacity: usize) -> Vec<T> {
+    let mapped = if capacity * size_of::<T>() < MMAP_THRESHOLD { 0 } else { MMAP_SIZE / size_of::<T>() };
+    Vec::with_capacity(capacity.max(mapped))
 }
 
 enum Found {
     Entry(usize),
-    /// A free slot for it, and the upper half of its hash.
+    /// The key is absent. Contains a free slot and the upper half of the key's hash.
     Free(usize, u64),
-    /// It is not there, and no slot is free for it.
-    Crowded,
+    /// The key is absent, and no slot within the probe limit is free.
+    ProbeLimit,
 }
 
 #[cfg(test)]
@@ -143,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_knows_the_last_place_of_each_key_and_says_when_it_is_full() {
+    fn tracks_the_last_offset_of_each_key_until_full() {
         let mut index = Index::new(0);
         let keys: Vec<Vec<u8>> = (0..64u8).map(|n| vec![n; usize::from(n)]).collect();
         for round in 0..3 {
@@ -151,10 +154,10 @@ mod tests {
                 assert!(index.set(key, 100 * round + n));
             }
         }
-        assert!(!index.set(b"one more", 1), "it is full");
-        assert!(index.set(&keys[5], 7), "what is there is no more");
-        index.outdate(&keys[6]);
-        index.outdate(b"one more");
+        assert!(!index.set(b"one more", 1), "a full index refuses new keys");
+        assert!(index.set(&keys[5], 7), "a full index still updates existing keys");
+        index.supersede(&keys[6]);
+        index.supersede(b"one more");
         for (n, key) in keys.iter().enumerate() {
             assert_eq!(index.is_last(key, 200 + n), n != 5 && n != 6);
         }
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_key_has_room() {
+    fn largest_key_fits() {
         let mut index = Index::new(0);
         assert!(index.set(&vec![1; crate::MAX_RECORD], 1) && index.set(&vec![2; crate::MAX_RECORD], 2));
         assert!(!index.set(b"k", 3));

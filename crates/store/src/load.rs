@@ -1,17 +1,17 @@
 //! Reads the rows of a log, in little more memory than the live rows take on disk.
 
 use crate::damage::Damage;
-use crate::log_entry::{self, Change, HEADER, Later, MAGIC};
-use crate::medium::{Medium, Which};
+use crate::log_entry::{self, Change, HEADER, MAGIC, UnsupportedFormat};
+use crate::medium::{LogFile, Medium};
+use crate::read_buffer::ReadBuffer;
 use crate::scan::{Found, Scan};
-use crate::window::Window;
 use bruit_proto::SortedRows;
 use std::io;
 
 /// Changes are merged into the rows when they take an eighth of the rows' memory, or 1 MiB if that is more.
 const MIN_PENDING: usize = 1 << 20;
 /// A value of up to this size is loaded right away. A longer one is loaded in a second pass, and only if it is live.
-const INLINE: usize = 256;
+const MAX_INLINE_VALUE: usize = 256;
 /// The last byte of a value under construction: whether the bytes before it are the value, or its offset and length in the log.
 const IS_VALUE: u8 = 0;
 const IS_REFERENCE: u8 = 1;
@@ -36,16 +36,16 @@ pub(crate) struct Contents {
 }
 
 /// Reads a log of `length` bytes.
-pub(crate) fn read(medium: &mut impl Medium, which: Which, length: usize) -> io::Result<Contents> {
-    let mut beginning = [0; 64];
-    let read = medium.read(which, 0, &mut beginning)?;
-    log_entry::check(&beginning[..read])?;
-    let mut found = Contents { start: log_entry::start(&beginning[..read]), length, ..Contents::default() };
-    if !beginning.starts_with(MAGIC) || found.start > length {
+pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io::Result<Contents> {
+    let mut prefix = [0; 64];
+    let read = medium.read(file, 0, &mut prefix)?;
+    log_entry::check_format(&prefix[..read])?;
+    let mut found = Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
+    if !prefix.starts_with(MAGIC) || found.start > length {
         Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
         (found.start, found.corrupt) = (found.start.min(length), true);
     }
-    let (mut load, mut scan) = (Load::default(), Scan::new(which, found.start));
+    let (mut load, mut scan) = (Load::default(), Scan::new(file, found.start));
     loop {
         let record = scan.at();
         match scan.next(medium, length)? {
@@ -58,14 +58,14 @@ pub(crate) fn read(medium: &mut impl Medium, which: Which, length: usize) -> io:
                 found.largest = found.largest.max(changes.len());
                 for change in log_entry::changes(changes) {
                     // The checksum is correct, so this is what was written.
-                    load.add(&change.map_err(|_| Later::record(record))?, at);
+                    load.add(&change.map_err(|_| UnsupportedFormat::record(record))?, at);
                 }
                 found.untagged |= !scan.is_tagged();
             }
         }
     }
     drop(scan);
-    (found.rows, found.live) = load.finish(medium, which, length)?;
+    (found.rows, found.live) = load.finish(medium, file, length)?;
     Ok(found)
 }
 
@@ -102,7 +102,7 @@ impl Load {
         self.bytes.extend_from_slice(change.key);
         match change.value {
             None => {}
-            Some(value) if value.len() <= INLINE => {
+            Some(value) if value.len() <= MAX_INLINE_VALUE => {
                 self.bytes.extend_from_slice(value);
                 self.bytes.push(IS_VALUE);
             }
@@ -132,8 +132,8 @@ impl Load {
         bytes.clear();
     }
 
-    /// The rows with all their values, and their approximate size in a log.
-    fn finish(mut self, medium: &mut impl Medium, which: Which, end: usize) -> io::Result<(SortedRows, usize)> {
+    /// Returns the rows with all their values, and their approximate size in a log.
+    fn finish(mut self, medium: &mut impl Medium, file: LogFile, end: usize) -> io::Result<(SortedRows, usize)> {
         self.merge();
         drop((self.pending, self.bytes));
         let number = |bytes: &[u8]| usize::from_ne_bytes(*bytes.first_chunk().expect("a reference has two numbers"));
@@ -154,11 +154,11 @@ impl Load {
         };
         let live = self.rows.into_map(expand).sum();
         let mut long: Vec<_> =
-            rows.values_mut().filter(|value| value.len() > INLINE).map(|value| (number(value), value)).collect();
+            rows.values_mut().filter(|value| value.len() > MAX_INLINE_VALUE).map(|value| (number(value), value)).collect();
         long.sort_unstable_by_key(|(offset, _)| *offset);
-        let mut window = Window::new(which);
+        let mut read_buffer = ReadBuffer::new(file);
         for (offset, value) in long {
-            let stored = window.get(medium, offset, value.len(), end)?;
+            let stored = read_buffer.get(medium, offset, value.len(), end)?;
             if stored.len() < value.len() {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the log was truncated while it was being read"));
             }

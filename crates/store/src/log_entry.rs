@@ -1,111 +1,117 @@
+//! The on-disk format: magic, records and changes. The crate documentation shows the layout.
+
 use bruit_proto::{Batch, Malformed, Reader, put_bytes, put_varint};
 use std::{fmt, io};
 
-/// What a log begins with: the number is [`FORMAT`].
+/// The first bytes of a log. The number is [`FORMAT`].
 pub const MAGIC: &[u8] = b"bruit 1\n";
 /// The format that this version reads and writes.
 pub const FORMAT: u32 = 1;
-/// The most bytes that a batch may have: 16 MiB. The largest of ours, of the database, has 1 MiB.
+/// Maximum size of the batches of one record: 16 MiB. The largest batch that bruit writes, for the key-value store, is 1 MiB.
 pub const MAX_RECORD: usize = 16 << 20;
 
-/// Length and sum.
+/// The size of a record header: length and checksum.
 pub(crate) const HEADER: usize = 8;
-/// From this size on, a record of a log that is written anew takes no more rows: 64 KiB.
+/// Compaction starts a new record once the current one reaches 64 KiB.
 pub(crate) const CHUNK: usize = 64 << 10;
-/// The longest body of a record: almost a chunk of keys and values, if each is of a byte with three more bytes about it, and
-/// then a row of the largest.
-pub(crate) const LONGEST: usize = MAX_RECORD + 4 * CHUNK;
+/// Maximum size of a record body: almost a [`CHUNK`] of one-byte keys and values with three bytes of overhead each, followed by a
+/// row of the maximum size.
+pub(crate) const MAX_BODY: usize = MAX_RECORD + 4 * CHUNK;
 /// The size of a position tag.
 pub(crate) const TAG: usize = 10;
 /// The size of a start record: header, position tag, an empty key, the kind of change, and an offset.
 pub(crate) const START_RECORD: usize = HEADER + TAG + 2 + 8;
-pub(crate) const GONE: u8 = 0;
+pub(crate) const DELETE: u8 = 0;
 pub(crate) const VALUE: u8 = 1;
 /// The kind of change of a start record. Versions that do not know it refuse the log instead of misreading it.
 const START: u8 = 2;
 
-/// A later version wrote this, and this one would misread it.
+/// The error returned for a file written by a later version, which this version would misread.
+///
+/// The message is meant to follow the file's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Later(What);
+pub struct UnsupportedFormat(Cause);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum What {
+enum Cause {
     Format(u32),
-    /// Its place in the log.
+    /// The offset of a record that cannot be decoded.
     Record(usize),
 }
 
-impl Later {
-    /// A record with a right checksum, at this place of the log, that cannot be read.
-    pub(crate) fn record(at: usize) -> Later {
-        Later(What::Record(at))
+impl UnsupportedFormat {
+    /// Creates the error for a record at offset `at` that has a correct checksum but cannot be decoded.
+    pub(crate) fn record(at: usize) -> UnsupportedFormat {
+        UnsupportedFormat(Cause::Record(at))
     }
 }
 
-impl fmt::Display for Later {
+impl fmt::Display for UnsupportedFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
-            What::Format(found) => write!(f, "has format {found}, and this version reads format {FORMAT}"),
-            What::Record(at) => {
-                write!(f, "has a record at byte {at} that this version, which reads format {FORMAT}, does not know")
+            Cause::Format(found) => write!(f, "has format {found}, and this version reads format {FORMAT}"),
+            Cause::Record(at) => {
+                write!(f, "has a record at byte {at} that cannot be decoded, and this version reads format {FORMAT}")
             }
         }
     }
 }
 
-impl std::error::Error for Later {}
+impl std::error::Error for UnsupportedFormat {}
 
-impl From<Later> for io::Error {
-    fn from(later: Later) -> io::Error {
-        io::Error::new(io::ErrorKind::Unsupported, later)
+impl From<UnsupportedFormat> for io::Error {
+    fn from(error: UnsupportedFormat) -> io::Error {
+        io::Error::new(io::ErrorKind::Unsupported, error)
     }
 }
 
-/// Whether a file with this beginning is one that this version may work beside. Each file of a data directory that begins
-/// with `bruit` and a number says by it what a version must read that runs there; any other may be whosever it is.
+/// Checks the first bytes of a file in the data directory for compatibility with this version.
+///
+/// A file that starts with `bruit` and a number declares the format that a version must support to use the directory. Any other
+/// file is ignored.
 ///
 /// # Errors
-/// [`Later`], if the number is higher than [`FORMAT`].
-pub fn check(beginning: &[u8]) -> Result<(), Later> {
-    let Some(rest) = beginning.strip_prefix(b"bruit ") else { return Ok(()) };
+/// Returns [`UnsupportedFormat`] if the number is higher than [`FORMAT`].
+pub fn check_format(prefix: &[u8]) -> Result<(), UnsupportedFormat> {
+    let Some(rest) = prefix.strip_prefix(b"bruit ") else { return Ok(()) };
     let digits = rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
     let found = std::str::from_utf8(&rest[..digits]).ok().and_then(|number| number.parse().ok());
     match found.filter(|_| rest.get(digits).is_some_and(u8::is_ascii_whitespace)) {
-        Some(found) if found > FORMAT => Err(Later(What::Format(found))),
+        Some(found) if found > FORMAT => Err(UnsupportedFormat(Cause::Format(found))),
         _ => Ok(()),
     }
 }
 
-/// The position tag of a record at offset `at`, which is the first change of its body.
+/// Returns the position tag of a record at offset `at`. The tag is the first change of the record's body.
 ///
-/// Recovery uses it to tell a record from a copy of one inside a value. It is encoded as the deletion of a key that does not
-/// exist, so versions that do not know it ignore it.
+/// Recovery uses it to distinguish a record from a copy of one inside a value. It is encoded as the deletion of a key that does
+/// not exist, so versions that do not know it ignore it.
 pub(crate) fn tag(at: usize) -> [u8; TAG] {
     let [a, b, c, d, e, f, ..] = (at as u64).to_le_bytes();
-    [8, 0xff, 0xb7, a, b, c, d, e, f, GONE]
+    [8, 0xff, 0xb7, a, b, c, d, e, f, DELETE]
 }
 
-/// The record that holds these encoded changes, for offset `at` of a log.
+/// Builds the record that holds these encoded changes, for offset `at` of a log.
 pub(crate) fn record(at: usize, changes: &[u8]) -> Vec<u8> {
     let length = ((TAG + changes.len()) as u32).to_le_bytes();
     let mut record = [&length[..], &[0; 4], &tag(at), changes].concat();
-    let sum = sum(length, &record[HEADER..]);
-    record[4..HEADER].copy_from_slice(&sum.to_le_bytes());
+    let checksum = checksum(length, &record[HEADER..]);
+    record[4..HEADER].copy_from_slice(&checksum.to_le_bytes());
     record
 }
 
-/// The record that follows the magic in a log whose records before offset `start` were freed.
+/// Builds the record that follows the magic in a log whose records before offset `start` were freed.
 pub(crate) fn start_record(start: usize) -> Vec<u8> {
     record(MAGIC.len(), &[&[0, START][..], &(start as u64).to_le_bytes()].concat())
 }
 
-/// The offset of the first record of a log that begins with these bytes.
-pub(crate) fn start(beginning: &[u8]) -> usize {
+/// Returns the offset of the first record of a log that begins with these bytes.
+pub(crate) fn start(prefix: &[u8]) -> usize {
     let stated = |record: &[u8]| {
         let start = usize::try_from(u64::from_le_bytes(*record.last_chunk()?)).ok()?;
         (start >= MAGIC.len() + START_RECORD && record == start_record(start)).then_some(start)
     };
-    beginning.get(MAGIC.len()..MAGIC.len() + START_RECORD).and_then(stated).unwrap_or(MAGIC.len())
+    prefix.get(MAGIC.len()..MAGIC.len() + START_RECORD).and_then(stated).unwrap_or(MAGIC.len())
 }
 
 /// Encodes the changes of a batch.
@@ -117,7 +123,7 @@ pub(crate) fn put_batch(out: &mut Vec<u8>, batch: &Batch) {
 pub(crate) fn put_change(out: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     put_bytes(out, key);
     match value {
-        None => put_varint(out, GONE.into()),
+        None => put_varint(out, DELETE.into()),
         Some(value) => {
             out.push(VALUE);
             put_bytes(out, value);
@@ -125,37 +131,37 @@ pub(crate) fn put_change(out: &mut Vec<u8>, key: &[u8], value: Option<&[u8]>) {
     }
 }
 
-/// Bytes of the record of a batch, at most.
+/// Returns an upper bound on the size of a batch's record, in bytes.
 pub(crate) fn size(batch: &Batch) -> usize {
     let change = |(key, value): &(Vec<u8>, Option<Vec<u8>>)| 11 + key.len() + value.as_ref().map_or(0, Vec::len);
     HEADER + batch.iter().map(change).sum::<usize>()
 }
 
-/// Bytes of the record that begins so, by its own account; `None` if no record is as long.
-pub(crate) fn stated(header: &[u8]) -> Option<usize> {
+/// Returns the size of a record according to its header, or `None` if the length field is incomplete or exceeds the maximum.
+pub(crate) fn declared_size(header: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(*header.first_chunk()?) as usize;
-    (length <= LONGEST).then_some(HEADER + length)
+    (length <= MAX_BODY).then_some(HEADER + length)
 }
 
-/// The stored checksum of `record` XOR the computed one: zero if it is intact. The length field is taken to be the length of
-/// the slice, which must hold at least a header.
+/// Returns the stored checksum of `record` XOR the computed one, which is zero if the record is intact. The length field is taken
+/// to be the length of the slice, which must hold at least a header.
 pub(crate) fn syndrome(record: &[u8]) -> u32 {
     let stored = u32::from_le_bytes([record[4], record[5], record[6], record[7]]);
-    stored ^ sum(((record.len() - HEADER) as u32).to_le_bytes(), &record[HEADER..])
+    stored ^ checksum(((record.len() - HEADER) as u32).to_le_bytes(), &record[HEADER..])
 }
 
 /// One change of a record.
 pub(crate) struct Change<'a> {
-    /// Its place in the body.
+    /// The offset of the change in the body.
     pub(crate) at: usize,
-    /// The offset in the body at which it ends, and with it its value.
+    /// The offset in the body at which the change, and thus its value, ends.
     pub(crate) end: usize,
     pub(crate) key: &'a [u8],
-    /// `None`: gone.
+    /// The new value, or `None` for a deletion.
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// The changes of a body, in order; the first that cannot be read is the last.
+/// Iterates over the changes of a record body, and stops after the first one that cannot be decoded.
 pub(crate) fn changes(body: &[u8]) -> impl Iterator<Item = Result<Change<'_>, Malformed>> {
     let mut input = Reader::new(body);
     std::iter::from_fn(move || {
@@ -173,13 +179,13 @@ pub(crate) fn changes(body: &[u8]) -> impl Iterator<Item = Result<Change<'_>, Ma
 fn change<'a>(input: &mut Reader<'a>, at: usize, body: usize) -> Result<Change<'a>, Malformed> {
     let key = input.bytes(MAX_RECORD)?;
     let value = match input.u8()? {
-        GONE => None,
+        DELETE => None,
         VALUE => Some(input.bytes(MAX_RECORD)?),
         _ => return Err(Malformed("an unknown change")),
     };
     Ok(Change { at, end: body - input.rest().len(), key, value })
 }
 
-fn sum(length: [u8; 4], body: &[u8]) -> u32 {
+fn checksum(length: [u8; 4], body: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&length), body)
 }

@@ -1,79 +1,88 @@
+//! The storage interface of a table, and an in-memory implementation.
+
 use std::io;
 use std::ops::Range;
 
-/// A log that can be read.
+/// Selects the log to read from a [`Medium`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Which {
-    /// The log.
+pub enum LogFile {
+    /// The current log.
     Log,
-    /// The one that was set aside last.
+    /// The damaged log that was most recently set aside.
     Aside,
 }
 
-/// Where the bytes of a table are: a log, one that was set aside, and the next, which is being written to take its place.
+/// The storage of a table.
+///
+/// A medium holds up to three logs: the current log, a damaged log that was set aside, and the *next log*, which is being written
+/// to replace the current one.
 pub trait Medium {
-    /// Bytes of a log; `None` if there is none.
+    /// Returns the length of a log in bytes, or `None` if it does not exist.
     ///
     /// # Errors
-    /// The medium's. A log that is there and cannot be read is no reason to begin another.
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>>;
+    /// A log that exists but cannot be read must be reported as an error, so that it is not replaced by an empty one.
+    fn length(&mut self, file: LogFile) -> io::Result<Option<usize>>;
 
-    /// Reads from byte `at` on. How many bytes that were; none at the end.
+    /// Reads from offset `at`. Returns the number of bytes read, which is zero at the end of the log.
     ///
     /// # Errors
-    /// The medium's.
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize>;
+    /// Returns any I/O error.
+    fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize>;
 
-    /// Adds to the end of the log. Once this returns it survives a crash.
+    /// Appends to the log durably.
     ///
     /// # Errors
-    /// The medium's. Any part of it may be there or not.
+    /// After an error, any part of `bytes` may have been written.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Takes off the log what follows its first `length` bytes. This needs no room.
+    /// Truncates the log to `length` bytes. This must not require free space.
     ///
     /// # Errors
-    /// The medium's. The first `length` bytes are there.
-    fn cut(&mut self, length: usize) -> io::Result<()>;
+    /// After an error, the first `length` bytes are still intact.
+    fn truncate(&mut self, length: usize) -> io::Result<()>;
 
-    /// Adds to the end of the next log, and begins it if there is none. It need not survive a crash.
+    /// Appends to the next log, creating it if necessary. The write need not be durable.
     ///
     /// # Errors
-    /// The medium's. Any part of it may be there or not: the next log is to be [discarded](Medium::discard).
+    /// After an error, any part of `bytes` may have been written, and the next log must be [discarded](Medium::discard).
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()>;
 
-    /// Once this returns, all that was written to the next log survives a crash.
+    /// Makes all writes to the next log durable.
     ///
     /// # Errors
-    /// The medium's: the next log is to be [discarded](Medium::discard).
+    /// After an error, the next log must be [discarded](Medium::discard).
     fn sync_next(&mut self) -> io::Result<()>;
 
-    /// Puts the next log, which was synchronised, in the place of this one, or makes it the first. Whatever crashes meanwhile,
-    /// one of the two is there, whole; nothing is appended to the new one before it is sure to be that.
+    /// Atomically makes the next log, which must be synced, the current log.
+    ///
+    /// After a crash, either the old or the new log must be present and complete. The replacement must be durable before anything
+    /// is appended to the new log.
     ///
     /// # Errors
-    /// The medium's. The old one is there.
+    /// After an error, the old log is still current.
     fn replace(&mut self) -> io::Result<()>;
 
-    /// Frees a part of the room of the log that was replaced last, where a whole one takes long to go. Whether there is more.
+    /// Frees part of the space of the last replaced log, for media on which deleting a large file is slow. Returns whether more
+    /// remains to be freed.
     fn release(&mut self) -> bool {
         false
     }
 
-    /// There is no next log any more, and its room is free.
+    /// Deletes the next log and frees its space.
     fn discard(&mut self);
 
-    /// Keeps the log, as it is now, aside as well, for whoever wants to look into it; an older one that was set aside is
-    /// gone. Returns its name there, which is empty if nothing is set aside. Without a log nothing changes.
+    /// Preserves the current log for inspection, replacing any log that was set aside earlier. Does nothing if there is no log.
+    ///
+    /// Returns the name of the preserved file, or an empty string if there is none.
     ///
     /// # Errors
-    /// The medium's. The log is where it was.
+    /// After an error, the current log is unchanged.
     fn set_aside(&mut self) -> io::Result<String>;
 
     /// Makes the log durable, including what an earlier process wrote and did not synchronise.
     ///
     /// # Errors
-    /// The medium's.
+    /// Returns any I/O error.
     fn sync(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -81,12 +90,12 @@ pub trait Medium {
     /// Checks that the next process would find this log: that nothing else has deleted or replaced it.
     ///
     /// # Errors
-    /// The medium's: it would not.
+    /// Returns an error if the log was deleted or replaced.
     fn verify(&mut self) -> io::Result<()> {
         Ok(())
     }
 
-    /// The size of the reserve, or `None` if [`reserve`](Medium::reserve) was never called on this medium, by any process.
+    /// Returns the size of the reserve, or `None` if no process has ever called [`reserve`](Medium::reserve) on this medium.
     fn reserved(&mut self) -> Option<usize> {
         None
     }
@@ -94,7 +103,7 @@ pub trait Medium {
     /// Sets the size of the reserve: space that nothing else can use until the reserve shrinks again.
     ///
     /// # Errors
-    /// The medium's. The reserve keeps its size.
+    /// After an error, the reserve keeps its size.
     fn reserve(&mut self, _bytes: usize) -> io::Result<()> {
         Ok(())
     }
@@ -102,7 +111,7 @@ pub trait Medium {
     /// Overwrites bytes within the first sector of the log, atomically and durably.
     ///
     /// # Errors
-    /// The medium's. The log has either the old bytes or the new ones.
+    /// After an error, the log has either the old bytes or the new ones.
     fn overwrite(&mut self, _at: usize, _bytes: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -110,45 +119,45 @@ pub trait Medium {
     /// Frees the space of a range of the log, which then reads as zeros. The length of the log does not change.
     ///
     /// # Errors
-    /// The medium's, in particular if it does not support sparse files.
+    /// Returns any I/O error, in particular if the medium does not support sparse files.
     fn punch_hole(&mut self, _range: Range<usize>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-/// A medium in memory.
+/// An in-memory [`Medium`] that can simulate torn writes and a full disk.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The log.
+    /// The current log.
     pub log: Option<Vec<u8>>,
-    /// What was set aside last.
+    /// The log that was most recently set aside.
     pub aside: Option<Vec<u8>>,
     /// The next log.
     pub next: Option<Vec<u8>>,
-    /// How many bytes of the next log survive a crash: no more of them ever take the log's place.
+    /// The number of synced bytes of the next log. Only these become part of the log when it is replaced.
     pub synced: usize,
-    /// How many more bytes it takes before it is full; a write that comes to that point is torn there.
-    pub room: Option<usize>,
+    /// The free space in bytes, or `None` if unlimited. A write that exceeds it is torn at that point.
+    pub free_space: Option<usize>,
 }
 
 impl Memory {
     fn take(&mut self, bytes: usize) -> (usize, io::Result<()>) {
-        let Some(room) = &mut self.room else { return (bytes, Ok(())) };
-        let taken = bytes.min(*room);
-        *room -= taken;
+        let Some(free_space) = &mut self.free_space else { return (bytes, Ok(())) };
+        let taken = bytes.min(*free_space);
+        *free_space -= taken;
         let full = || Err(io::Error::from(io::ErrorKind::StorageFull));
         (taken, if taken < bytes { full() } else { Ok(()) })
     }
 }
 
 impl Medium for Memory {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
-        let log = if which == Which::Log { &self.log } else { &self.aside };
+    fn length(&mut self, file: LogFile) -> io::Result<Option<usize>> {
+        let log = if file == LogFile::Log { &self.log } else { &self.aside };
         Ok(log.as_ref().map(Vec::len))
     }
 
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
-        let log = if which == Which::Log { &self.log } else { &self.aside };
+    fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
+        let log = if file == LogFile::Log { &self.log } else { &self.aside };
         let rest = log.as_deref().and_then(|log| log.get(at..)).unwrap_or_default();
         let length = rest.len().min(into.len());
         into[..length].copy_from_slice(&rest[..length]);
@@ -161,7 +170,7 @@ impl Medium for Memory {
         outcome
     }
 
-    fn cut(&mut self, length: usize) -> io::Result<()> {
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
         self.log.get_or_insert_default().truncate(length);
         Ok(())
     }
@@ -186,7 +195,7 @@ impl Medium for Memory {
 
     fn discard(&mut self) {
         let length = self.next.take().map_or(0, |next| next.len());
-        self.room = self.room.map(|room| room + length);
+        self.free_space = self.free_space.map(|free_space| free_space + length);
         self.synced = 0;
     }
 

@@ -1,4 +1,4 @@
-//! Finds the end of a damaged record, and tells a torn append from corruption.
+//! Finds the end of a damaged record, and distinguishes a torn append from corruption.
 //!
 //! A value may contain anything, even a copy of a log, so a correct checksum does not prove that a record starts somewhere. The
 //! end of a damaged record is taken from its length field and from the structure of its changes, of which one survives a flipped
@@ -8,9 +8,9 @@
 //! An append is one record, and is synchronised before the next one begins. So only the last record can be torn, and only in two
 //! ways: it is cut short, or some of its sectors were never written and read as zeros.
 
-use crate::log_entry::{GONE, HEADER, LONGEST, TAG, VALUE, stated, syndrome, tag};
+use crate::log_entry::{DELETE, HEADER, MAX_BODY, TAG, VALUE, declared_size, syndrome, tag};
 use crate::medium::Medium;
-use crate::window::{PIECE, Window};
+use crate::read_buffer::{READ_SIZE, ReadBuffer};
 use bruit_proto::Reader;
 use std::io;
 use std::ops::Range;
@@ -24,7 +24,7 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 
 /// Examines the record at `at` in a log that ends at `end`.
 pub(crate) struct Salvage<'a, M> {
-    window: &'a mut Window,
+    read_buffer: &'a mut ReadBuffer,
     medium: &'a mut M,
     at: usize,
     end: usize,
@@ -32,7 +32,7 @@ pub(crate) struct Salvage<'a, M> {
     tagged: bool,
 }
 
-/// What following the changes of a record shows.
+/// The result of following the changes of a record.
 #[derive(Default)]
 struct Walk {
     /// The first boundary between changes at which the record evidently ends.
@@ -44,21 +44,21 @@ struct Walk {
 }
 
 impl<'a, M: Medium> Salvage<'a, M> {
-    pub(crate) fn new(window: &'a mut Window, medium: &'a mut M, rest: Range<usize>, tagged: bool) -> Self {
-        Salvage { window, medium, at: rest.start, end: rest.end, tagged }
+    pub(crate) fn new(read_buffer: &'a mut ReadBuffer, medium: &'a mut M, rest: Range<usize>, tagged: bool) -> Self {
+        Salvage { read_buffer, medium, at: rest.start, end: rest.end, tagged }
     }
 
     pub(crate) fn get(&mut self, at: usize, length: usize) -> io::Result<&[u8]> {
-        self.window.get(self.medium, at, length, self.end)
+        self.read_buffer.get(self.medium, at, length, self.end)
     }
 
-    /// Whether the structure of the record shows that it ends before offset `stated`.
+    /// Returns whether the structure of the record shows that it ends before offset `stated`.
     pub(crate) fn ends_before(&mut self, stated: usize) -> io::Result<bool> {
         self.tagged |= self.has_tag(self.at)?;
         Ok(self.walk(stated)?.next.is_some_and(|next| next < stated))
     }
 
-    /// For a damaged record: the offset at which the log continues, and whether the record is a torn append.
+    /// Examines a damaged record. Returns the offset at which the log continues, and whether the record is a torn append.
     pub(crate) fn diagnose(&mut self) -> io::Result<(usize, bool)> {
         let (at, end) = (self.at, self.end);
         if self.get(at, HEADER)?.len() < HEADER {
@@ -67,8 +67,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
         let has_tag = self.has_tag(at)?;
         self.tagged |= has_tag;
         let blank_length = self.is_blank(at)? || self.is_blank(at + 3)?;
-        let stated = stated(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
-        let walk = self.walk(at + HEADER + LONGEST)?;
+        let stated = declared_size(self.get(at, HEADER)?).filter(|_| !blank_length).map(|size| at + size);
+        let walk = self.walk(at + HEADER + MAX_BODY)?;
         let next = match (walk.next, stated) {
             // Only the length field is wrong. If its sector was never written, that is a torn append.
             (Some(next), _) if self.matches_checksum(next)? => return Ok((next, next == end && blank_length)),
@@ -83,7 +83,7 @@ impl<'a, M: Medium> Salvage<'a, M> {
             // A value may contain a sector of zeros, which must not hide a flipped bit.
             Some(stated) => stated == end && self.blank_sectors()?.0 && !has_one_flipped_bit(self.get(at, end - at)?),
             // Without position tags, whatever follows the zeros may be acknowledged records.
-            None => blank_length && end - at <= HEADER + LONGEST && (self.tagged || self.blank_sectors()?.1),
+            None => blank_length && end - at <= HEADER + MAX_BODY && (self.tagged || self.blank_sectors()?.1),
         };
         Ok((next, torn))
     }
@@ -112,7 +112,7 @@ impl<'a, M: Medium> Salvage<'a, M> {
         Ok(walk)
     }
 
-    /// The end of the change at offset `at`, which lies beyond the log if the change is cut short. `None` if it is malformed.
+    /// Returns the end of the change at offset `at`, or `None` if it is malformed. A truncated change ends beyond the log.
     fn change_end(&mut self, at: usize) -> io::Result<Option<usize>> {
         // Zeros decode as deletions of the empty key.
         if self.get(at, HEADER)? == [0; HEADER] {
@@ -120,18 +120,18 @@ impl<'a, M: Medium> Salvage<'a, M> {
         }
         let Some(kind) = self.field_end(at)? else { return Ok(None) };
         match self.get(kind, 1)?.first().copied() {
-            None | Some(GONE) => Ok(Some(kind + 1)),
+            None | Some(DELETE) => Ok(Some(kind + 1)),
             Some(VALUE) => self.field_end(kind + 1),
             Some(_) => Ok(None),
         }
     }
 
-    /// As [`change_end`](Self::change_end), for a key or a value with its length prefix.
+    /// Returns the end of the length-prefixed key or value at offset `at`, like [`change_end`](Self::change_end).
     fn field_end(&mut self, at: usize) -> io::Result<Option<usize>> {
         let prefix = self.get(at, VARINT)?;
         let mut input = Reader::new(prefix);
         Ok(match input.varint() {
-            Ok(length) => (length <= LONGEST as u64).then(|| at + prefix.len() - input.rest().len() + length as usize),
+            Ok(length) => (length <= MAX_BODY as u64).then(|| at + prefix.len() - input.rest().len() + length as usize),
             Err(_) => (prefix.len() < VARINT).then_some(at + VARINT),
         })
     }
@@ -146,22 +146,22 @@ impl<'a, M: Medium> Salvage<'a, M> {
             return Ok(has_tag);
         }
         let end = self.end;
-        let Some(size) = stated(self.get(at, HEADER)?).filter(|size| at + size <= end) else { return Ok(false) };
+        let Some(size) = declared_size(self.get(at, HEADER)?).filter(|size| at + size <= end) else { return Ok(false) };
         let record = self.get(at, size)?;
         Ok(record.len() == size && syndrome(record) == 0)
     }
 
-    /// Whether the record's checksum is correct if the record ends at offset `end`.
+    /// Returns whether the record's checksum is correct if the record ends at offset `end`.
     fn matches_checksum(&mut self, end: usize) -> io::Result<bool> {
         let record = self.get(self.at, end - self.at)?;
         Ok(record.len() >= HEADER && syndrome(record) == 0)
     }
 
-    /// The offset of the next record that has a position tag, or the end of the log.
+    /// Returns the offset of the next record that has a position tag, or the end of the log.
     fn find_tag(&mut self) -> io::Result<usize> {
         let (mut from, first) = (self.at + 1, tag(0)[0]);
         loop {
-            let bytes = self.get(from, PIECE / 4)?;
+            let bytes = self.get(from, READ_SIZE / 4)?;
             if bytes.len() < HEADER + TAG {
                 return Ok(self.end);
             }
@@ -173,14 +173,14 @@ impl<'a, M: Medium> Salvage<'a, M> {
         }
     }
 
-    /// Whether the sector that holds offset `at` has only zeros from the start of the record on.
+    /// Returns whether the sector that holds offset `at` has only zeros from the start of the record on.
     fn is_blank(&mut self, at: usize) -> io::Result<bool> {
         let sector = at - at % SECTOR;
         let from = sector.max(self.at);
         Ok(self.get(from, sector + SECTOR - from)?.iter().all(|byte| *byte == 0))
     }
 
-    /// Whether any, and whether all, of the sectors from the record to the end of the log are blank.
+    /// Returns whether any, and whether all, of the sectors from the record to the end of the log are blank.
     fn blank_sectors(&mut self) -> io::Result<(bool, bool)> {
         (self.at / SECTOR..self.end.div_ceil(SECTOR)).try_fold((false, true), |(any, all), sector| {
             let blank = self.is_blank(sector * SECTOR)?;
@@ -189,8 +189,8 @@ impl<'a, M: Medium> Salvage<'a, M> {
     }
 }
 
-/// Whether flipping one bit would make the record's checksum correct. For other damage this holds by chance, once in 500 records
-/// of 1 MiB and proportionally less often for smaller ones, which errs on the side of reporting corruption.
+/// Returns whether flipping one bit would make the record's checksum correct. For other damage this holds by chance, once in 500
+/// records of 1 MiB and proportionally less often for smaller ones, which errs on the side of reporting corruption.
 fn has_one_flipped_bit(record: &[u8]) -> bool {
     if record.len() < HEADER {
         return false;

@@ -1,14 +1,14 @@
-use crate::log_entry::{HEADER, TAG, stated, syndrome, tag};
-use crate::medium::{Medium, Which};
+use crate::log_entry::{HEADER, TAG, declared_size, syndrome, tag};
+use crate::medium::{LogFile, Medium};
+use crate::read_buffer::ReadBuffer;
 use crate::salvage::Salvage;
-use crate::window::Window;
 use std::io;
 
 /// Once a log has shown damage, the structure of a record above this size is checked before its checksum. Otherwise every
 /// corrupt length field could cost a checksum over 16 MiB.
-const SUSPICIOUS: usize = 4 << 10;
+const STRUCTURE_CHECK_THRESHOLD: usize = 4 << 10;
 
-/// What a [`Scan`] finds at an offset.
+/// The result of reading a log at one offset.
 pub(crate) enum Found<'a> {
     /// An intact record: its encoded changes without the position tag, and their offset in the log.
     Record { changes: &'a [u8], at: usize },
@@ -19,7 +19,7 @@ pub(crate) enum Found<'a> {
 /// Reads a log record by record, and continues after damage.
 #[derive(Clone, Debug)]
 pub(crate) struct Scan {
-    window: Window,
+    read_buffer: ReadBuffer,
     at: usize,
     /// Whether the last intact record had a position tag.
     tagged: bool,
@@ -28,35 +28,35 @@ pub(crate) struct Scan {
 
 impl Scan {
     /// Starts at the record at offset `at`.
-    pub(crate) fn new(which: Which, at: usize) -> Scan {
-        Scan { window: Window::new(which), at, tagged: false, seen_damage: false }
+    pub(crate) fn new(file: LogFile, at: usize) -> Scan {
+        Scan { read_buffer: ReadBuffer::new(file), at, tagged: false, seen_damage: false }
     }
 
-    /// The offset of the next record.
+    /// Returns the offset of the next record.
     pub(crate) fn at(&self) -> usize {
         self.at
     }
 
-    /// Whether the last intact record had a position tag.
+    /// Returns whether the last intact record had a position tag.
     pub(crate) fn is_tagged(&self) -> bool {
         self.tagged
     }
 
     /// Continues at the record at offset `at`.
-    pub(crate) fn go(&mut self, at: usize) {
+    pub(crate) fn seek(&mut self, at: usize) {
         (self.at, self.tagged) = (at, false);
     }
 
-    /// The next record or damaged range of a log that should be `end` bytes long.
+    /// Returns the next record or damaged range of a log that should be `end` bytes long.
     pub(crate) fn next(&mut self, medium: &mut impl Medium, end: usize) -> io::Result<Option<Found<'_>>> {
         let at = self.at;
         if at >= end {
             return Ok(None);
         }
-        let size = stated(self.window.get(medium, at, HEADER, end)?).filter(|size| at + size <= end);
-        let mut salvage = Salvage::new(&mut self.window, medium, at..end, self.tagged);
+        let size = declared_size(self.read_buffer.get(medium, at, HEADER, end)?).filter(|size| at + size <= end);
+        let mut salvage = Salvage::new(&mut self.read_buffer, medium, at..end, self.tagged);
         let intact = match size {
-            Some(size) if self.seen_damage && size > SUSPICIOUS && salvage.ends_before(at + size)? => None,
+            Some(size) if self.seen_damage && size > STRUCTURE_CHECK_THRESHOLD && salvage.ends_before(at + size)? => None,
             Some(size) => {
                 let record = salvage.get(at, size)?;
                 (record.len() == size && syndrome(record) == 0).then_some(size)
@@ -73,7 +73,7 @@ impl Scan {
             };
             return Ok(Some(Found::Damaged { why, length: next - at, torn }));
         };
-        let body = self.window.get(medium, at + HEADER, size - HEADER, end)?;
+        let body = self.read_buffer.get(medium, at + HEADER, size - HEADER, end)?;
         (self.at, self.tagged) = (at + size, body.starts_with(&tag(at)));
         let skipped = if self.tagged { TAG } else { 0 };
         Ok(Some(Found::Record { changes: &body[skipped..], at: at + HEADER + skipped }))

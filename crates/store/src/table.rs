@@ -1,26 +1,26 @@
 mod reclaim;
 
-use crate::compact::{Compaction, Next, Sink};
+use crate::compact::{Compaction, NextLog, Sink};
 use crate::damage::Damage;
 use crate::load::{self, Contents};
 use crate::log_entry::{self, MAGIC, MAX_RECORD, START_RECORD};
-use crate::medium::{Medium, Memory, Which};
+use crate::medium::{LogFile, Medium, Memory};
 use bruit_proto::{Batch, Rng, SortedRows};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
-/// What is kept, by key.
+/// The rows of a table, by key.
 pub type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// A log no longer than this is not compacted: 256 KiB, which a disk reads in a few milliseconds.
-pub const SHORT: usize = 256 << 10;
-/// Bytes of the log that one [step](Table::step) works on: 64 KiB. That is 500 rows of a hundred bytes, or 10,000 of the
-/// smallest, at a tenth of a microsecond each.
+/// The log size below which compaction does not run: 256 KiB, which a disk reads in a few milliseconds.
+pub const MIN_COMPACTION_SIZE: usize = 256 << 10;
+/// The number of log bytes that one [step](Table::step) processes: 64 KiB. That is 500 rows of a hundred bytes, or 10,000 of the
+/// smallest rows, at a tenth of a microsecond each.
 const SLICE: usize = 64 << 10;
-/// The room that a medium must have for [`has_room`](Table::has_room): 1 MiB, as much as the largest batch.
-const ROOM: usize = 1 << 20;
+/// The free space that [`check_space`](Table::check_space) requires: 1 MiB, the size of the largest batch.
+const REQUIRED_SPACE: usize = 1 << 20;
 
-/// How a table deals with corruption and with a full medium.
+/// Options for the handling of corruption and of a full medium.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The key of a row, with an empty value, that the table adds whenever acknowledged records may have been lost. The row is
@@ -31,7 +31,7 @@ pub struct Options {
     pub reserve: bool,
 }
 
-/// A log on a medium, to which batches are added. It holds no rows.
+/// A key-value table stored as a log of batches on a [`Medium`]. It does not hold the rows in memory.
 #[derive(Clone, Debug)]
 pub struct Table<M> {
     medium: M,
@@ -41,47 +41,49 @@ pub struct Table<M> {
     /// The offset at which the log ends.
     length: usize,
     /// The [size](Table::size) at which the log is compacted.
-    long: usize,
+    compact_at: usize,
     /// The size of the changes of the largest record.
     largest: usize,
     /// Set while nothing can be appended.
     repair: Option<Repair>,
-    compaction: Option<Box<(Compaction, Next)>>,
+    compaction: Option<Box<(Compaction, NextLog)>>,
     /// Bytes that were appended since the last step.
-    since: usize,
+    appended: usize,
     damage: Option<Damage>,
     /// Fingerprints of the latest calls to [`reclaim`](Table::reclaim) that could not gain any space.
-    futile: VecDeque<u64>,
+    futile_attempts: VecDeque<u64>,
 }
 
 /// The intact records of `source` must be copied into a new log before anything can be appended.
 #[derive(Clone, Copy, Debug)]
 struct Repair {
-    source: Which,
+    source: LogFile,
     /// Whether the source is already known to have lost acknowledged records.
     corrupt: bool,
 }
 
 impl<M: Medium> Table<M> {
-    /// As [`open_with`](Table::open_with), with default options and the rows in a map.
+    /// Opens the table like [`open_with`](Table::open_with), with default options, and returns the rows as a map.
     ///
     /// # Errors
-    /// As for [`open_with`](Table::open_with).
+    /// Fails in the same cases as [`open_with`](Table::open_with).
     pub fn open(medium: M) -> io::Result<(Table<M>, Rows, Option<Damage>)> {
         let (table, rows, damage) = Table::open_with(medium, Options::default())?;
         Ok((table, to_map(rows), damage))
     }
 
-    /// Opens the table on this medium, and returns it with its rows and the damage that was found. If there is no log, one is
-    /// created by the first [`keep`](Table::keep). A log that cannot be repaired for lack of space is opened all the same: see
-    /// [`settle`](Table::settle).
+    /// Opens the table on this medium, and returns it with its rows and the damage that was found.
+    ///
+    /// If there is no log, the first [`commit`](Table::commit) creates one. A log that cannot be repaired for lack of space is
+    /// still opened, and [`ensure_writable`](Table::ensure_writable) retries the repair.
     ///
     /// # Errors
-    /// The medium's, if the log cannot be read, or [`Later`](crate::Later) within. The log was not changed.
+    /// Returns an I/O error if the log cannot be read. It wraps [`UnsupportedFormat`](crate::UnsupportedFormat) if a later
+    /// version wrote the log. The log is unchanged.
     pub fn open_with(mut medium: M, options: Options) -> io::Result<(Table<M>, SortedRows, Option<Damage>)> {
-        let log = medium.length(Which::Log)?;
-        // Earlier versions moved a damaged log aside before they had another. If that failed it is all that there is.
-        let source = if log.is_some() { Which::Log } else { Which::Aside };
+        let log = medium.length(LogFile::Log)?;
+        // Earlier versions moved a damaged log aside before writing its replacement. If that write failed, no other log exists.
+        let source = if log.is_some() { LogFile::Log } else { LogFile::Aside };
         let length = if log.is_some() { log } else { medium.length(source)? };
         let found = length.map(|length| load::read(&mut medium, source, length)).transpose()?;
         let Contents { mut rows, start, length: intact, largest, live, untagged, mut damage, mut corrupt } =
@@ -103,13 +105,13 @@ impl<M: Medium> Table<M> {
             start,
             length: intact,
             // Compaction adds the position tags that recovery depends on, and removes a hole that earlier versions refuse.
-            long: if untagged || start > MAGIC.len() { 0 } else { SHORT.max(2 * live) },
+            compact_at: if untagged || start > MAGIC.len() { 0 } else { MIN_COMPACTION_SIZE.max(2 * live) },
             largest,
             repair: (!is_durable || damage.is_some()).then_some(Repair { source, corrupt }),
             compaction: None,
-            since: 0,
+            appended: 0,
             damage: None,
-            futile: VecDeque::new(),
+            futile_attempts: VecDeque::new(),
         };
         if length.is_some() || corrupt {
             table.recover(damage.as_mut());
@@ -117,18 +119,18 @@ impl<M: Medium> Table<M> {
         Ok((table, rows, damage))
     }
 
-    /// Makes a log that was just read writable, as far as space allows. Each later append tries again what fails here.
+    /// Makes a log that was just read writable, as far as space allows. Each later append retries any step that fails here.
     fn recover(&mut self, damage: Option<&mut Damage>) {
         match (self.repair, damage) {
             (Some(repair), Some(damage)) => match self.rebuild(repair, true) {
                 Ok(aside) => damage.aside = aside,
                 // A torn tail can be dropped without any free space.
-                Err(_) if !repair.corrupt && repair.source == Which::Log && self.medium.cut(self.length).is_ok() => {
+                Err(_) if !repair.corrupt && repair.source == LogFile::Log && self.medium.truncate(self.length).is_ok() => {
                     self.repair = None;
                 }
                 Err(_) => damage.aside = self.medium.set_aside().unwrap_or_default(),
             },
-            _ => _ = self.settle(),
+            _ => _ = self.ensure_writable(),
         }
         if self.repair.is_none() {
             if self.start > MAGIC.len() {
@@ -138,63 +140,63 @@ impl<M: Medium> Table<M> {
         }
     }
 
-    /// Ensures that there is a log to append to, as each [`keep`](Table::keep) does. The intact records of a damaged log are
+    /// Ensures that there is a log to append to, as each [`commit`](Table::commit) does. The intact records of a damaged log are
     /// copied into a new one, which needs as much free space and blocks until it is done.
     ///
     /// # Errors
-    /// The medium's: nothing can be kept now. The log is unchanged.
-    pub fn settle(&mut self) -> io::Result<()> {
+    /// Returns the medium's I/O error. The log is unchanged, and cannot be written to yet.
+    pub fn ensure_writable(&mut self) -> io::Result<()> {
         self.repair.map_or(Ok(()), |repair| self.rebuild(repair, false).map(drop))
     }
 
-    /// The medium, to look at.
+    /// Returns a reference to the medium.
     pub fn medium(&self) -> &M {
         &self.medium
     }
 
-    /// The medium, to do something to it.
+    /// Returns a mutable reference to the medium.
     pub fn medium_mut(&mut self) -> &mut M {
         &mut self.medium
     }
 
-    /// The options that the table was opened with.
+    /// Returns the options that the table was opened with.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// Bytes of the log.
+    /// Returns the length of the log in bytes.
     pub fn length(&self) -> usize {
         self.length
     }
 
-    /// The space that the log takes: its length without the part that was freed in place.
+    /// Returns the space that the log takes: its length without the part that was freed in place.
     fn size(&self) -> usize {
         self.length - self.start.saturating_sub(MAGIC.len())
     }
 
-    /// Appends batches, in order and atomically.
+    /// Appends batches in order, atomically and durably.
     ///
     /// # Errors
-    /// The medium's, or that together they are larger than [`MAX_RECORD`]: none of them is kept.
-    pub fn keep(&mut self, batches: &[Batch]) -> io::Result<()> {
+    /// Fails on an I/O error, or if the batches together exceed [`MAX_RECORD`]. None of them is stored.
+    pub fn commit(&mut self, batches: &[Batch]) -> io::Result<()> {
         let changes = encode(batches)?;
         let append = |table: &mut Table<M>| {
-            table.settle()?;
+            table.ensure_writable()?;
             table.fill_reserve(changes.len())?;
             table.append(&changes)
         };
         match append(self) {
             // The compaction may have taken the space.
             Err(_) if self.compaction.is_some() => {
-                self.put_off();
+                self.postpone_compaction();
                 append(self)
             }
-            kept => kept,
+            result => result,
         }
     }
 
-    /// Compacts the log, a slice with each call, once it is twice as long as its rows needed when it was last read or compacted.
-    /// Returns whether there is more to do; if so, call it again no later than after the next [`keep`](Table::keep).
+    /// Compacts the log, one slice per call, once it is twice the size that its live rows had when it was last read or compacted.
+    /// Returns whether there is more to do; if so, call it again no later than after the next [`commit`](Table::commit).
     ///
     /// The current size of the live rows is not known without an index of all keys. So a log that only grows is compacted each
     /// time that it has doubled, which in total writes every byte once more.
@@ -204,11 +206,11 @@ impl<M: Medium> Table<M> {
         if self.medium.release() {
             return true;
         }
-        if self.compaction.is_none() && (self.repair.is_some() || self.size() < self.long) {
+        if self.compaction.is_none() && (self.repair.is_some() || self.size() < self.compact_at) {
             return false;
         }
         self.compact().unwrap_or_else(|_| {
-            self.put_off();
+            self.postpone_compaction();
             false
         })
     }
@@ -222,12 +224,12 @@ impl<M: Medium> Table<M> {
     /// Checks that the medium has space for the reserve and 1 MiB more.
     ///
     /// # Errors
-    /// The medium's: it does not.
-    pub fn has_room(&mut self) -> io::Result<()> {
-        self.settle()?;
+    /// Returns the medium's I/O error if there is not enough space.
+    pub fn check_space(&mut self) -> io::Result<()> {
+        self.ensure_writable()?;
         self.fill_reserve(0)?;
         if self.compaction.is_none() {
-            let written = self.medium.write_next(&vec![0; ROOM]).and_then(|()| self.medium.sync_next());
+            let written = self.medium.write_next(&vec![0; REQUIRED_SPACE]).and_then(|()| self.medium.sync_next());
             self.medium.discard();
             written?;
         }
@@ -236,22 +238,22 @@ impl<M: Medium> Table<M> {
 
     fn append(&mut self, changes: &[u8]) -> io::Result<()> {
         let record = log_entry::record(self.length, changes);
-        if let Err(why) = self.medium.append(&record) {
-            self.cut(self.length);
-            return Err(why);
+        if let Err(error) = self.medium.append(&record) {
+            self.truncate(self.length);
+            return Err(error);
         }
         self.length += record.len();
-        self.since += record.len();
+        self.appended += record.len();
         self.largest = self.largest.max(changes.len());
         Ok(())
     }
 
     /// Drops whatever follows the first `length` bytes of the log.
-    fn cut(&mut self, length: usize) {
+    fn truncate(&mut self, length: usize) {
         self.length = length;
-        if self.medium.cut(length).is_err() {
-            self.put_off();
-            self.repair = Some(Repair { source: Which::Log, corrupt: false });
+        if self.medium.truncate(length).is_err() {
+            self.postpone_compaction();
+            self.repair = Some(Repair { source: LogFile::Log, corrupt: false });
         }
     }
 
@@ -260,12 +262,12 @@ impl<M: Medium> Table<M> {
         let mut running = match self.compaction.take() {
             Some(running) => running,
             None => {
-                self.since = 0;
-                Box::new((Compaction::new(self.start..self.length), Next::begin(&mut self.medium)?))
+                self.appended = 0;
+                Box::new((Compaction::new(self.start..self.length), NextLog::begin(&mut self.medium)?))
             }
         };
         let (compaction, next) = &mut *running;
-        if !compaction.step(&mut self.medium, next, self.length, SLICE, std::mem::take(&mut self.since))? {
+        if !compaction.step(&mut self.medium, next, self.length, SLICE, std::mem::take(&mut self.appended))? {
             self.compaction = Some(running);
             return Ok(true);
         }
@@ -273,21 +275,21 @@ impl<M: Medium> Table<M> {
         let damage = compaction.into_damage();
         let aside = self.replace(next, damage.is_some(), damage.is_some())?;
         self.damage = damage.map(|damage| Damage { aside, ..damage }).or(self.damage.take());
-        self.long = SHORT.max(2 * self.length);
+        self.compact_at = MIN_COMPACTION_SIZE.max(2 * self.length);
         Ok(false)
     }
 
     /// Abandons a running compaction, and postpones the next.
-    fn put_off(&mut self) {
+    fn postpone_compaction(&mut self) {
         self.compaction = None;
         self.medium.discard();
-        self.long = SHORT.max(self.size() + self.size() / 2);
+        self.compact_at = MIN_COMPACTION_SIZE.max(self.size() + self.size() / 2);
     }
 
     /// Replaces the log by a copy of its intact records. Returns the name of the old log, if that was set aside.
     fn rebuild(&mut self, repair: Repair, set_aside: bool) -> io::Result<String> {
         let mut copy = || {
-            let mut next = Next::begin(&mut self.medium)?;
+            let mut next = NextLog::begin(&mut self.medium)?;
             let damage = Compaction::copy(repair.source, self.start).run(&mut self.medium, &mut next, self.length)?;
             let new = damage.filter(|_| !repair.corrupt);
             let aside = self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
@@ -298,8 +300,8 @@ impl<M: Medium> Table<M> {
         copy().inspect_err(|_| self.medium.discard())
     }
 
-    /// Puts `next` in the place of the log. Returns the name of the old log, if that was set aside.
-    fn replace(&mut self, mut next: Next, corrupt: bool, set_aside: bool) -> io::Result<String> {
+    /// Replaces the log with `next`. Returns the name of the old log, if that was set aside.
+    fn replace(&mut self, mut next: NextLog, corrupt: bool, set_aside: bool) -> io::Result<String> {
         if let Some(marker) = self.marker().filter(|_| corrupt) {
             next.write(&mut self.medium, &marker)?;
         }
@@ -311,7 +313,7 @@ impl<M: Medium> Table<M> {
         Ok(aside)
     }
 
-    /// The encoded change that adds the marker row.
+    /// Returns the encoded change that adds the marker row.
     fn marker(&self) -> Option<Vec<u8>> {
         let mut change = Vec::new();
         log_entry::put_change(&mut change, self.options.damage_marker.as_ref()?, Some(&[]));
@@ -323,8 +325,8 @@ impl<M: Medium> Table<M> {
 fn encode(batches: &[Batch]) -> io::Result<Vec<u8>> {
     let size: usize = batches.iter().map(log_entry::size).sum();
     if size > MAX_RECORD {
-        let why = format!("a write of {size} bytes exceeds the limit of {MAX_RECORD} bytes; split it into smaller batches");
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
+        let error = format!("a write of {size} bytes exceeds the limit of {MAX_RECORD} bytes; split it into smaller batches");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, error));
     }
     let mut changes = Vec::with_capacity(size);
     batches.iter().for_each(|batch| log_entry::put_batch(&mut changes, batch));
@@ -336,10 +338,10 @@ fn to_map(rows: SortedRows) -> Rows {
 }
 
 impl Table<Memory> {
-    /// The rows of the log's intact records.
+    /// Returns the rows of the log's intact records.
     pub fn rows(&self) -> Rows {
         let Some(log) = &self.medium.log else { return Rows::new() };
-        let Ok(found) = load::read(&mut self.medium.clone(), Which::Log, log.len()) else { return Rows::new() };
+        let Ok(found) = load::read(&mut self.medium.clone(), LogFile::Log, log.len()) else { return Rows::new() };
         let mut rows = to_map(found.rows);
         rows.extend(self.options.damage_marker.clone().filter(|_| found.corrupt).map(|marker| (marker, Vec::new())));
         rows
@@ -349,12 +351,12 @@ impl Table<Memory> {
     pub fn tear(&mut self, batch: &Batch, rng: &mut Rng) {
         let mut changes = Vec::new();
         log_entry::put_batch(&mut changes, batch);
-        let settled = self.settle();
+        let settled = self.ensure_writable();
         let mut record = log_entry::record(self.length, &changes);
         record.truncate(rng.below(record.len() as u32 + 1) as usize);
         if settled.is_ok() {
-            self.repair = Some(Repair { source: Which::Log, corrupt: false });
-            // A full medium takes none of it.
+            self.repair = Some(Repair { source: LogFile::Log, corrupt: false });
+            // A full medium may store only part of the prefix, or none.
             let _ = self.medium.append(&record);
         }
     }

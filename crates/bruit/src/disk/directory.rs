@@ -101,7 +101,7 @@ fn check_format(dir: &Path) -> io::Result<()> {
         let mut header = Vec::new();
         // An unreadable file is assumed not to belong to the node.
         let _ = File::open(entry.path()).and_then(|file| file.take(HEADER_SIZE).read_to_end(&mut header));
-        bruit_store::check(&header).map_err(|details| unsupported_version(&name, details))?;
+        bruit_store::check_format(&header).map_err(|details| unsupported_version(&name, details))?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::directory::{Directory, sync, verify_identity};
 use super::reserve::Reserve;
-use bruit_store::{Medium, Which};
+use bruit_store::{LogFile, Medium};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -32,7 +32,7 @@ pub(crate) struct Files {
     /// The log, opened for appending by the first append.
     appended: Option<File>,
     /// The file that was read last, kept open.
-    read: Option<(Which, File)>,
+    read: Option<(LogFile, File)>,
     /// The next log, while it is written.
     next: Option<File>,
     /// The log that was replaced, and how much of it is not freed yet.
@@ -69,8 +69,8 @@ impl Files {
         }
     }
 
-    fn path(&self, which: Which) -> &Path {
-        if which == Which::Log { &self.log } else { &self.damaged }
+    fn path(&self, which: LogFile) -> &Path {
+        if which == LogFile::Log { &self.log } else { &self.damaged }
     }
 
     fn check_identity(&self) -> io::Result<()> {
@@ -96,7 +96,7 @@ impl Files {
 }
 
 impl Medium for Files {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
+    fn length(&mut self, which: LogFile) -> io::Result<Option<usize>> {
         self.attempt("stat", |files| match fs::metadata(files.path(which)) {
             Ok(file) => Ok(Some(usize::try_from(file.len()).map_err(|_| ErrorKind::FileTooLarge)?)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -104,7 +104,7 @@ impl Medium for Files {
         })
     }
 
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, which: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
         self.attempt("read", |files| {
             let mut file = match files.read.take() {
                 Some((open, file)) if open == which => file,
@@ -138,7 +138,7 @@ impl Medium for Files {
         })
     }
 
-    fn cut(&mut self, length: usize) -> io::Result<()> {
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
         self.attempt("truncate", |files| {
             let log = files.open_log(File::options().write(true))?;
             files.length = None;

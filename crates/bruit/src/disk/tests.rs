@@ -1,7 +1,7 @@
 mod watching;
 
 use super::*;
-use bruit_store::{Memory, Which};
+use bruit_store::{LogFile, Memory};
 use std::future::poll_fn;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -15,18 +15,18 @@ const FRAMING: usize = 18;
 struct Shared(Arc<Mutex<Memory>>, Box<dyn FnMut(usize) + Send>);
 
 impl Medium for Shared {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
+    fn length(&mut self, which: LogFile) -> io::Result<Option<usize>> {
         self.0.lock().unwrap().length(which)
     }
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, which: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
         self.0.lock().unwrap().read(which, at, into)
     }
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         (self.1)(bytes.len());
         self.0.lock().unwrap().append(bytes)
     }
-    fn cut(&mut self, length: usize) -> io::Result<()> {
-        self.0.lock().unwrap().cut(length)
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
+        self.0.lock().unwrap().truncate(length)
     }
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.lock().unwrap().write_next(bytes)
@@ -74,14 +74,14 @@ async fn full_disk_and_its_recovery_are_reported() {
     let mut disk = Opened { table: log(&memory, |_| {}), separate: None }.run(mpsc::channel(1).1).unwrap();
     let watch = disk.watch();
     assert_eq!(watch.now(), Storage::default());
-    memory.lock().unwrap().room = Some(10);
+    memory.lock().unwrap().free_space = Some(10);
     for n in 0..2 {
         assert_eq!(disk.persist(Receipt(n), batch(n)), None);
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Err(PersistError)));
     }
     let failing = watch.wait_for_failing(true).await.unwrap();
     assert_eq!((failing.lost, failing.failing.is_some()), (2, true));
-    memory.lock().unwrap().room = None;
+    memory.lock().unwrap().free_space = None;
     // Recovery is detected even without further writes.
     let works = timeout(Duration::from_secs(30), watch.wait_for_failing(false)).await.expect("timed out").unwrap();
     assert_eq!(works, Storage { lost: 2, failing: None });
@@ -139,11 +139,11 @@ async fn both_logs_are_watched() {
     let mut disk = Opened { table, separate: Some((8, separate)) }.run(mpsc::channel(1).1).unwrap();
     let watch = disk.watch();
     for (i, key) in [0, 8].into_iter().enumerate() {
-        memories[i].lock().unwrap().room = Some(0);
+        memories[i].lock().unwrap().free_space = Some(0);
         assert_eq!(disk.persist(Receipt(0), vec![(vec![key], None)]), None);
         assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
         assert_eq!(watch.wait_for_failing(true).await.unwrap().lost, i as u64 + 1);
-        memories[i].lock().unwrap().room = None;
+        memories[i].lock().unwrap().free_space = None;
         timeout(Duration::from_secs(30), watch.wait_for_failing(false)).await.expect("timed out").unwrap();
     }
 }
@@ -202,7 +202,7 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     let is_marked = || Table::open(memory.lock().unwrap().clone()).unwrap().1.contains_key(&marker);
     write(&mut disk, &[8, 0], Some(vec![1; 100])).await;
     memory.lock().unwrap().log.as_mut().unwrap()[50] ^= 1;
-    write(&mut disk, &[8, 1], Some(vec![1; bruit_store::SHORT])).await;
+    write(&mut disk, &[8, 1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE])).await;
     let mut state = disk.watch().0;
     timeout(Duration::from_secs(30), state.wait_for(|state| state.damage.is_some())).await.expect("timed out").map(drop).unwrap();
     write(&mut disk, &marker, None).await;

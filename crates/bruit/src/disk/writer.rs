@@ -105,8 +105,8 @@ impl<M: Medium> Writer<M> {
     /// Checks whether a log that failed can be written again.
     fn probe(&mut self) -> io::Result<()> {
         self.table.medium_mut().verify()?;
-        let room = self.table.has_room();
-        if self.reclaim(&room, &[]) { self.table.has_room() } else { room }
+        let room = self.table.check_space();
+        if self.reclaim(&room, &[]) { self.table.check_space() } else { room }
     }
 
     /// Compacts for one slice. Returns whether there is more to do.
@@ -137,10 +137,10 @@ impl<M: Medium> Writer<M> {
     /// Appends batches, each atomically, and returns the outcome of each.
     fn write(&mut self, mut queued: Vec<Queued>) -> Vec<io::Result<()>> {
         // A pending repair can find damage, which has to be known before the batches are checked against it.
-        let _ = self.table.settle();
+        let _ = self.table.ensure_writable();
         self.protect_marker(&mut queued);
         let batches: Vec<Batch> = queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
-        let together = self.table.keep(&batches);
+        let together = self.table.commit(&batches);
         let (began, allowed_after) = (Instant::now(), self.reclaim_after);
         if together.is_ok() || self.reclaim(&together, &batches) {
             return batches.iter().map(|_| Ok(())).collect();
@@ -153,7 +153,7 @@ impl<M: Medium> Writer<M> {
             queued.batch = batch;
             self.protect_marker(std::slice::from_mut(&mut queued));
             let batch = [queued.batch];
-            let outcome = self.table.keep(&batch);
+            let outcome = self.table.commit(&batch);
             if began >= allowed_after && is_full(&outcome) && self.table.reclaim(&batch) { Ok(()) } else { outcome }
         };
         let outcomes = queued.into_iter().zip(batches).map(write_one).collect();

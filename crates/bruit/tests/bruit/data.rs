@@ -254,7 +254,7 @@ async fn unknown_rows_and_files_are_preserved() {
     let mut log = bruit_store::Memory { log: Some(std::fs::read(path.join("table")).unwrap()), ..Default::default() };
     log = {
         let mut table = bruit_store::Table::open(log).unwrap().0;
-        table.keep(&[rows.into_iter().map(|(key, value)| (key, Some(value))).collect()]).unwrap();
+        table.commit(&[rows.into_iter().map(|(key, value)| (key, Some(value))).collect()]).unwrap();
         table.medium().clone()
     };
     // A torn record forces the log to be rewritten.

@@ -38,7 +38,7 @@ impl Disk {
     pub fn set_full(&mut self, full: bool) {
         self.full = full;
         let room = self.full.then_some(0);
-        self.table().medium_mut().room = room;
+        self.table().medium_mut().free_space = room;
     }
 
     /// Flips one bit of the log, outside its first line. The record that holds it is lost at the next start or compaction.
@@ -66,7 +66,7 @@ impl Disk {
 
     pub(crate) fn persist(&mut self, batch: Batch) -> Result<(), PersistError> {
         let table = self.table();
-        let result = table.keep(&[batch]);
+        let result = table.commit(&[batch]);
         table.step();
         result.map_err(|_| PersistError)
     }

@@ -26,13 +26,13 @@ use std::io;
 
 /// The reserve grows and shrinks in multiples of 64 KiB.
 const RESERVE_STEP: usize = 64 << 10;
-/// The most that the reserve holds in addition to the largest record: 8 MiB, several times the largest write of the database.
+/// Maximum size of the reserve beyond the largest record: 8 MiB, several times the largest write of the key-value store.
 const MAX_SPARE: usize = 8 << 20;
 /// Rewriting a log must gain an eighth of its size, or 64 KiB if that is less, and at least one disk block.
 const MIN_GAIN: usize = 64 << 10;
 const BLOCK: usize = 4 << 10;
 /// The number of futile attempts that are remembered. Callers retry a few batches in turn.
-const FUTILE: usize = 8;
+const MAX_FUTILE_ATTEMPTS: usize = 8;
 
 impl<M: Medium> Table<M> {
     /// Sizes the reserve for a log that is about to grow by a record with this many bytes of changes.
@@ -44,26 +44,26 @@ impl<M: Medium> Table<M> {
         self.medium.reserve((self.largest.max(growth) + spare) / RESERVE_STEP * RESERVE_STEP)
     }
 
-    /// Appends batches that [`keep`](Table::keep) had no space for and compacts the log, provided that the log ends up smaller
-    /// than it is now. Without batches it only compacts. Returns whether it did; otherwise none of the batches is kept.
+    /// Appends batches that [`commit`](Table::commit) had no space for and compacts the log, provided that the log ends up
+    /// smaller than it is now. Without batches it only compacts. Returns whether it succeeded. If not, no batch is stored.
     ///
     /// This reads the whole log and blocks until it is done, so the caller should limit how often it is called. A repeated call
     /// with the same keys and sizes on an unchanged log returns at once if there was nothing to gain.
     pub fn reclaim(&mut self, batches: &[Batch]) -> bool {
         let Ok(changes) = encode(batches) else { return false };
         let attempt = fingerprint(self.length, batches);
-        if !self.options.reserve || self.repair.is_some() || self.futile.contains(&attempt) {
+        if !self.options.reserve || self.repair.is_some() || self.futile_attempts.contains(&attempt) {
             return false;
         }
-        self.put_off();
+        self.postpone_compaction();
         while self.medium.release() {}
         let mut live = Measure { pending: batches, bytes: changes.len() };
         if Compaction::new(self.start..self.length).run(&mut self.medium, &mut live, self.length).is_err() {
             return false;
         }
         if self.size() < live.bytes + (self.size() / 8).clamp(BLOCK, MIN_GAIN) {
-            self.futile.truncate(FUTILE - 1);
-            self.futile.push_front(attempt);
+            self.futile_attempts.truncate(MAX_FUTILE_ATTEMPTS - 1);
+            self.futile_attempts.push_front(attempt);
             return false;
         }
         let reserved = self.medium.reserved().unwrap_or(0);
@@ -83,15 +83,15 @@ impl<M: Medium> Table<M> {
         if self.compact_now().is_ok() {
             return true;
         }
-        self.put_off();
-        // What it has freed before an error stays free, and the next attempt continues from there.
+        self.postpone_compaction();
+        // Space freed before an error stays free, and the next attempt continues from there.
         let _ = self.compact_in_place((free / 8).clamp(BLOCK, 16 * CHUNK));
         if self.start == start {
-            self.cut(length);
+            self.truncate(length);
             return false;
         }
         // There may be enough space for an ordinary compaction now.
-        self.long = 0;
+        self.compact_at = 0;
         true
     }
 
@@ -104,7 +104,7 @@ impl<M: Medium> Table<M> {
     /// Compacts in place, freeing at least `step` bytes of the log at a time.
     fn compact_in_place(&mut self, step: usize) -> io::Result<()> {
         let end = self.length;
-        // A range beyond the end holds no data, so this only checks that the medium can do it.
+        // A range beyond the end holds no data, so this only checks that the medium supports holes.
         self.medium.punch_hole(end..end + 1)?;
         let mut tail = Tail { start: self.start, length: end, end, step, marker: self.marker(), marked: false };
         let mut compaction = Compaction::new(self.start..end);
@@ -116,7 +116,7 @@ impl<M: Medium> Table<M> {
         };
         (self.start, self.length) = (tail.start, tail.length);
         if outcome.is_err() {
-            self.cut(tail.length);
+            self.truncate(tail.length);
         }
         self.damage = compaction.into_damage().filter(|_| tail.marked).or(self.damage.take());
         outcome
@@ -143,8 +143,8 @@ impl<M> Sink<M> for Measure<'_> {
         Ok(())
     }
 
-    fn outdate(&self, index: &mut Index) {
-        self.pending.iter().flatten().for_each(|(key, _)| index.outdate(key));
+    fn supersede(&self, index: &mut Index) {
+        self.pending.iter().flatten().for_each(|(key, _)| index.supersede(key));
     }
 }
 

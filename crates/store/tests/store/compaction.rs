@@ -1,78 +1,78 @@
-//! A log that is written anew while it is written to: whatever ends it or damages it, in whatever slice.
+//! Incremental compaction with concurrent writes, crashes and corruption at every step.
 
 use bruit_proto::{Batch, Rng};
-use bruit_store::{Medium, Memory, Rows, SHORT, Table, Which};
+use bruit_store::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
 use std::io;
 
-/// Memory that ends after so many calls: the last is torn, and none after it does anything. It counts the bytes that move.
+/// A medium that crashes after a number of calls: the last call is torn, and all later ones fail. It counts the bytes moved.
 #[derive(Clone, Debug)]
-struct Mortal {
+struct Crashing {
     memory: Memory,
-    calls: usize,
+    calls_left: usize,
     moved: usize,
 }
 
-impl Mortal {
-    fn new(memory: Memory) -> Mortal {
-        Mortal { memory, calls: usize::MAX, moved: 0 }
+impl Crashing {
+    fn new(memory: Memory) -> Crashing {
+        Crashing { memory, calls_left: usize::MAX, moved: 0 }
     }
 
-    /// How many of these bytes it still takes.
-    fn live(&mut self, bytes: usize) -> (usize, io::Result<()>) {
-        let dead = || Err(io::Error::other("it ended"));
+    /// Accounts for one call. Returns how many of these bytes are written, and the outcome of the call.
+    fn next_call(&mut self, bytes: usize) -> (usize, io::Result<()>) {
+        let crashed = || Err(io::Error::other("simulated crash"));
         self.moved += bytes;
-        let left = self.calls;
-        self.calls = left.saturating_sub(1);
+        let left = self.calls_left;
+        self.calls_left = left.saturating_sub(1);
         match left {
-            0 => (0, dead()),
-            1 => (bytes / 2, dead()),
+            0 => (0, crashed()),
+            1 => (bytes / 2, crashed()),
             _ => (bytes, Ok(())),
         }
     }
 }
 
-impl Medium for Mortal {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
-        self.memory.length(which)
+impl Medium for Crashing {
+    fn length(&mut self, file: LogFile) -> io::Result<Option<usize>> {
+        self.memory.length(file)
     }
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
-        self.live(into.len()).1?;
-        self.memory.read(which, at, into)
+    fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
+        self.next_call(into.len()).1?;
+        self.memory.read(file, at, into)
     }
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let (taken, outcome) = self.live(bytes.len());
+        let (taken, outcome) = self.next_call(bytes.len());
         self.memory.append(&bytes[..taken])?;
         outcome
     }
-    fn cut(&mut self, length: usize) -> io::Result<()> {
-        self.live(0).1?;
-        self.memory.cut(length)
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
+        self.next_call(0).1?;
+        self.memory.truncate(length)
     }
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let (taken, outcome) = self.live(bytes.len());
+        let (taken, outcome) = self.next_call(bytes.len());
         self.memory.write_next(&bytes[..taken])?;
         outcome
     }
     fn sync_next(&mut self) -> io::Result<()> {
-        self.live(0).1?;
+        self.next_call(0).1?;
         self.memory.sync_next()
     }
     fn replace(&mut self) -> io::Result<()> {
-        self.live(0).1?;
+        self.next_call(0).1?;
         self.memory.replace()
     }
     fn discard(&mut self) {
-        if self.live(0).1.is_ok() {
+        if self.next_call(0).1.is_ok() {
             self.memory.discard();
         }
     }
     fn set_aside(&mut self) -> io::Result<String> {
-        self.live(0).1?;
+        self.next_call(0).1?;
         self.memory.set_aside()
     }
 }
 
-/// Small changes, so that a short log has more keys than one window.
+/// Returns a batch of small changes, so that even a short log has more keys than fit in one compaction window.
 fn batch(rng: &mut Rng) -> Batch {
     let change = |rng: &mut Rng| {
         let key = rng.below(100_000).to_be_bytes()[1..].to_vec();
@@ -96,37 +96,37 @@ fn rows(memory: &Memory) -> Rows {
     rows
 }
 
-/// A table whose log is about to be written anew, its rows, and what was kept, with where its record begins.
-fn long(seed: u64) -> (Table<Mortal>, Rows, Vec<(usize, Batch)>, Rng) {
-    let (mut table, mut rng, mut rows, mut kept) = (fresh(), Rng::seeded(seed), Rows::new(), Vec::new());
-    while table.length() < SHORT {
+/// Returns a table that is due for compaction, its rows, its batches with their record offsets, and the RNG.
+fn due_for_compaction(seed: u64) -> (Table<Crashing>, Rows, Vec<(usize, Batch)>, Rng) {
+    let (mut table, mut rng, mut rows, mut batches) = (fresh(), Rng::seeded(seed), Rows::new(), Vec::new());
+    while table.length() < MIN_COMPACTION_SIZE {
         let batch = batch(&mut rng);
-        kept.push((table.length().max(8), batch.clone()));
+        batches.push((table.length().max(8), batch.clone()));
         apply(&mut rows, &batch);
-        table.keep(&[batch]).unwrap();
+        table.commit(&[batch]).unwrap();
     }
-    (table, rows, kept, rng)
+    (table, rows, batches, rng)
 }
 
-fn fresh() -> Table<Mortal> {
-    Table::open(Mortal::new(Memory::default())).unwrap().0
+fn fresh() -> Table<Crashing> {
+    Table::open(Crashing::new(Memory::default())).unwrap().0
 }
 
 #[test]
-fn it_says_the_same_before_and_after_whatever_is_kept_meanwhile() {
+fn compaction_preserves_rows_during_concurrent_writes() {
     for seed in 0..3 {
-        let (mut table, mut safe, _, mut rng) = long(seed);
+        let (mut table, mut expected, _, mut rng) = due_for_compaction(seed);
         let (before, mut slices) = (table.length(), 0);
         while table.step() {
             slices += 1;
             for _ in 0..rng.below(8) {
                 let batch = batch(&mut rng);
-                apply(&mut safe, &batch);
-                table.keep(&[batch]).unwrap();
+                apply(&mut expected, &batch);
+                table.commit(&[batch]).unwrap();
             }
-            assert_eq!(rows(&table.medium().memory), safe, "slice {slices}");
+            assert_eq!(rows(&table.medium().memory), expected, "slice {slices}");
         }
-        assert_eq!(rows(&table.medium().memory), safe);
+        assert_eq!(rows(&table.medium().memory), expected);
         assert!(table.length() < before && slices > 3, "{before} bytes became {} in {slices} slices", table.length());
         assert_eq!(Some(table.length()), table.medium().memory.log.as_ref().map(Vec::len));
         assert_eq!(table.medium().memory.next, None);
@@ -134,103 +134,102 @@ fn it_says_the_same_before_and_after_whatever_is_kept_meanwhile() {
 }
 
 #[test]
-fn whatever_ends_it_one_of_the_two_logs_is_there_whole() {
-    let (table, rows_before, _, rng) = long(1);
-    let mut ends = 0;
-    for calls in 0.. {
-        let (mut table, mut safe, mut rng) = (table.clone(), rows_before.clone(), rng.clone());
-        table.medium_mut().calls = calls;
+fn crash_during_compaction_leaves_one_complete_log() {
+    let (table, rows_before, _, rng) = due_for_compaction(1);
+    let mut crash_points = 0;
+    for calls_left in 0.. {
+        let (mut table, mut expected, mut rng) = (table.clone(), rows_before.clone(), rng.clone());
+        table.medium_mut().calls_left = calls_left;
         let mut last = Batch::new();
-        while table.medium().calls > 0 && table.step() {
+        while table.medium().calls_left > 0 && table.step() {
             last = batch(&mut rng);
-            if table.keep(&[last.clone()]).is_err() {
+            if table.commit(&[last.clone()]).is_err() {
                 break;
             }
-            apply(&mut safe, &std::mem::take(&mut last));
+            apply(&mut expected, &std::mem::take(&mut last));
         }
         let (_, found, damage) = Table::open(table.medium().memory.clone()).unwrap();
-        assert!(damage.is_none_or(|damage| !last.is_empty() && damage.lost > 0), "call {calls}");
-        assert_eq!(found, safe, "call {calls}");
-        if table.medium().calls > 0 {
+        assert!(damage.is_none_or(|damage| !last.is_empty() && damage.lost > 0), "call {calls_left}");
+        assert_eq!(found, expected, "call {calls_left}");
+        if table.medium().calls_left > 0 {
             break;
         }
-        ends += 1;
+        crash_points += 1;
     }
-    assert!(ends > 20, "only {ends} moments");
+    assert!(crash_points > 20, "only {crash_points} crash points were tested");
 }
 
 #[test]
-fn a_full_medium_loses_nothing_and_it_is_tried_again_later() {
-    let (mut table, mut safe, _, mut rng) = long(2);
+fn compaction_is_retried_after_running_out_of_space() {
+    let (mut table, mut expected, _, mut rng) = due_for_compaction(2);
     // Less than the next log needs.
-    table.medium_mut().memory.room = Some(50_000);
-    let mut more = |table: &mut Table<Mortal>, safe: &mut Rows| {
+    table.medium_mut().memory.free_space = Some(50_000);
+    let mut write_batch = |table: &mut Table<Crashing>, expected: &mut Rows| {
         let batch = batch(&mut rng);
-        apply(safe, &batch);
-        table.keep(&[batch]).unwrap();
+        apply(expected, &batch);
+        table.commit(&[batch]).unwrap();
     };
     while table.step() {
-        more(&mut table, &mut safe);
+        write_batch(&mut table, &mut expected);
     }
-    assert_eq!(table.medium().memory.next, None, "its room is free again");
-    assert_eq!(rows(&table.medium().memory), safe);
-    table.medium_mut().memory.room = None;
+    assert_eq!(table.medium().memory.next, None, "the next log must be discarded");
+    assert_eq!(rows(&table.medium().memory), expected);
+    table.medium_mut().memory.free_space = None;
     let mut longest = 0;
     while table.length() >= longest {
         longest = table.length();
-        more(&mut table, &mut safe);
+        write_batch(&mut table, &mut expected);
         table.step();
     }
-    assert!(longest < 2 * SHORT, "{longest}");
-    assert_eq!(rows(&table.medium().memory), safe);
+    assert!(longest < 2 * MIN_COMPACTION_SIZE, "{longest}");
+    assert_eq!(rows(&table.medium().memory), expected);
 }
 
-/// Of a batch that finds no room because of the next log, the next log gives way.
 #[test]
-fn what_is_kept_goes_before_the_next_log() {
-    let (mut table, mut safe, _, mut rng) = long(3);
+fn write_aborts_a_compaction_that_took_its_space() {
+    let (mut table, mut expected, _, mut rng) = due_for_compaction(3);
     while table.medium().memory.next.as_ref().is_none_or(|next| next.len() < 10_000) {
         assert!(table.step());
     }
-    table.medium_mut().memory.room = Some(0);
+    table.medium_mut().memory.free_space = Some(0);
     let batch = batch(&mut rng);
-    apply(&mut safe, &batch);
-    table.keep(&[batch]).unwrap();
-    assert_eq!((rows(&table.medium().memory), &table.medium().memory.next), (safe, &None));
+    apply(&mut expected, &batch);
+    table.commit(&[batch]).unwrap();
+    assert_eq!((rows(&table.medium().memory), &table.medium().memory.next), (expected, &None));
 }
 
 #[test]
-fn damage_is_left_out_and_told_and_what_follows_it_is_kept() {
-    let (table, _, kept, mut rng) = long(4);
+fn compaction_skips_and_reports_a_damaged_record() {
+    let (table, _, batches, mut rng) = due_for_compaction(4);
     for i in 0..32 {
         let mut table = table.clone();
-        let hit = rng.below(kept.len() as u32) as usize;
-        let (begins, ends) = (kept[hit].0, kept.get(hit + 1).map_or(table.length(), |next| next.0));
-        // Its length and its sum, too.
-        let at = if i % 4 == 0 { begins + i / 4 % 8 } else { begins + rng.below((ends - begins) as u32) as usize };
+        let hit = rng.below(batches.len() as u32) as usize;
+        let (start, end) = (batches[hit].0, batches.get(hit + 1).map_or(table.length(), |next| next.0));
+        // Every fourth round damages the header: the length or the checksum.
+        let at = if i % 4 == 0 { start + i / 4 % 8 } else { start + rng.below((end - start) as u32) as usize };
         let log = table.medium_mut().memory.log.as_mut().unwrap();
         log[at] ^= 1 << rng.below(8);
         let damaged = log.clone();
         while table.step() {}
-        let damage = table.damage().unwrap_or_else(|| panic!("byte {at} was changed unseen"));
-        assert_eq!((damage.good, damage.lost), (begins, ends - begins), "byte {at}");
-        assert_eq!(table.medium().memory.aside, Some(damaged), "set aside as it was");
+        let damage = table.damage().unwrap_or_else(|| panic!("corruption of byte {at} was not detected"));
+        assert_eq!((damage.good, damage.lost), (start, end - start), "byte {at}");
+        assert_eq!(table.medium().memory.aside, Some(damaged), "the damaged log must be set aside unchanged");
         let mut others = Rows::new();
-        kept.iter().filter(|(other, _)| *other != begins).for_each(|(_, batch)| apply(&mut others, batch));
+        batches.iter().filter(|(other, _)| *other != start).for_each(|(_, batch)| apply(&mut others, batch));
         assert_eq!(rows(&table.medium().memory), others, "byte {at}");
-        assert_eq!(table.damage(), None, "once");
+        assert_eq!(table.damage(), None, "damage is reported only once");
     }
 }
 
-/// Nobody waits for more than a slice: it reads and writes a bounded number of bytes, however long the log.
+/// A step reads and writes a bounded number of bytes regardless of the log's length, which bounds the delay of writes.
 #[test]
-fn a_slice_is_a_slice() {
-    let (mut table, mut most, mut slices) = (fresh(), 0, 0);
+fn compaction_step_does_bounded_io() {
+    let (mut table, mut max_bytes, mut slices) = (fresh(), 0, 0);
     for n in 0..60_000u32 {
-        table.keep(&[vec![(n.to_be_bytes().to_vec(), Some(vec![1; 100]))]]).unwrap();
+        table.commit(&[vec![(n.to_be_bytes().to_vec(), Some(vec![1; 100]))]]).unwrap();
         let before = table.medium().moved;
         slices += u32::from(table.step());
-        most = most.max(table.medium().moved - before);
+        max_bytes = max_bytes.max(table.medium().moved - before);
     }
-    assert!(slices > 50 && most < 1 << 20, "{most} bytes in one of {slices}");
+    assert!(slices > 50 && max_bytes < 1 << 20, "the largest of {slices} steps transferred {max_bytes} bytes");
 }

@@ -1,7 +1,7 @@
 //! Regaining space on a full medium.
 
 use bruit_proto::Batch;
-use bruit_store::{Medium, Memory, Options, Rows, Table, Which};
+use bruit_store::{LogFile, Medium, Memory, Options, Rows, Table};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
@@ -47,24 +47,24 @@ impl Disk {
     /// Prepares a write of this many bytes.
     fn write(&mut self, bytes: usize) -> io::Result<&mut Memory> {
         self.writes_left = self.writes_left.checked_sub(1).ok_or(ErrorKind::Other)?;
-        self.memory.room = Some(self.capacity - self.used());
+        self.memory.free_space = Some(self.capacity - self.used());
         self.written += bytes;
         Ok(&mut self.memory)
     }
 }
 
 impl Medium for Disk {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
-        self.memory.length(which)
+    fn length(&mut self, file: LogFile) -> io::Result<Option<usize>> {
+        self.memory.length(file)
     }
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
-        self.memory.read(which, at, into).inspect(|read| self.read += read)
+    fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
+        self.memory.read(file, at, into).inspect(|read| self.read += read)
     }
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.write(bytes.len())?.append(bytes)
     }
-    fn cut(&mut self, length: usize) -> io::Result<()> {
-        self.write(0)?.cut(length)
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
+        self.write(0)?.truncate(length)
     }
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.write(bytes.len())?.write_next(bytes)
@@ -122,23 +122,23 @@ fn put(n: usize, size: usize) -> Batch {
     vec![(format!("key-{n:05}").into_bytes(), Some(vec![n as u8; size]))]
 }
 
-/// Replaces values by tombstones, as the database does.
+/// Replaces values by tombstones, as the key-value store does.
 fn delete(keys: impl Iterator<Item = usize>) -> Batch {
     keys.flat_map(|n| put(n, 30)).collect()
 }
 
-/// Writes as the disk thread does, and applies what was kept to `rows`.
+/// Writes a batch as the disk thread does, and applies it to `rows` if it was stored.
 fn write(table: &mut Table<Disk>, rows: &mut Rows, batch: Batch) -> bool {
     let batch = [batch];
-    let kept = table.keep(&batch).is_ok() || table.reclaim(&batch);
-    if kept {
+    let stored = table.commit(&batch).is_ok() || table.reclaim(&batch);
+    if stored {
         rows.extend(batch.into_iter().flatten().map(|(key, value)| (key, value.unwrap())));
     }
     while table.step() {}
-    kept
+    stored
 }
 
-/// A table of live values on a disk without one free byte.
+/// Returns a table of live values on a disk that has no free space.
 fn full(disk: Disk, size: usize) -> (Table<Disk>, Rows) {
     let (mut table, mut rows) = open(disk);
     for n in 0.. {
@@ -151,7 +151,7 @@ fn full(disk: Disk, size: usize) -> (Table<Disk>, Rows) {
 }
 
 #[test]
-fn deleting_any_share_of_the_keys_makes_room() {
+fn deleting_any_share_of_the_keys_frees_space() {
     for size in [1_000, 50_000] {
         let (table, rows) = full(Disk::new(), size);
         let keys = rows.len();
@@ -166,7 +166,7 @@ fn deleting_any_share_of_the_keys_makes_room() {
 }
 
 #[test]
-fn a_disk_can_be_filled_and_freed_repeatedly() {
+fn disk_can_be_filled_and_freed_repeatedly() {
     let (mut table, mut rows) = full(Disk::new(), 5_000);
     let mut keys = 0..rows.len();
     for round in 0..6 {
@@ -196,7 +196,7 @@ fn nothing_is_rewritten_while_nothing_can_be_gained() {
 }
 
 #[test]
-fn a_crash_at_any_point_loses_nothing() {
+fn crash_during_reclaim_loses_nothing() {
     let (table, rows) = full(Disk::new(), 20_000);
     let deleted = delete((0..rows.len()).step_by(3));
     let mut with_deletes = rows.clone();
@@ -204,13 +204,13 @@ fn a_crash_at_any_point_loses_nothing() {
     for writes in 0.. {
         let mut table = table.clone();
         table.medium_mut().writes_left = writes;
-        let kept = table.reclaim(std::slice::from_ref(&deleted));
-        let (mut again, mut found) = open(table.medium().clone());
-        assert!(found == with_deletes || (!kept && found == rows), "crash after {writes} writes");
-        assert!(write(&mut again, &mut found, deleted.clone()), "crash after {writes} writes");
-        assert!(write(&mut again, &mut found, put(9_999, 20_000)), "crash after {writes} writes");
+        let stored = table.reclaim(std::slice::from_ref(&deleted));
+        let (mut reopened, mut found) = open(table.medium().clone());
+        assert!(found == with_deletes || (!stored && found == rows), "crash after {writes} writes");
+        assert!(write(&mut reopened, &mut found, deleted.clone()), "crash after {writes} writes");
+        assert!(write(&mut reopened, &mut found, put(9_999, 20_000)), "crash after {writes} writes");
         if table.medium().writes_left > 0 {
-            assert!(kept && writes > 30 && table.medium().hole > Some(0), "it was compacted in place");
+            assert!(stored && writes > 30 && table.medium().hole > Some(0), "it was compacted in place");
             break;
         }
     }
@@ -235,7 +235,7 @@ fn damage_found_in_place_sets_the_marker() {
 }
 
 #[test]
-fn a_damaged_start_record_loses_no_row() {
+fn damaged_start_record_loses_no_row() {
     let (mut table, mut rows) = full(Disk::new(), 5_000);
     assert!(write(&mut table, &mut rows, delete(100..130)) && table.medium().hole > Some(0));
     rows.insert(MARKER.into(), Vec::new());
@@ -247,9 +247,9 @@ fn a_damaged_start_record_loses_no_row() {
 }
 
 #[test]
-fn a_missing_log_sets_the_marker() {
+fn missing_log_sets_the_marker() {
     let mut table = open(Disk::new()).0;
-    table.keep(&[put(0, 1)]).unwrap();
+    table.commit(&[put(0, 1)]).unwrap();
     let mut disk = Disk { memory: Memory::default(), ..table.medium().clone() };
     for _ in 0..2 {
         let (table, rows) = open(disk);
@@ -259,7 +259,7 @@ fn a_missing_log_sets_the_marker() {
 }
 
 #[test]
-fn a_start_with_enough_space_removes_the_hole() {
+fn reopening_with_enough_space_removes_the_hole() {
     let (mut table, mut rows) = full(Disk::new(), 5_000);
     assert!(write(&mut table, &mut rows, delete(100..130)) && table.medium().hole > Some(0));
     let mut table = open(Disk { capacity: 3 * CAPACITY, ..table.medium().clone() }).0;
@@ -269,9 +269,9 @@ fn a_start_with_enough_space_removes_the_hole() {
 
 /// After a process crash, the last record may be in the page cache only.
 #[test]
-fn a_log_is_synchronised_before_its_rows_are_returned() {
+fn log_is_synced_before_its_rows_are_returned() {
     let (mut table, _) = open(Disk::new());
-    table.keep(&[put(1, 10)]).unwrap();
+    table.commit(&[put(1, 10)]).unwrap();
     let (table, rows) = open(Disk { is_synced: false, ..table.medium().clone() });
     assert!(rows.len() == 1 && table.medium().is_synced);
 }

@@ -1,7 +1,7 @@
 //! Recovery of a damaged log: which records survive, and when the marker row is added.
 
 use bruit_proto::{Batch, Rng};
-use bruit_store::{Damage, MAGIC, Medium, Memory, Options, Rows, SHORT, Table, Which};
+use bruit_store::{Damage, LogFile, MAGIC, MIN_COMPACTION_SIZE, Medium, Memory, Options, Rows, Table};
 use std::io;
 use std::ops::Range;
 
@@ -18,11 +18,11 @@ fn memory(log: &[u8]) -> Memory {
     Memory { log: Some(log.to_vec()), ..Memory::default() }
 }
 
-/// The rows of a log without the marker, and whether the marker was among them. The repaired log must yield the same.
+/// Returns the rows of a log without the marker, and whether the marker was present. The repaired log must yield the same.
 fn recover(log: &[u8]) -> (Rows, bool) {
     let (table, mut rows, _) = open(memory(log));
-    let (_, again, damage) = open(table.medium().clone());
-    assert!(again == rows && damage.is_none(), "the repaired log differs");
+    let (_, reopened, damage) = open(table.medium().clone());
+    assert!(reopened == rows && damage.is_none(), "the repaired log differs");
     let marked = rows.remove(MARKER).is_some();
     (rows, marked)
 }
@@ -42,13 +42,13 @@ impl Log {
         let (mut table, mut records) = (open(Memory::default()).0, Vec::new());
         for batch in batches {
             let start = table.length().max(MAGIC.len());
-            table.keep(std::slice::from_ref(&batch)).unwrap();
+            table.commit(std::slice::from_ref(&batch)).unwrap();
             records.push((start..table.length(), batch));
         }
         Log { bytes: table.medium().log.clone().unwrap(), records }
     }
 
-    /// The same log as earlier versions wrote it, without position tags.
+    /// Returns the same log as earlier versions wrote it, without position tags.
     fn untagged(&self) -> Log {
         let mut log = Log { bytes: MAGIC.to_vec(), records: Vec::new() };
         for (range, batch) in &self.records {
@@ -61,7 +61,7 @@ impl Log {
         log
     }
 
-    /// The rows of the records that are unchanged in `damaged`.
+    /// Returns the rows of the records that are unchanged in `damaged`.
     fn intact(&self, damaged: &[u8]) -> Rows {
         let mut rows = Rows::new();
         let intact = self.records.iter().filter(|(range, _)| damaged.get(range.clone()) == self.bytes.get(range.clone()));
@@ -72,13 +72,13 @@ impl Log {
     }
 }
 
-/// Values that are logs themselves, with and without position tags.
+/// Returns values that are logs themselves, with and without position tags.
 fn nested(keys: usize) -> [Vec<u8>; 2] {
     let inner = Log::new((0..keys).map(|i| put(&format!("foreign-{i}"), b"never written")));
     [inner.untagged().bytes, inner.bytes]
 }
 
-/// A log with overwrites, deletions, records of equal size, and values that are logs, the last value included.
+/// Returns a log with overwrites, deletions, records of equal size, and values that are logs, the last value included.
 fn sample(nested_keys: usize) -> Log {
     let [untagged, tagged] = nested(nested_keys);
     let mut batches = vec![put("deleted", b"1"), put("backup", &untagged), vec![(b"deleted".to_vec(), None)]];
@@ -88,13 +88,13 @@ fn sample(nested_keys: usize) -> Log {
 }
 
 #[test]
-fn a_flipped_bit_anywhere_costs_one_record_and_sets_the_marker() {
+fn flipped_bit_anywhere_costs_one_record_and_sets_the_marker() {
     for log in [sample(2), sample(2).untagged()] {
         for bit in 0..8 * log.bytes.len() {
             let mut damaged = log.bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             // A higher format number is refused.
-            if bruit_store::check(&damaged).is_ok() {
+            if bruit_store::check_format(&damaged).is_ok() {
                 assert_eq!(recover(&damaged), (log.intact(&damaged), true), "bit {bit}");
             }
         }
@@ -130,7 +130,7 @@ fn overwritten_ranges_cost_only_the_records_that_they_touch() {
 }
 
 #[test]
-fn a_log_that_is_cut_short_does_not_set_the_marker() {
+fn truncated_log_does_not_set_the_marker() {
     for log in [sample(2), sample(2).untagged()] {
         for length in MAGIC.len()..log.bytes.len() {
             let torn = &log.bytes[..length];
@@ -145,9 +145,9 @@ fn unwritten_sectors_of_the_last_append_do_not_set_the_marker() {
     // The second append begins at every offset around a sector boundary.
     for padding in 450..490 {
         let mut table = open(Memory::default()).0;
-        table.keep(&[put("kept", &vec![1; padding])]).unwrap();
+        table.commit(&[put("kept", &vec![1; padding])]).unwrap();
         let (before, start) = (table.rows(), table.length());
-        table.keep(&[put("a", &value), put("b", b"1"), put("c", b"2")]).unwrap();
+        table.commit(&[put("a", &value), put("b", b"1"), put("c", b"2")]).unwrap();
         let log = table.medium().log.clone().unwrap();
         let sectors = start / SECTOR..log.len().div_ceil(SECTOR);
         for missing in 1..1 << sectors.len() {
@@ -183,7 +183,7 @@ fn corruption_that_resembles_a_torn_tail_sets_the_marker() {
 }
 
 #[test]
-fn a_log_that_was_emptied_or_replaced_by_an_old_copy_sets_the_marker() {
+fn emptied_or_stale_log_sets_the_marker() {
     for log in [&[][..], &MAGIC[..3], &[0; 4096]] {
         assert_eq!(recover(log), (Rows::new(), true));
     }
@@ -193,28 +193,28 @@ fn a_log_that_was_emptied_or_replaced_by_an_old_copy_sets_the_marker() {
 }
 
 #[test]
-fn the_marker_survives_a_repair_that_runs_out_of_space() {
+fn marker_survives_a_repair_that_runs_out_of_space() {
     let log = sample(2);
     let mut damaged = log.bytes.clone();
     damaged[30] ^= 1;
     let mut expected = log.intact(&damaged);
     expected.insert(MARKER.into(), Vec::new());
-    for room in (0..log.bytes.len() + 30).step_by(7) {
-        let (mut table, rows, _) = open(Memory { room: Some(room), ..memory(&damaged) });
-        assert_eq!((&rows, &open(table.medium().clone()).1), (&expected, &expected), "room {room}");
-        table.medium_mut().room = None;
-        table.keep(&[vec![(MARKER.to_vec(), None)]]).unwrap();
+    for free_space in (0..log.bytes.len() + 30).step_by(7) {
+        let (mut table, rows, _) = open(Memory { free_space: Some(free_space), ..memory(&damaged) });
+        assert_eq!((&rows, &open(table.medium().clone()).1), (&expected, &expected), "room {free_space}");
+        table.medium_mut().free_space = None;
+        table.commit(&[vec![(MARKER.to_vec(), None)]]).unwrap();
         assert_eq!(table.damage(), None, "it was reported at the start");
-        assert_eq!(recover(table.medium().log.as_ref().unwrap()), (log.intact(&damaged), false), "room {room}");
+        assert_eq!(recover(table.medium().log.as_ref().unwrap()), (log.intact(&damaged), false), "room {free_space}");
     }
 }
 
 #[test]
 fn damage_found_by_compaction_sets_the_marker() {
-    let log = Log::new((0..40).map(|i| put(&format!("k{}", i % 3), &[i; SHORT / 32])));
+    let log = Log::new((0..40).map(|i| put(&format!("k{}", i % 3), &[i; MIN_COMPACTION_SIZE / 32])));
     let flip: fn(&mut Vec<u8>) = |log| log[100] ^= 1;
     // The last two would be a torn tail at a start, but this process has acknowledged those records.
-    for damage in [flip, |log| log.truncate(SHORT), |log| log[SHORT..].fill(0)] {
+    for damage in [flip, |log| log.truncate(MIN_COMPACTION_SIZE), |log| log[MIN_COMPACTION_SIZE..].fill(0)] {
         let mut table = open(memory(&log.bytes)).0;
         damage(table.medium_mut().log.as_mut().unwrap());
         let expected = log.intact(table.medium().log.as_ref().unwrap());
@@ -225,32 +225,32 @@ fn damage_found_by_compaction_sets_the_marker() {
 }
 
 #[test]
-fn a_log_of_an_earlier_version_is_given_position_tags() {
+fn log_of_an_earlier_version_gets_position_tags() {
     let log = sample(2).untagged();
     let (mut table, rows, _) = open(memory(&log.bytes));
     while table.step() {}
-    table.keep(&[put("new", b"1")]).unwrap();
-    let (mut table, again, _) = open(table.medium().clone());
-    assert_eq!(again.len(), rows.len() + 1);
+    table.commit(&[put("new", b"1")]).unwrap();
+    let (mut table, reopened, _) = open(table.medium().clone());
+    assert_eq!(reopened.len(), rows.len() + 1);
     assert_eq!(table.medium().log.as_ref().unwrap()[16..19], [8, 0xff, 0xb7]);
-    assert!(!table.step(), "once");
+    assert!(!table.step(), "the log is rewritten only once");
 }
 
 /// Counts the bytes that are read, and is otherwise a full medium.
 struct Counting(Memory, usize);
 
 impl Medium for Counting {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
-        self.0.length(which)
+    fn length(&mut self, file: LogFile) -> io::Result<Option<usize>> {
+        self.0.length(file)
     }
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
-        self.0.read(which, at, into).inspect(|read| self.1 += read)
+    fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(file, at, into).inspect(|read| self.1 += read)
     }
     fn append(&mut self, _: &[u8]) -> io::Result<()> {
         Err(io::ErrorKind::StorageFull.into())
     }
-    fn cut(&mut self, length: usize) -> io::Result<()> {
-        self.0.cut(length)
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
+        self.0.truncate(length)
     }
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.append(bytes)

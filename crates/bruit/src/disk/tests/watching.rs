@@ -11,17 +11,17 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 struct SlowSync(Memory, SyncSender<()>, Receiver<()>);
 
 impl Medium for SlowSync {
-    fn length(&mut self, which: Which) -> io::Result<Option<usize>> {
+    fn length(&mut self, which: LogFile) -> io::Result<Option<usize>> {
         self.0.length(which)
     }
-    fn read(&mut self, which: Which, at: usize, into: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, which: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(which, at, into)
     }
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.append(bytes)
     }
-    fn cut(&mut self, length: usize) -> io::Result<()> {
-        self.0.cut(length)
+    fn truncate(&mut self, length: usize) -> io::Result<()> {
+        self.0.truncate(length)
     }
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.0.write_next(bytes)
@@ -48,7 +48,7 @@ async fn a_stalled_write_or_compaction_is_a_failure() {
     let table = Table::open(SlowSync(Memory::default(), entered, resumes)).unwrap().0;
     let disk = Opened { table: Log(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
     // The first write creates the log, and is large enough to start a compaction.
-    assert_eq!(disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::SHORT]))]), None);
+    assert_eq!(disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE]))]), None);
     for operation in ["a write", "compaction"] {
         enters.recv().unwrap();
         let failing = disk.watch().0.borrow().storage(Instant::now() + STALL_TIMEOUT).failing;
