@@ -24,6 +24,9 @@ pub(crate) struct Isolation {
     backlog: Option<SocketBacklog>,
     pub(crate) duplicate: Duplicate,
     mismatch: Mismatch,
+    /// The sequence number of the last periodic ping to a seed, until it is acknowledged.
+    seed_ping: Option<u32>,
+    merged_with: Option<PeerId>,
 }
 
 bruit_kit::idle!(Isolation {
@@ -31,7 +34,9 @@ bruit_kit::idle!(Isolation {
     fresh_from: Time::ZERO,
     backlog: None,
     duplicate: Duplicate { session: 0, updates: 0 },
-    mismatch: Mismatch { count: 0, since: Time::ZERO }
+    mismatch: Mismatch { count: 0, since: Time::ZERO },
+    seed_ping: None,
+    merged_with: None
 });
 
 /// Tracks the datagrams that the socket buffered during a long pause.
@@ -126,8 +131,10 @@ impl Swim {
         self.expire_restored(cx);
         self.ping_dead_member(cx);
         self.rejoin_when_alone(cx);
+        let is_periodic = !self.active.join.has_unvisited();
         if let Some(seed) = self.seed_to_ping(cx) {
             let seq = self.next_seq();
+            self.active.isolation.seed_ping = is_periodic.then_some(seq);
             cx.send(seed, Message::Ping { seq, digest: self.members.digest() });
         }
         self.reap(cx);
@@ -161,6 +168,22 @@ impl Swim {
         let peer = dead().nth(i).expect("the index is below the count").id();
         let seq = self.next_seq();
         cx.send(peer, Message::Ping { seq, digest: self.members.digest() });
+    }
+
+    /// Returns the last unknown node that answered a periodic seed ping while this node had live peers. Such an answer merges two
+    /// clusters: the sides of a long partition, or unrelated ones if the seed's address has been reused.
+    pub fn merged_with(&self) -> Option<PeerId> {
+        self.active.isolation.merged_with
+    }
+
+    /// Notes a merge if this ack answers the periodic seed ping and comes from an unknown node.
+    pub(crate) fn detect_merge(&mut self, peer: PeerId, seq: u32) {
+        if self.active.isolation.seed_ping == Some(seq) {
+            self.active.isolation.seed_ping = None;
+            if peer != self.id() && self.members.get(peer).is_none() && self.members.live_count() > 0 {
+                self.active.isolation.merged_with = Some(peer);
+            }
+        }
     }
 
     fn seed_to_ping(&mut self, cx: &mut Context<'_, Self>) -> Option<PeerId> {

@@ -20,7 +20,7 @@ impl Notation for Message {
             Message::Join { .. } => "swim.join",
             Message::Above { .. } => "swim.above",
             Message::Taken => "swim.taken",
-            Message::Busy { .. } => "swim.active",
+            Message::Busy { .. } => "swim.busy",
             Message::Recent { .. } => "swim.recent",
             Message::Want { .. } => "swim.want",
             Message::Sent { .. } => "swim.sent",

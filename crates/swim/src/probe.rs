@@ -343,6 +343,7 @@ impl Swim {
             self.observe(Reachability::on_datagram_ack);
             self.note_ack_after_pause(cx.now, seq);
             if let Some(peer) = from.peer {
+                self.detect_merge(peer, seq);
                 self.on_late_ack(cx, peer, seq);
             }
             self.compare(cx, from, digest);

@@ -286,6 +286,22 @@ fn clusters_formed_at_startup_merge_through_other_seeds() {
     assert!(took < secs(8), "{took:?}");
 }
 
+#[test]
+fn merge_through_a_periodic_seed_ping_is_reported() {
+    let mut c = Cluster::new(4, 14);
+    for (joiner, seed) in [(2, 1), (4, 3)] {
+        c.h.turn(joiner, |s, cx| s.join(cx, &[PeerId::contact(seed)]));
+    }
+    c.h.cut(2, 3);
+    c.h.run(secs(5));
+    c.h.turn(2, |s, cx| s.set_seeds(cx, &[PeerId::contact(3)]));
+    c.h.run(secs(200));
+    assert!(c.sees(2, 3).is_none() && (1..=4).all(|i| c.h.site(i).merged_with().is_none()));
+    c.h.heal();
+    c.until(secs(1_800), Cluster::agree).expect("the clusters merge");
+    assert_eq!(c.h.site(2).merged_with(), Some(c.h.site(3).me().id()));
+}
+
 /// An unknown member may arrive at any incarnation, including `u64::MAX`. Later updates about it must not overflow.
 #[test]
 fn maximum_incarnation_does_not_overflow() {
