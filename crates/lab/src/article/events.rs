@@ -29,7 +29,7 @@ pub(super) const ALL: Claim = Claim {
         let Options { nodes, trials, .. } = options;
         vec![
             Verdict::range(format!("{trials} events, {nodes} nodes: maximum nodes missed by one event"), missed, 0.0, 0.0),
-            Verdict::range("1 if no event reached all nodes within 30 s, else 0", never, 0.0, 0.0),
+            Verdict::range("1 if any event failed to reach all nodes within 30 s, else 0", never, 0.0, 0.0),
         ]
     },
 };
