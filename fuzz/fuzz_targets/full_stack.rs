@@ -6,7 +6,7 @@ use bruit_fuzz::Choices;
 use bruit_fuzz::cluster::{Cluster, NAMES, id};
 use bruit_stacks::aggregate::Query;
 use bruit_stacks::events::Filter;
-use bruit_stacks::history::What;
+use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{Ack, Mutation};
 use bruit_stacks::sharing::{self, RingStatus};
 use bruit_stacks::unicast::DirectMessage;
@@ -44,7 +44,7 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
         4 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))),
         5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
-        6 => _ = full.append(cx, What::Join, NAMES[other], "fuzz"),
+        6 => _ = full.append(cx, Operation::Join, NAMES[other], "fuzz"),
         7 => _ = full.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
         8 => {
             _ = full.set_ring_status(cx, RingStatus::Ready, &ring);

@@ -313,7 +313,7 @@ pub(crate) struct EventOptions {
     pub(crate) node: Option<String>,
     /// Wait until this many of the addressed members have received the event: all, a number, or a percentage such as 90%.
     #[arg(long, value_name = "all|N|P%")]
-    pub(crate) wait: Option<bruit::Share>,
+    pub(crate) wait: Option<bruit::Coverage>,
     /// The timeout for --wait.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = humantime::parse_duration, requires = "wait")]
     pub(crate) timeout: Duration,

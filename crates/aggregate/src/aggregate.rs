@@ -8,8 +8,8 @@ use crate::standing_query::StandingQuery;
 use crate::task::{Requester, Task, TaskContext, digest};
 use crate::totals::Totals;
 use crate::waves::Waves;
-use bruit_kit::{Invalid, Ring, Schema, Segment};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamId, StreamNews, Time};
+use bruit_kit::{Invalid, Schema, Segment, SpanningTree};
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamEvent, StreamId, Time};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -220,9 +220,10 @@ impl Aggregate {
         }
         if let Some(below) = ask.below {
             let last = below.last.0.wrapping_sub(root.0);
-            let table = Ring { peers: cx.peers, me: self.task_cx.me, root, fan_out: self.task_cx.config.fan_out };
+            let table = SpanningTree { peers: cx.peers, me: self.task_cx.me, root, fan_out: self.task_cx.config.fan_out };
             if let Some(segment) = Segment::between(table.offset(self.task_cx.me), last) {
-                let mut members: Vec<PeerId> = table.among(segment, self.task_cx.me).take(below.count as usize + 1).collect();
+                let mut members: Vec<PeerId> =
+                    table.descendants(segment, self.task_cx.me).take(below.count as usize + 1).collect();
                 if digest(members.iter().copied()) == (below.count, below.digest) {
                     members.sort_unstable();
                     task.members = members;
@@ -382,7 +383,7 @@ impl Protocol for Aggregate {
         self.flush(cx);
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.on_reply_stream(cx, stream, event);
     }
 }

@@ -7,7 +7,7 @@ use crate::message::{Ask, Message, Wave};
 use crate::query::Query;
 use crate::task::Task;
 use crate::totals::Totals;
-use bruit_proto::{Class, Duration, PeerId, StreamId, StreamNews, Time, Wire};
+use bruit_proto::{Class, Duration, PeerId, StreamEvent, StreamId, Time, Wire};
 use std::sync::Arc;
 
 /// The maximum number of cached reports. A typical one takes 300 bytes; the largest, with 256 names, takes 30 kB.
@@ -87,10 +87,10 @@ impl Aggregate {
         }
     }
 
-    pub(crate) fn on_reply_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamNews) {
+    pub(crate) fn on_reply_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {
         let reply = self.replies.iter_mut().find(|reply| reply.stream == Some(stream));
         match (event, reply) {
-            (StreamNews::Opened, reply) => {
+            (StreamEvent::Opened, reply) => {
                 // If the report was evicted or does not fit, the stream ends empty and the peer retries.
                 if let Some(reply) = reply {
                     let _ = cx.write(stream, Message::Report(reply.id, reply.totals.clone()));

@@ -6,7 +6,7 @@ use crate::message::{Message, Round};
 use crate::query::Query;
 use crate::task::{Requester, Task};
 use crate::totals::Totals;
-use bruit_kit::Ring;
+use bruit_kit::SpanningTree;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
 
@@ -149,7 +149,7 @@ impl Aggregate {
 
     /// Returns the coordinator of a query: the first member after its hash, according to the local member list.
     fn coordinator(&self, cx: Cx<'_, '_>, hash: PeerId) -> PeerId {
-        Ring { peers: cx.peers, me: self.task_cx.me, root: hash, fan_out: self.task_cx.config.fan_out }.top()
+        SpanningTree { peers: cx.peers, me: self.task_cx.me, root: hash, fan_out: self.task_cx.config.fan_out }.root_node()
     }
 
     /// Returns `true` if this node is running the standing query with this hash.

@@ -4,7 +4,7 @@ use crate::message::{Ask, Message, Round, Subtree, Wave};
 use crate::overload::RetryBudget;
 use crate::query::Query;
 use crate::totals::Totals;
-use bruit_kit::{Ring, Segment};
+use bruit_kit::{Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -201,8 +201,8 @@ impl Task {
         }
     }
 
-    fn ring<'a>(&self, task_cx: &TaskContext, members: &'a Sorted<'a>) -> Ring<'a> {
-        Ring { peers: members, me: task_cx.me, root: self.root, fan_out: task_cx.config.fan_out }
+    fn ring<'a>(&self, task_cx: &TaskContext, members: &'a Sorted<'a>) -> SpanningTree<'a> {
+        SpanningTree { peers: members, me: task_cx.me, root: self.root, fan_out: task_cx.config.fan_out }
     }
 
     fn is_one_off_wave(&self) -> bool {
@@ -242,7 +242,7 @@ impl Task {
     /// Sends requests to the children of `holder` in `segment`, bypassing those known to be unresponsive.
     pub(crate) fn delegate(&mut self, cx: Cx<'_, '_>, task_cx: &mut TaskContext, segment: Segment, holder: PeerId) {
         let members = std::mem::take(&mut self.members);
-        let children = self.ring(task_cx, &Sorted(&members)).below(segment, holder);
+        let children = self.ring(task_cx, &Sorted(&members)).children(segment, holder);
         self.members = members;
         for (peer, subtree) in children {
             let is_single = self.size(task_cx, peer, Some(subtree)) == 1;
@@ -282,7 +282,7 @@ impl Task {
         let members = Sorted(&self.members);
         let ring = self.ring(task_cx, &members);
         let below = request.subtree.map(|subtree| {
-            let (count, digest) = digest(ring.among(subtree, request.peer));
+            let (count, digest) = digest(ring.descendants(subtree, request.peer));
             let last = PeerId(self.root.0.wrapping_add(subtree.last()));
             Subtree { root: self.root, last, count, digest }
         });
@@ -301,7 +301,7 @@ impl Task {
     /// Returns the number of nodes that a report from `peer` should cover.
     fn size(&self, task_cx: &TaskContext, peer: PeerId, subtree: Option<Segment>) -> u64 {
         let members = Sorted(&self.members);
-        1 + subtree.map_or(0, |subtree| self.ring(task_cx, &members).among(subtree, peer).count() as u64)
+        1 + subtree.map_or(0, |subtree| self.ring(task_cx, &members).descendants(subtree, peer).count() as u64)
     }
 
     fn give_up(&mut self, task_cx: &mut TaskContext, peer: PeerId, subtree: Option<Segment>) {
@@ -317,7 +317,7 @@ impl Task {
         }
         if let Some(subtree) = subtree {
             let members = std::mem::take(&mut self.members);
-            self.ring(task_cx, &Sorted(&members)).among(subtree, peer).for_each(|peer| self.totals.add_missing(peer));
+            self.ring(task_cx, &Sorted(&members)).descendants(subtree, peer).for_each(|peer| self.totals.add_missing(peer));
             self.members = members;
         }
     }

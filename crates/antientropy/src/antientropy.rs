@@ -5,8 +5,8 @@ use crate::pace::Pace;
 use crate::session::Session;
 use crate::sketching::{PartialSketch, total_checksum};
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Invalid, Ledger, Mark, Taken};
-use bruit_proto::{Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamId, StreamNews, Wire};
+use bruit_kit::{Invalid, Ledger, MergeOutcome, Position};
+use bruit_proto::{Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,9 +145,9 @@ where
         let flow = Flow::of(self.config.exchange);
         self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
             Compare::Full => this.list_all(turn, flow),
-            Compare::Recent { .. } => this.list_recent(turn, flow, Mark::EDGE),
+            Compare::Recent { .. } => this.list_recent(turn, flow, Position::EDGE),
             Compare::Sketch => this.send_sketch(turn, flow),
-            compare => this.check(turn, flow, NextMethod::of(compare), Mark::EDGE),
+            compare => this.check(turn, flow, NextMethod::of(compare), Position::EDGE),
         });
     }
 
@@ -158,7 +158,7 @@ where
         }
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.turn(cx, Destination::Peer(peer), |this, turn| this.check(turn, flow, NextMethod::Sketch, Mark::EDGE));
+        self.turn(cx, Destination::Peer(peer), |this, turn| this.check(turn, flow, NextMethod::Sketch, Position::EDGE));
     }
 
     /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues the remainder on a stream.
@@ -180,12 +180,12 @@ where
 
     pub(crate) fn on_item(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
         match self.ledger.take(item.clone(), cx.wall) {
-            Taken::News => {
+            MergeOutcome::News => {
                 self.counters.news += 1;
                 cx.notify(Event::NewItem(item));
             }
-            Taken::Known => self.counters.vain += 1,
-            Taken::Awake(certificate) => {
+            MergeOutcome::Known => self.counters.vain += 1,
+            MergeOutcome::Awake(certificate) => {
                 self.counters.awakened += 1;
                 cx.notify(Event::NewItem(certificate));
             }
@@ -273,13 +273,13 @@ where
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         match event {
-            StreamNews::Opened => {
+            StreamEvent::Opened => {
                 self.sessions.iter_mut().filter(|session| session.stream == stream).for_each(Session::opened);
                 cx.wake(stream);
             }
-            StreamNews::Closed(_) => {
+            StreamEvent::Closed(_) => {
                 self.sessions.retain(|session| session.stream != stream);
                 self.on_transfer_interrupted(cx, stream);
             }

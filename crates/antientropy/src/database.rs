@@ -1,5 +1,5 @@
 use crate::entry::{Body, Entry, Key};
-use bruit_kit::{Hlc, Ledger, Mark, Order, Set, Sketch, Span, Sum, Sums, Symbol, Taken, Version};
+use bruit_kit::{Checksum, ChecksumIndex, Hlc, Ledger, MergeOutcome, Order, Position, RatelessIblt, Set, Span, Symbol, Version};
 use bruit_proto::{Duration, PeerId, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -40,9 +40,9 @@ impl Default for Retention {
 pub struct Database<K: Ord, V> {
     me: PeerId,
     retention: Retention,
-    items: Sums<Entry<K, V>>,
-    times: Sums<K>,
-    sketch: Option<Sketch>,
+    items: ChecksumIndex<Entry<K, V>>,
+    times: ChecksumIndex<K>,
+    sketch: Option<RatelessIblt>,
     dormant: BTreeMap<K, Entry<K, V>>,
     /// When each certificate becomes dormant or is discarded, in wall-clock milliseconds.
     due: BTreeSet<(u64, K)>,
@@ -53,8 +53,8 @@ pub struct Database<K: Ord, V> {
 impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     /// Creates an empty database for the node `me`.
     pub fn new(me: PeerId, retention: Retention) -> Self {
-        let (items, times, dormant, due) = (Sums::default(), Sums::default(), BTreeMap::new(), BTreeSet::new());
-        let sketch = retention.sketch.then(Sketch::default);
+        let (items, times, dormant, due) = (ChecksumIndex::default(), ChecksumIndex::default(), BTreeMap::new(), BTreeSet::new());
+        let sketch = retention.sketch.then(RatelessIblt::default);
         Database { me, retention, items, times, sketch, dormant, due, now: Wall(0), refused: 0 }
     }
 
@@ -80,7 +80,7 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
 
     /// Returns a key's value or active death certificate.
     pub fn entry(&self, key: K) -> Option<&Entry<K, V>> {
-        self.items.at(Mark(key.place(), 0)).find(|entry| entry.version.key == key)
+        self.items.at(Position(key.place(), 0)).find(|entry| entry.version.key == key)
     }
 
     /// Returns the value of a key.
@@ -96,10 +96,10 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         self.items.iter(Span::ALL).map(|(_, entry)| entry)
     }
 
-    fn put(&mut self, entry: Entry<K, V>) -> Taken<Entry<K, V>> {
+    fn put(&mut self, entry: Entry<K, V>) -> MergeOutcome<Entry<K, V>> {
         let Version { key, .. } = entry.version;
         if self.entry(key).is_some_and(|stored| !entry.version.supersedes(&stored.version)) {
-            return Taken::Known;
+            return MergeOutcome::Known;
         }
         if let Some(certificate) = self.dormant.get(&key) {
             let written = |version: &Version<K>| (version.at, version.by);
@@ -107,22 +107,22 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
                 return self.reactivate(key);
             }
             if !entry.version.supersedes(&certificate.version) {
-                return Taken::Known;
+                return MergeOutcome::Known;
             }
         }
         let known = self.entry(key).is_some() || self.dormant.contains_key(&key);
         if !known && self.items.len() + self.dormant.len() >= self.retention.items {
             self.refused += 1;
-            return Taken::Known;
+            return MergeOutcome::Known;
         }
         if entry.is_deleted() && self.period_end(&entry, true) <= self.now.0 {
             // The certificate is too old to replicate, but it still deletes the item and is kept at its retention sites.
             let was_present = self.remove(key).is_some();
             self.retire(entry);
-            return if was_present { Taken::News } else { Taken::Known };
+            return if was_present { MergeOutcome::News } else { MergeOutcome::Known };
         }
         self.store(entry);
-        Taken::News
+        MergeOutcome::News
     }
 
     fn store(&mut self, entry: Entry<K, V>) {
@@ -132,20 +132,20 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         if entry.is_deleted() {
             self.due.insert((self.period_end(&entry, true), key));
         }
-        let print = entry.version.print(key.place());
+        let print = entry.version.fingerprint(key.place());
         if let Some(sketch) = &mut self.sketch {
             sketch.insert(Symbol::new(key.place(), print));
         }
-        self.times.insert(Mark(active.0, key.place()), print, key);
-        self.items.insert(Mark(key.place(), 0), print, entry);
+        self.times.insert(Position(active.0, key.place()), print, key);
+        self.items.insert(Position(key.place(), 0), print, entry);
     }
 
     fn remove(&mut self, key: K) -> Option<Entry<K, V>> {
         let place = key.place();
-        let entry = self.items.remove(Mark(place, 0), |_, entry| entry.version.key == key)?;
-        self.times.remove(Mark(entry.version.active.0, place), |_, stored| *stored == key);
+        let entry = self.items.remove(Position(place, 0), |_, entry| entry.version.key == key)?;
+        self.times.remove(Position(entry.version.active.0, place), |_, stored| *stored == key);
         if let Some(sketch) = &mut self.sketch {
-            sketch.remove(Symbol::new(place, entry.version.print(place)));
+            sketch.remove(Symbol::new(place, entry.version.fingerprint(place)));
         }
         if entry.is_deleted() {
             self.due.remove(&(self.period_end(&entry, true), key));
@@ -161,12 +161,12 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
     }
 
     /// Reactivates a dormant certificate with an activation timestamp above its previous one.
-    fn reactivate(&mut self, key: K) -> Taken<Entry<K, V>> {
-        let Some(mut certificate) = self.remove_dormant(key) else { return Taken::Known };
+    fn reactivate(&mut self, key: K) -> MergeOutcome<Entry<K, V>> {
+        let Some(mut certificate) = self.remove_dormant(key) else { return MergeOutcome::Known };
         let active = certificate.version.active.0.saturating_add(1).max(Hlc::at(self.now).0);
         certificate.version.active = Hlc(active);
         self.store(certificate.clone());
-        Taken::Awake(certificate)
+        MergeOutcome::Awake(certificate)
     }
 
     /// Retires a certificate whose active period has ended: it becomes dormant at a retention site and is discarded elsewhere.
@@ -206,7 +206,7 @@ impl<K: Key, V: Clone + Debug + Wire> Set for Database<K, V> {
     }
 
     fn insert(&mut self, item: Entry<K, V>) -> bool {
-        matches!(self.put(item), Taken::News)
+        matches!(self.put(item), MergeOutcome::News)
     }
 }
 
@@ -217,7 +217,7 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
         key.place()
     }
 
-    fn sum(&self, order: Order, span: Span) -> Sum {
+    fn sum(&self, order: Order, span: Span) -> Checksum {
         match order {
             Order::Place => self.items.sum(span),
             Order::Time => self.times.sum(span),
@@ -231,11 +231,11 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
         places.chain(times.filter_map(|(_, key)| Some(self.entry(*key)?.version)))
     }
 
-    fn sketch(&self) -> Option<&Sketch> {
+    fn sketch(&self) -> Option<&RatelessIblt> {
         self.sketch.as_ref()
     }
 
-    fn take(&mut self, item: Entry<K, V>, wall: Wall) -> Taken<Entry<K, V>> {
+    fn take(&mut self, item: Entry<K, V>, wall: Wall) -> MergeOutcome<Entry<K, V>> {
         self.now = self.now.max(wall);
         self.put(item)
     }

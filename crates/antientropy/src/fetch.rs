@@ -7,7 +7,7 @@ use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
 use crate::sketching::total_checksum;
 use crate::turn::StreamOutput;
-use bruit_kit::{Ledger, Mark, Span};
+use bruit_kit::{Ledger, Position, Span};
 use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
 
 /// The delay before a refused or stalled transfer is retried. Donors stay busy for seconds.
@@ -19,9 +19,9 @@ pub(crate) struct FetchState {
     donor: PeerId,
     stream: Option<StreamId>,
     /// The position at which the current donor started.
-    since: Mark,
+    since: Position,
     /// The position up to which items have been received and verified.
-    at: Mark,
+    at: Position,
     /// Whether the transfer has wrapped around, to fetch the range before `since` that an earlier donor supplied.
     wrapped: bool,
     /// Whether the donor has reported progress since the last request.
@@ -40,8 +40,15 @@ where
     /// [`Event::Progress`] reports progress and [`Event::FetchComplete`] completion. Until then the node tries other peers if the
     /// donor refuses or stalls, and does not act as a donor itself. A call during a transfer resumes it with `donor`.
     pub fn fetch(&mut self, cx: &mut Context<'_, Self>, donor: PeerId) {
-        let new =
-            FetchState { donor, stream: None, since: Mark::EDGE, at: Mark::EDGE, wrapped: false, made_progress: false, items: 0 };
+        let new = FetchState {
+            donor,
+            stream: None,
+            since: Position::EDGE,
+            at: Position::EDGE,
+            wrapped: false,
+            made_progress: false,
+            items: 0,
+        };
         let mut fetching = self.fetching.unwrap_or(new);
         if fetching.donor != donor {
             fetching = FetchState { donor, since: fetching.at, wrapped: false, ..fetching };
@@ -71,10 +78,10 @@ where
     }
 
     /// Handles a donor's report that it has sent everything before `upto`. `received` is the checksum of the items that arrived.
-    pub(crate) fn on_upto(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, upto: Mark, sum: u64, received: u64) {
+    pub(crate) fn on_upto(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, upto: Position, sum: u64, received: u64) {
         // The stream may belong to a transfer that was abandoned.
         let Some(fetching) = self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream)) else { return };
-        let ends = upto == if fetching.wrapped { fetching.since } else { Mark::EDGE };
+        let ends = upto == if fetching.wrapped { fetching.since } else { Position::EDGE };
         // Each batch of items is followed by its own progress report, so the final one covers no new items.
         if !ends && sum != 0 && sum != received {
             // Items were dropped. Resume from the last verified position on another stream.
@@ -83,7 +90,7 @@ where
         }
         (fetching.at, fetching.made_progress) = (upto, true);
         let is_complete =
-            ends && (fetching.wrapped || fetching.since == Mark::EDGE || sum == total_checksum(&self.ledger).prints);
+            ends && (fetching.wrapped || fetching.since == Position::EDGE || sum == total_checksum(&self.ledger).prints);
         fetching.wrapped |= ends;
         cx.notify(Event::Progress { items: fetching.items, permille: fetching.permille() });
         if is_complete {
@@ -114,7 +121,7 @@ where
     /// Resumes with the same donor if it was making progress, and otherwise with another.
     pub(crate) fn resume_fetch(&mut self, cx: &mut Context<'_, Self>) {
         let Some(FetchState { donor, made_progress, stream: None, .. }) = self.fetching else { return };
-        let any = if made_progress { None } else { cx.one(&|peer| peer == donor) };
+        let any = if made_progress { None } else { cx.pick_one(&|peer| peer == donor) };
         self.fetch(cx, any.unwrap_or(donor));
     }
 }
@@ -122,7 +129,7 @@ where
 impl FetchState {
     /// Returns the request for the remaining range.
     fn request<K, Item>(&self) -> Message<K, Item> {
-        Message::Fetch(Span { from: self.at, upto: if self.wrapped { self.since } else { Mark::EDGE } })
+        Message::Fetch(Span { from: self.at, upto: if self.wrapped { self.since } else { Position::EDGE } })
     }
 
     /// Returns the share of the key space received from any donor, in thousandths.

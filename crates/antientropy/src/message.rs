@@ -1,6 +1,6 @@
 use crate::config::{Compare, Exchange};
 use crate::part::{FANOUT, Part};
-use bruit_kit::{Mark, Order, Sketch, Span, Sum, Version};
+use bruit_kit::{Checksum, Order, Position, RatelessIblt, Span, Version};
 
 /// The directions in which items flow, from the point of view of a message's sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub enum NextStep {
     /// No further step.
     Stop,
     /// Request the range from the end of the list up to this position, wrapping around at the end of the order.
-    Next(Mark),
+    Next(Position),
     /// Acknowledge the list with [`Message::Heard`], so that the sender continues with older versions.
     Heard,
     /// Compare this checksum of the versions older than the list. If it differs, list twice as many as in the previous step. The
@@ -99,7 +99,7 @@ pub enum Message<K, Item> {
         /// The method to continue with.
         how: NextMethod,
         /// A position in time order, or [`Mark::EDGE`] to cover all versions.
-        upto: Mark,
+        upto: Position,
         /// The sum of the versions' fingerprints.
         sum: u64,
     },
@@ -108,7 +108,7 @@ pub enum Message<K, Item> {
         /// The directions in which items flow.
         flow: Flow,
         /// The position in time order that the list reached back to.
-        since: Mark,
+        since: Position,
     },
     /// The sender's checksums of the sixteen children of a Merkle tree node.
     Sums {
@@ -125,9 +125,9 @@ pub enum Message<K, Item> {
         /// The directions in which items flow.
         flow: Flow,
         /// The checksum of all the sender's versions.
-        sum: Sum,
+        sum: Checksum,
         /// The number of symbols in each of the first cells, modulo 256.
-        counts: Box<[u8; Sketch::COUNTED]>,
+        counts: Box<[u8; RatelessIblt::COUNTED]>,
         /// The first cells.
         cells: Vec<u128>,
     },
@@ -136,7 +136,7 @@ pub enum Message<K, Item> {
         /// The directions in which items flow.
         flow: Flow,
         /// The checksum of all the sender's versions. Runs with equal checksums belong to the same sketch.
-        sum: Sum,
+        sum: Checksum,
         /// The index of the first cell in this message.
         first: u16,
         /// The exclusive end index of the whole batch that this message belongs to.
@@ -149,7 +149,7 @@ pub enum Message<K, Item> {
         /// The directions in which items flow.
         flow: Flow,
         /// The checksum that came with the earlier cells. If the receiver's has changed since, it restarts from the first cell.
-        sum: Sum,
+        sum: Checksum,
         /// The index of the first requested cell.
         first: u16,
         /// The exclusive end index of the requested cells.
@@ -173,7 +173,7 @@ pub enum Message<K, Item> {
     /// Reports the progress of a full transfer.
     Upto {
         /// The position in key hash order before which all requested items have been sent.
-        upto: Mark,
+        upto: Position,
         /// At the end of the requested range, the checksum of everything that the donor holds. Before it, the checksum of all
         /// items sent on this stream so far; older releases send zero.
         sum: u64,

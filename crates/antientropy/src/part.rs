@@ -1,4 +1,4 @@
-use bruit_kit::{Mark, Span};
+use bruit_kit::{Position, Span};
 use bruit_proto::{Malformed, Reader, Wire};
 
 /// The number of children of a Merkle tree node.
@@ -34,7 +34,7 @@ impl Part {
     pub fn span(self) -> Span {
         let width = 1u64.checked_shl(64 - 4 * u32::from(self.depth)).unwrap_or(0);
         // The end of the last range wraps to zero, which is `Mark::EDGE` and stands for the end of the order.
-        Span { from: Mark(self.first, 0), upto: Mark(self.first.wrapping_add(width), 0) }
+        Span { from: Position(self.first, 0), upto: Position(self.first.wrapping_add(width), 0) }
     }
 
     /// Returns the number of bytes needed to encode a prefix of this depth.

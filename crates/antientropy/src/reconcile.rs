@@ -8,7 +8,7 @@ use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use crate::turn::Turn;
 use crate::wire::LIST_OVERHEAD;
-use bruit_kit::{Hlc, Ledger, Mark, Order, Span, Version};
+use bruit_kit::{Hlc, Ledger, Order, Position, Span, Version};
 use bruit_proto::{Duration, Wall, Wire};
 
 /// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
@@ -79,14 +79,14 @@ where
     }
 
     /// Sends the checksum of the versions older than `upto`.
-    pub(crate) fn check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Mark) {
+    pub(crate) fn check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Position) {
         turn.send(Message::Check { flow, how, upto, sum: checksum_before(&self.ledger, upto) });
     }
 
-    pub(crate) fn on_check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Mark, sum: u64) {
+    pub(crate) fn on_check(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, how: NextMethod, upto: Position, sum: u64) {
         if checksum_before(&self.ledger, upto) == sum {
             self.counters.equal += 1;
-            self.pace.agreed(upto == Mark::EDGE, sum);
+            self.pace.agreed(upto == Position::EDGE, sum);
             return;
         }
         let mine = flow.reversed();
@@ -103,15 +103,15 @@ where
 
     /// Starts a full exchange at a random position, so that exchanges that are cut short still cover all keys evenly.
     pub(crate) fn list_all(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let begin = Mark(turn.cx.rng.bits(), 0);
+        let begin = Position(turn.cx.rng.bits(), 0);
         self.list_span(turn, flow, Order::Place, Span { from: begin, upto: begin });
     }
 
     /// Lists as much of a span as the turn's budget allows. The span wraps around if its end is not after its start.
     pub(crate) fn list_span(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, order: Order, Span { from, upto: stop }: Span) {
-        let wraps = stop != Mark::EDGE && stop <= from;
-        let first = Span { from, upto: if wraps { Mark::EDGE } else { stop } };
-        let second = wraps.then_some(Span { from: Mark::EDGE, upto: stop });
+        let wraps = stop != Position::EDGE && stop <= from;
+        let first = Span { from, upto: if wraps { Position::EDGE } else { stop } };
+        let second = wraps.then_some(Span { from: Position::EDGE, upto: stop });
         for range in std::iter::once(first).chain(second) {
             let mut rest = range;
             loop {
@@ -136,7 +136,7 @@ where
     }
 
     /// Returns the first versions of a span that fit in one message, and their end. Versions at one position are never split.
-    fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Mark) {
+    fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.from);
         for version in self.ledger.versions(order, span) {
             let (size, mark) = (version.size(), L::mark(order, &version));
@@ -151,15 +151,15 @@ where
 
     /// Lists the recent versions older than `upto`, newest first. Each acknowledgement continues the listing, and the last step
     /// sends the checksum of the versions that are not recent.
-    pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Mark) {
+    pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position) {
         let from = match self.config.compare {
             Compare::Recent { within } => recent_start(turn.cx.wall, within),
             _ => upto,
         };
-        if upto == Mark::EDGE || from < upto {
+        if upto == Position::EDGE || from < upto {
             self.list_back(turn, flow, Span { from, upto }, self.config.burst, |_, from| match from {
                 // All versions were recent, so nothing is left to compare.
-                Mark::EDGE => NextStep::Stop,
+                Position::EDGE => NextStep::Stop,
                 _ => NextStep::Heard,
             });
         } else {
@@ -168,10 +168,10 @@ where
     }
 
     /// Performs a peel-back step: lists the versions older than `upto`, newest first, doubling the amount at each step.
-    pub(crate) fn peel(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Mark, step: u8) {
+    pub(crate) fn peel(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position, step: u8) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
         self.list_back(turn, flow, before(upto), bytes, |ledger, from| match from {
-            Mark::EDGE => NextStep::Stop,
+            Position::EDGE => NextStep::Stop,
             from => NextStep::Peel(checksum_before(ledger, from), step),
         });
     }
@@ -183,7 +183,7 @@ where
         flow: Flow,
         range: Span,
         bytes: usize,
-        then: impl Fn(&L, Mark) -> NextStep,
+        then: impl Fn(&L, Position) -> NextStep,
     ) {
         let (order, mut upto, mut left) = (Order::Time, range.upto, bytes);
         loop {
@@ -200,7 +200,7 @@ where
     }
 
     /// Returns the last versions of a time span that fit in one message, and the position at which they start.
-    fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Mark) {
+    fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.upto);
         for version in self.ledger.versions(Order::Time, span).rev() {
             let (size, mark) = (version.size(), L::mark(Order::Time, &version));
@@ -247,17 +247,17 @@ fn lacks<K: Copy + Ord>(listed: &[Version<K>], mine: &Version<K>) -> bool {
 }
 
 /// Returns the position in time order at which the versions younger than `within` start.
-fn recent_start(wall: Wall, within: Duration) -> Mark {
+fn recent_start(wall: Wall, within: Duration) -> Position {
     let age = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-    Mark(Hlc::at(Wall(wall.0.saturating_sub(age))).0, 0)
+    Position(Hlc::at(Wall(wall.0.saturating_sub(age))).0, 0)
 }
 
 /// Returns the time span before `upto`, or all of time if `upto` is [`Mark::EDGE`].
-fn before(upto: Mark) -> Span {
-    Span { from: Mark::EDGE, upto }
+fn before(upto: Position) -> Span {
+    Span { from: Position::EDGE, upto }
 }
 
 /// Returns the checksum of the versions older than `upto`.
-fn checksum_before<L: Ledger>(ledger: &L, upto: Mark) -> u64 {
+fn checksum_before<L: Ledger>(ledger: &L, upto: Position) -> u64 {
     ledger.sum(Order::Time, before(upto)).prints
 }

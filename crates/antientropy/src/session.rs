@@ -2,13 +2,13 @@ use crate::config::Config;
 use crate::message::Message;
 use crate::turn::{MAX_STREAM_BYTES, StreamOutput};
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
-use bruit_kit::{Ledger, Mark, Order, Span, Version};
+use bruit_kit::{Ledger, Order, Position, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
 use std::collections::VecDeque;
 
 /// The maximum number of items queued on a stream: as many as a sketch can decode, or 768 KiB at 48 bytes each. A later exchange
 /// finds any excess.
-const MAX_QUEUED_ITEMS: usize = bruit_kit::Sketch::CELLS;
+const MAX_QUEUED_ITEMS: usize = bruit_kit::RatelessIblt::CELLS;
 
 /// The local state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,8 +77,8 @@ struct Donation {
     /// The range that remains to be sent, if any.
     rest: Option<Span>,
     /// The position reached, if it has not been reported to the peer yet.
-    reached: Option<Mark>,
-    upto: Mark,
+    reached: Option<Position>,
+    upto: Position,
 }
 
 /// The statistics of one call to [`Session::fill`].
@@ -302,7 +302,7 @@ where
         let Donation { rest, reached, upto } = self.donation.as_mut()?;
         if let Some(reached) = reached.take() {
             // The end of the range is reserved for the final report, which carries a different checksum.
-            let upto = if reached == *upto { Mark(reached.0.wrapping_sub(1), 0) } else { reached };
+            let upto = if reached == *upto { Position(reached.0.wrapping_sub(1), 0) } else { reached };
             return Some(Message::Upto { upto, sum: self.sent });
         }
         let mut batch = Batch::default();
@@ -321,7 +321,7 @@ where
             }
         }
         let (is_finished, end) = (reached.is_none(), *upto);
-        *rest = rest.zip(*reached).map(|(span, from)| Span { from, ..span }).filter(|span| span.from != Mark::EDGE);
+        *rest = rest.zip(*reached).map(|(span, from)| Span { from, ..span }).filter(|span| span.from != Position::EDGE);
         if is_finished {
             self.donation = None;
             return Some(Message::Upto { upto: end, sum: crate::sketching::total_checksum(ledger).prints });
@@ -332,7 +332,7 @@ where
 
 fn checksum<L: Ledger>(item: &L::Item) -> u64 {
     let version = L::id(item);
-    version.print(L::place(version.key))
+    version.fingerprint(L::place(version.key))
 }
 
 /// Returns the number of items that a message delivers. A large item counts with its last fragment.

@@ -8,7 +8,7 @@ use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::Part;
 use crate::turn::Turn;
 use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
-use bruit_kit::{Ledger, Mark, Order, Sketch, Span, Sum, Version};
+use bruit_kit::{Checksum, Ledger, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{PeerId, Wire};
 
 /// The number of cells in the opening message. They decode 10 differences 95% of the time (measured), and fill half a packet
@@ -23,7 +23,7 @@ const MAX_PARTIAL_SKETCHES: usize = 4;
 pub(crate) struct PartialSketch {
     peer: PeerId,
     /// The peer's total checksum when it sent the cells.
-    sum: Sum,
+    sum: Checksum,
     cells: Vec<Option<u128>>,
     /// The number of cells that were available at the last attempt to decode.
     tried: usize,
@@ -46,7 +46,7 @@ where
 {
     /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger keeps no sketch.
     pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let Some(sketch) = self.ledger.sketch() else { return self.check(turn, flow, NextMethod::Merkle, Mark::EDGE) };
+        let Some(sketch) = self.ledger.sketch() else { return self.check(turn, flow, NextMethod::Merkle, Position::EDGE) };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let (counts, cells) = (Box::new(*sketch.counts()), sketch.cells()[..cells].to_vec());
         turn.send(Message::Sketch { flow, sum: total_checksum(&self.ledger), counts, cells });
@@ -57,8 +57,8 @@ where
         &mut self,
         turn: &mut Turn<'_, '_, L>,
         flow: Flow,
-        theirs: Sum,
-        counts: &[u8; Sketch::COUNTED],
+        theirs: Checksum,
+        counts: &[u8; RatelessIblt::COUNTED],
         cells: &[u128],
     ) {
         let mine = total_checksum(&self.ledger);
@@ -72,13 +72,13 @@ where
         if let Some(difference) = self.decode_difference(theirs, &received) {
             return self.reconcile_difference(turn, flow, difference);
         }
-        let enough = Sketch::enough(sketch.estimate(mine.count, counts, theirs.count)).max(2 * cells.len());
+        let enough = RatelessIblt::cells_needed(sketch.estimate(mine.count, counts, theirs.count)).max(2 * cells.len());
         if mine.count < theirs.count / 2 && flow.gives {
             turn.lacks_most = true;
         } else if theirs.count < mine.count / 2 && flow.takes {
             // The peer will see from the item counts that it lacks most items, and start a full transfer.
             self.send_sketch(turn, flow.reversed());
-        } else if enough > Sketch::CELLS + Sketch::CELLS / 8 {
+        } else if enough > RatelessIblt::CELLS + RatelessIblt::CELLS / 8 {
             // The estimate can be off by an eighth, so all cells are tried unless it exceeds the sketch by more than that.
             self.send_checksums(turn, flow.reversed(), Part::ALL);
         } else {
@@ -90,10 +90,10 @@ where
     /// stream with 25% extra cells, because another round trip costs more there than the extra bytes.
     fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.sketch() else { return };
-        let (mut upto, mut per_message) = (upto.min(Sketch::CELLS), (self.config.packet - CELLS_OVERHEAD) / 16);
+        let (mut upto, mut per_message) = (upto.min(RatelessIblt::CELLS), (self.config.packet - CELLS_OVERHEAD) / 16);
         if turn.is_by_stream() || 16 * (upto - first) > self.config.burst / 4 {
             turn.by_stream();
-            (upto, per_message) = ((upto + upto / 4).min(Sketch::CELLS), PIECE_SIZE / 16);
+            (upto, per_message) = ((upto + upto / 4).min(RatelessIblt::CELLS), PIECE_SIZE / 16);
         }
         let sum = total_checksum(&self.ledger);
         for (cells, at) in sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message)) {
@@ -102,9 +102,9 @@ where
     }
 
     /// Handles a request for more cells, restarting from the first cell if the sketch has changed.
-    pub(crate) fn on_further(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, sum: Sum, (first, upto): (u16, u16)) {
+    pub(crate) fn on_further(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, sum: Checksum, (first, upto): (u16, u16)) {
         let first = if sum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
-        if first < usize::from(upto) && usize::from(upto) <= Sketch::CELLS {
+        if first < usize::from(upto) && usize::from(upto) <= RatelessIblt::CELLS {
             self.send_cells(turn, flow.reversed(), first, upto.into());
         }
     }
@@ -114,13 +114,13 @@ where
         &mut self,
         turn: &mut Turn<'_, '_, L>,
         (flow, from): (Flow, Option<PeerId>),
-        sum: Sum,
+        sum: Checksum,
         (first, upto): (u16, u16),
         cells: &[u128],
     ) {
         let (first, upto) = (usize::from(first), usize::from(upto));
         let end = first + cells.len();
-        let Some(peer) = from.filter(|_| !cells.is_empty() && end <= upto && upto <= Sketch::CELLS) else { return };
+        let Some(peer) = from.filter(|_| !cells.is_empty() && end <= upto && upto <= RatelessIblt::CELLS) else { return };
         if total_checksum(&self.ledger) == sum {
             return;
         }
@@ -138,10 +138,10 @@ where
                 return self.reconcile_difference(turn, flow, difference);
             }
             self.counters.untold += 1;
-            if upto == Sketch::CELLS {
+            if upto == RatelessIblt::CELLS {
                 return self.send_checksums(turn, flow.reversed(), Part::ALL);
             }
-            let more = (upto + (upto / 4).max(INITIAL_CELLS)).min(Sketch::CELLS);
+            let more = (upto + (upto / 4).max(INITIAL_CELLS)).min(RatelessIblt::CELLS);
             turn.send(Message::Further { flow: flow.reversed(), sum, first: upto as u16, upto: more as u16 });
         }
         self.partial_sketches.truncate(MAX_PARTIAL_SKETCHES - 1);
@@ -149,7 +149,7 @@ where
     }
 
     /// Decodes the difference from a peer's cells. Returns `None` if decoding fails or the checksums do not confirm the result.
-    fn decode_difference(&self, theirs: Sum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
+    fn decode_difference(&self, theirs: Checksum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
         let mut symbols = self.ledger.sketch()?.difference(cells)?;
         symbols.sort_unstable();
         let mut difference = Difference { missing_here: Vec::new(), missing_there: Vec::new(), conflicting: Vec::new() };
@@ -162,7 +162,7 @@ where
                 let stored = mine.iter().any(|version| L::symbol(version) == *symbol);
                 let (one, print) =
                     if stored { (u64::MAX, u64::from(symbol.print).wrapping_neg()) } else { (1, symbol.print.into()) };
-                sum = Sum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(print) };
+                sum = Checksum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(print) };
             }
             match (mine.len(), here.len() - mine.len()) {
                 (_, 0) => difference.missing_there.extend(mine),
@@ -219,6 +219,6 @@ where
 }
 
 /// Returns the checksum of all versions.
-pub(crate) fn total_checksum<L: Ledger>(ledger: &L) -> Sum {
+pub(crate) fn total_checksum<L: Ledger>(ledger: &L) -> Checksum {
     ledger.sum(Order::Place, Span::ALL)
 }

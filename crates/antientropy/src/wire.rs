@@ -1,6 +1,6 @@
 use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
-use bruit_kit::{Mark, Order, Sketch, Span, Sum, Version};
+use bruit_kit::{Checksum, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
 const GIVE: u8 = 0;
@@ -31,7 +31,7 @@ pub(crate) const PIECE_SIZE: usize = 32 << 10;
 /// The maximum overhead of [`Message::Cells`] besides its cells: header, checksum, two indexes and a count.
 pub(crate) const CELLS_OVERHEAD: usize = 2 + 18 + 4 + 3;
 /// The maximum overhead of [`Message::Sketch`] besides its cells.
-pub(crate) const SKETCH_OVERHEAD: usize = 2 + 18 + Sketch::COUNTED + 3;
+pub(crate) const SKETCH_OVERHEAD: usize = 2 + 18 + RatelessIblt::COUNTED + 3;
 /// The low three bits of the header byte are the tag. Above them are the flow, the order, and a [`NextMethod`] or [`NextStep`]
 /// code.
 const TAG: u8 = 0b111;
@@ -48,19 +48,19 @@ fn head(tag: u8, flow: Flow, order: Order, code: u8) -> u8 {
 }
 
 /// Encodes a position as a length and up to sixteen bytes, omitting trailing zeros. Most positions are short range boundaries.
-fn put_mark(out: &mut Vec<u8>, mark: Mark) {
+fn put_mark(out: &mut Vec<u8>, mark: Position) {
     let all = (u128::from(mark.0) << 64 | u128::from(mark.1)).to_be_bytes();
     let len = mark_size(mark) - 1;
     out.push(len as u8);
     out.extend(&all[..len]);
 }
 
-fn mark_size(mark: Mark) -> usize {
+fn mark_size(mark: Position) -> usize {
     let all = u128::from(mark.0) << 64 | u128::from(mark.1);
     1 + 16 - (all.trailing_zeros() as usize / 8).min(16)
 }
 
-fn mark(input: &mut Reader<'_>) -> Result<Mark, Malformed> {
+fn mark(input: &mut Reader<'_>) -> Result<Position, Malformed> {
     let given = input.bytes(16)?;
     if given.last() == Some(&0) {
         return Err(Malformed("a mark not in its shortest form"));
@@ -68,7 +68,7 @@ fn mark(input: &mut Reader<'_>) -> Result<Mark, Malformed> {
     let mut all = [0; 16];
     all[..given.len()].copy_from_slice(given);
     let all = u128::from_be_bytes(all);
-    Ok(Mark((all >> 64) as u64, all as u64))
+    Ok(Position((all >> 64) as u64, all as u64))
 }
 
 fn put_span(out: &mut Vec<u8>, span: Span) {
@@ -124,16 +124,16 @@ impl NextStep {
 }
 
 /// Encodes a checksum as a varint count and the eight-byte sum of the fingerprints.
-fn put_sum(out: &mut Vec<u8>, sum: Sum) {
+fn put_sum(out: &mut Vec<u8>, sum: Checksum) {
     put_varint(out, sum.count);
     out.extend(sum.prints.to_be_bytes());
 }
 
-fn sum(input: &mut Reader<'_>) -> Result<Sum, Malformed> {
-    Ok(Sum { count: input.varint()?, prints: input.u64()? })
+fn sum(input: &mut Reader<'_>) -> Result<Checksum, Malformed> {
+    Ok(Checksum { count: input.varint()?, prints: input.u64()? })
 }
 
-fn sum_size(sum: Sum) -> usize {
+fn sum_size(sum: Checksum) -> usize {
     varint_size(sum.count) + 8
 }
 

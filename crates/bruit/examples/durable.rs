@@ -3,7 +3,7 @@
 //! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR` takes a name, a bind address and a data directory.
 //! Each input line is appended to the history and printed once it is on disk. At startup the restored entries are printed.
 
-use bruit::{Event, Node, What};
+use bruit::{Event, Node, Operation};
 use std::error::Error;
 use std::process::ExitCode;
 use tokio::io::{AsyncBufReadExt, BufReader, stdin};
@@ -44,7 +44,7 @@ async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
             },
             line = lines.next_line() => {
                 let Some(line) = line? else { return Ok(()) };
-                node.handle().command(move |full, cx| full.append(cx, What::Join, &line, "input")).await??;
+                node.handle().command(move |full, cx| full.append(cx, Operation::Join, &line, "input")).await??;
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Encryption modes and key files.
 
 use crate::error::{KeyFileError, StartError};
-use bruit_node::{Fresh, KeyRing, Mode, Seal};
+use bruit_node::{EncryptionConfig, EntropySource, KeyRing, Mode};
 use std::fs::File;
 use std::io::Read;
 use std::net::SocketAddr;
@@ -26,15 +26,15 @@ pub enum Encrypt {
 
 impl Encrypt {
     /// Returns the node's encryption settings for this mode, or `None` for plaintext.
-    pub(crate) fn encryption_config(self, keys: KeyRing, session: u64) -> Option<Seal> {
+    pub(crate) fn encryption_config(self, keys: KeyRing, session: u64) -> Option<EncryptionConfig> {
         let mode = match self {
             Encrypt::Off => return None,
             Encrypt::Permissive => Mode::Permissive,
             Encrypt::Require => Mode::Require,
         };
         // The same source already worked at startup. Without entropy no nonce would be safe, so failure is fatal.
-        let fresh: Fresh = Arc::new(|| getrandom::u64().expect("the operating system gives entropy"));
-        Some(Seal { mode, keys, session, fresh })
+        let fresh: EntropySource = Arc::new(|| getrandom::u64().expect("the operating system gives entropy"));
+        Some(EncryptionConfig { mode, keys, session, fresh })
     }
 }
 
@@ -54,7 +54,7 @@ impl Keys {
         encrypt: Option<Encrypt>,
         bound: SocketAddr,
         session: u64,
-    ) -> Result<Option<Seal>, StartError> {
+    ) -> Result<Option<EncryptionConfig>, StartError> {
         let keys = match self {
             Keys::None => None,
             Keys::Ring(ring) => Some(ring),

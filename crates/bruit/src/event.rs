@@ -170,10 +170,11 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
     let (send, end) = (Arc::new(send), Instant::now() + RATE_LIMIT_TIMEOUT);
     loop {
         let send = Arc::clone(&send);
-        let turn = move |full: &mut Full, cx: &mut Context<'_, Full>| match full.events().pause(cx.now, full.swim().len()) {
-            Some(pause) => Err(pause),
-            None => Ok(send(full, cx)),
-        };
+        let turn =
+            move |full: &mut Full, cx: &mut Context<'_, Full>| match full.events().throttle_delay(cx.now, full.swim().len()) {
+                Some(pause) => Err(pause),
+                None => Ok(send(full, cx)),
+            };
         match handle.command(turn).await? {
             Ok(sent) => return Ok(sent?),
             Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
@@ -186,7 +187,7 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
 pub(crate) fn from_stack_event(full: &Full, event: FullEvent) -> Option<Event> {
     match event {
         FullEvent::Core(event) => from_core_event(full, event),
-        FullEvent::Own(history::Event::Stored(id)) => full.history().book().get(&id).cloned().map(Event::Recorded),
+        FullEvent::Own(history::Event::Stored(id)) => full.history().log().get(&id).cloned().map(Event::Recorded),
         FullEvent::Own(history::Event::Learned(entry)) => Some(Event::Recorded(entry)),
         FullEvent::Own(history::Event::Lost(id)) => Some(Event::NotRecorded(id)),
         FullEvent::Own(history::Event::Shared(id)) => Some(Event::HandedOn(id)),

@@ -19,7 +19,7 @@ use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
 use bruit_proto::{CloseReason, PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
-use bruit_stacks::history::{self, What};
+use bruit_stacks::history::{self, Operation};
 use bruit_stacks::swim::{Member, SuspicionRecord};
 use bruit_store::Damage;
 use std::net::SocketAddr;
@@ -291,7 +291,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn history(&self) -> Result<Vec<Arc<history::Entry>>, Stopped> {
-        self.handle.inspect(|full| full.history().book().iter().cloned().collect()).await
+        self.handle.inspect(|full| full.history().log().iter().cloned().collect()).await
     }
 
     /// Returns a handle to [endpoint state](crate::state), which [`Builder::state`] enables.
@@ -367,7 +367,7 @@ impl Node {
             return Err(CallError::Partial("a force-leave"));
         }
         let name = name.to_owned();
-        let what = if prune { What::Prune } else { What::ForceLeave };
+        let what = if prune { Operation::Prune } else { Operation::ForceLeave };
         let departed = name.clone();
         self.handle.command(move |full, cx| full.force_leave(cx, &departed, prune)).await??;
         #[cfg(feature = "ring")]
@@ -428,7 +428,7 @@ impl Node {
     /// The node may already be leaving, and keeps running until it is stopped.
     pub async fn leave_now(&self) -> Result<(), Stopped> {
         // A full disk or a partition must not prevent the leave.
-        let _ = timeout(LEAVE_RECORD_TIMEOUT, self.record_and_replicate(What::Leave)).await;
+        let _ = timeout(LEAVE_RECORD_TIMEOUT, self.record_and_replicate(Operation::Leave)).await;
         let mut events = self.events();
         self.handle.command(|full, cx| full.leave(cx)).await?;
         let departed = async { while !matches!(events.next().await, None | Some(Event::Gone)) {} };

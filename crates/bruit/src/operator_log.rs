@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::subscribers::Events;
 use bruit_proto::{Context, Peers};
 use bruit_stacks::Full;
-use bruit_stacks::history::{EntryId, Refused, What};
+use bruit_stacks::history::{EntryId, Operation, Refused};
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl PendingJoins {
     fn flush(&self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), Refused> {
         let (mut pending, me) = (self.lock(), Arc::clone(&full.swim().me().record));
         while let Some(requester) = pending.front() {
-            if let Err(busy @ (Refused::Joining | Refused::Waiting)) = full.append(cx, What::Join, me.name(), requester) {
+            if let Err(busy @ (Refused::Joining | Refused::Waiting)) = full.append(cx, Operation::Join, me.name(), requester) {
                 return Err(busy);
             }
             pending.pop_front();
@@ -47,7 +47,7 @@ impl PendingJoins {
 }
 
 /// Appends an entry, after the pending joins, as soon as the node knows the history.
-async fn append(node: &Node, what: What, subject: &str) -> Result<EntryId, CallError> {
+async fn append(node: &Node, what: Operation, subject: &str) -> Result<EntryId, CallError> {
     loop {
         let (subject, requester, joins) = (subject.to_owned(), Arc::clone(node.requester()), node.pending_joins.clone());
         let append = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -92,11 +92,11 @@ pub(crate) async fn record_first_join(mut events: Events<Event>, commands: Comma
 
 impl Node {
     /// Records an action, and waits until it is persisted or the timeout expires.
-    pub(crate) async fn record(&self, what: What, node: String) -> Result<EntryId, CallError> {
+    pub(crate) async fn record(&self, what: Operation, node: String) -> Result<EntryId, CallError> {
         timeout(RECORD_TIMEOUT, self.append_and_wait(what, node)).await.unwrap_or(Err(CallError::NotRecorded))
     }
 
-    async fn append_and_wait(&self, what: What, node: String) -> Result<EntryId, CallError> {
+    async fn append_and_wait(&self, what: Operation, node: String) -> Result<EntryId, CallError> {
         let mut events = self.events();
         let id = append(self, what, &node).await?;
         loop {
@@ -104,7 +104,7 @@ impl Node {
                 Event::Recorded(entry) if entry.id == id => return Ok(id),
                 Event::NotRecorded(lost) if lost == id => return Err(CallError::NotRecorded),
                 // The confirmation may be among the dropped events.
-                Event::Lagged(_) if self.handle().inspect(move |full| full.history().book().get(&id).is_some()).await? => {
+                Event::Lagged(_) if self.handle().inspect(move |full| full.history().log().get(&id).is_some()).await? => {
                     return Ok(id);
                 }
                 _ => {}
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Records an action on this node, and waits until a peer has a copy of the entry, unless there are no live peers.
-    pub(crate) async fn record_and_replicate(&self, what: What) -> Result<(), CallError> {
+    pub(crate) async fn record_and_replicate(&self, what: Operation) -> Result<(), CallError> {
         // The history is not replicated under partial membership.
         if self.is_partial().await? {
             return Ok(());

@@ -23,7 +23,7 @@ use bruit_proto::guest;
 use bruit_proto::{Context, NoPeers, PeerId, Peers, Protocol, Record, Tags, Wire};
 use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
-use bruit_stacks::history::{self, Entry, EntryId, What};
+use bruit_stacks::history::{self, Entry, EntryId, Operation};
 use bruit_stacks::swim::{Member, Status};
 use bruit_stacks::{CoreConfig, Full};
 use std::any::Any;
@@ -147,7 +147,7 @@ impl Cluster<Full> {
     ///
     /// # Errors
     /// Returns [`history::Refused`] if the history rejects the entry. Nothing is recorded.
-    pub fn append(&mut self, i: u32, what: What, node: &str, by: &str) -> Result<EntryId, history::Refused> {
+    pub fn append(&mut self, i: u32, what: Operation, node: &str, by: &str) -> Result<EntryId, history::Refused> {
         self.command(i, |full, cx| full.append(cx, what, node, by))
     }
 

@@ -132,7 +132,8 @@ impl Node {
         let sent = send_rate_limited(self.handle(), move |full, cx| {
             let (addressed, group) = (addressed(full, &group, coverage), group.clone());
             let id = full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
-            let slot = ReleaseOnDrop::new(commands.clone(), move |full, cx| full.in_events(cx, |events, _| events.forget(id)));
+            let slot =
+                ReleaseOnDrop::new(commands.clone(), move |full, cx| full.in_events(cx, |events, _| events.cancel_coverage(id)));
             Ok((id, addressed, slot))
         });
         let (id, addressed, _slot) = sent.await?;
@@ -163,7 +164,7 @@ impl Node {
     }
 
     /// The longest wait of [`event_wait`](Node::event_wait). Members stop reporting deliveries after one minute.
-    pub const EVENT_WAIT_MAX: Duration = Events::<bruit_stacks::events::Relay>::COVERED_FOR;
+    pub const EVENT_WAIT_MAX: Duration = Events::<bruit_stacks::events::Relay>::COVERAGE_TIMEOUT;
 }
 
 fn addressed(full: &Full, group: &Filter, coverage: Coverage) -> Addressed {

@@ -1,7 +1,7 @@
 //! The aggregate function that a query selects, such as `avg`, `p95` or `top:3`.
 
 use bruit::stacks::aggregate::{MAX_TOP, Refused};
-use bruit::{Owned, Question, Summary};
+use bruit::{NodeValue, Query, Summary};
 use serde_json::{Value, json};
 use std::fmt;
 use std::str::FromStr;
@@ -67,7 +67,7 @@ impl fmt::Display for AggregateFn {
 
 impl AggregateFn {
     /// Extends `query` with the data that this function needs beyond the basic totals.
-    pub(crate) fn extend_query(self, query: Question) -> Result<Question, Refused> {
+    pub(crate) fn extend_query(self, query: Query) -> Result<Query, Refused> {
         match self {
             AggregateFn::Percentile(_) => Ok(query.with_quantiles()),
             AggregateFn::Top(n) => query.with_top(n),
@@ -82,7 +82,7 @@ impl AggregateFn {
 
     /// Returns the function's value for `summary`. The average, extremes and percentiles are null if no node has the gauge.
     pub(crate) fn value(self, summary: &Summary) -> Value {
-        let value = |sample: &Option<Owned>| json!(sample.as_ref().map(|sample| sample.value));
+        let value = |sample: &Option<NodeValue>| json!(sample.as_ref().map(|sample| sample.value));
         match self {
             AggregateFn::Average => json!(summary.average),
             AggregateFn::Sum => json!(summary.sum),
@@ -101,7 +101,7 @@ impl AggregateFn {
 }
 
 /// Converts a gauge value and its node to JSON.
-pub(crate) fn sample_json(sample: &Owned) -> Value {
+pub(crate) fn sample_json(sample: &NodeValue) -> Value {
     json!({ "value": sample.value, "node": &*sample.node })
 }
 

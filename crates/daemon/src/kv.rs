@@ -85,7 +85,7 @@ pub fn write(changes: &[Change]) -> Result<Write, String> {
             None => write.delete(&change.key),
         };
         if let Some(ttl) = &change.ttl {
-            write = write.for_only(parse_duration(&mut [ttl.clone()]).map_err(|why| with_key(format!("ttl: {why}")))?);
+            write = write.ttl(parse_duration(&mut [ttl.clone()]).map_err(|why| with_key(format!("ttl: {why}")))?);
         }
         if let Some(version) = &change.only_if {
             write = write.only_if(expected(version).map_err(|why| with_key(format!("if: {why}")))?);

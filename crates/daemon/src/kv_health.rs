@@ -33,20 +33,20 @@ pub(crate) struct KvHealth {
 impl KvHealth {
     pub(crate) async fn of(node: &Node) -> Result<KvHealth, Stopped> {
         let now = node.now();
-        node.handle().look(move |full| KvHealth::read(full, now)).await
+        node.handle().inspect(move |full| KvHealth::read(full, now)).await
     }
 
     fn read(full: &Full, now: Time) -> KvHealth {
         let Some(kv) = full.kv() else { return KvHealth::default() };
         let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
-        let (status, apart) = (kv.sync_status(now), kv.apart().map(name).collect::<Vec<_>>().join(", "));
+        let (status, apart) = (kv.sync_status(now), kv.conflicting_peers().map(name).collect::<Vec<_>>().join(", "));
         KvHealth {
             is_leaving: kv.is_leaving(),
             sync: (!status.ready).then(|| sync_problem(&status).unwrap_or_else(|| "the key-value store is catching up".into())),
-            space: space_problem(kv.base().bytes(), kv.base().tombstone_bytes(), kv.max()),
+            space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
             apart: (!apart.is_empty())
                 .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
-            clock: kv.base().fast_clock().map(|(peer, ahead)| {
+            clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
                 format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))

@@ -208,7 +208,7 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
             let within = agent.loaded().settings.leave_within;
             let (start, requester) = (Instant::now(), agent.leave_requested_by.get().map_or("a signal", String::as_str));
             let handover = if agent.skips_handover.load(Ordering::Relaxed) { Ok(()) } else { agent.hand_over().await };
-            if timeout(within.saturating_sub(start.elapsed()), agent.node.asked_by(requester).leave_now()).await.is_err() {
+            if timeout(within.saturating_sub(start.elapsed()), agent.node.on_behalf_of(requester).leave_now()).await.is_err() {
                 warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
                 stop(agent).await;
             }
@@ -237,10 +237,10 @@ async fn stop(agent: &Agent) {
 /// Logs when writes to the data directory start failing, and when they recover.
 async fn log_disk_failures(agent: Arc<Agent>) {
     let node = agent.node.handle();
-    while let Ok(storage) = node.storage_turns(true).await {
+    while let Ok(storage) = node.wait_for_storage(true).await {
         let why = storage.failing.unwrap_or_default();
         warn!(target: LOG, why, "the data directory cannot be written: changes made from now on will be lost on restart");
-        let Ok(storage) = node.storage_turns(false).await else { return };
+        let Ok(storage) = node.wait_for_storage(false).await else { return };
         info!(target: LOG, lost = storage.lost, "the data directory can be written again");
     }
 }
@@ -323,11 +323,11 @@ async fn open_node(settings: &Settings, bind: String, name: &str, serves: Option
 /// Registers the built-in gauges that the system can provide. They are only available on Linux.
 async fn register_gauges(node: &Node) -> Result<()> {
     if process::load().is_ok() {
-        node.aggregate().offer("load1", || process::load().unwrap_or(f64::NAN)).await?;
+        node.aggregate().set_with("load1", || process::load().unwrap_or(f64::NAN)).await?;
     }
     let memory = cgroup::MemoryScope::detect();
     if memory.used().is_ok() {
-        node.aggregate().offer("memory_used", move || memory.used().unwrap_or(f64::NAN)).await?;
+        node.aggregate().set_with("memory_used", move || memory.used().unwrap_or(f64::NAN)).await?;
     }
     Ok(())
 }

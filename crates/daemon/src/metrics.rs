@@ -93,13 +93,13 @@ async fn health(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
         "1 if the check passes. `bruit health` shows the cause and remedy of a failure.",
         checks,
     );
-    let slowdown = agent.node.handle().look(|full| full.swim().slowdown()).await?;
+    let slowdown = agent.node.handle().inspect(|full| full.swim().slowdown()).await?;
     page.gauge("probe_slowdown", "The factor by which slow round trips lengthen failure detection; 1 is normal.", slowdown);
     Ok(())
 }
 
 async fn membership(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let look = agent.node.handle().look(|core| (core.swim().counters(), core.swim().health(), core.swim().is_isolated()));
+    let look = agent.node.handle().inspect(|core| (core.swim().counters(), core.swim().health(), core.swim().is_isolated()));
     let (c, score, isolated) = look.await?;
     page.gauge("local_health_score", "Lifeguard local health score, from 0 (healthy) to 7.", score);
     page.gauge("isolated", "1 if no other member responds to this node.", u8::from(isolated));
@@ -138,7 +138,7 @@ async fn events(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
     let look = agent
         .node
         .handle()
-        .look(|full| (full.events().counters(), full.events().missed(), full.core().carrier().map(|carrier| carrier.sent())));
+        .inspect(|full| (full.events().counters(), full.events().missed(), full.core().carrier().map(|carrier| carrier.sent())));
     let (c, missed, carried) = look.await?;
     let kinds = [
         ("said", c.said),
@@ -209,7 +209,7 @@ async fn traffic(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
 
 /// Writes the IP multicast metrics, if a group is configured.
 async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    if let Some(group) = agent.node.group().await? {
+    if let Some(group) = agent.node.multicast_group().await? {
         page.counter("multicast_sent_total", "Datagrams sent to the multicast group.", group.sent);
         page.counter(
             "multicast_received_total",

@@ -51,7 +51,7 @@ impl Contact {
         Contact {
             live: others().filter(|member| member.is_live()).count().max(neighbours),
             dead: others().filter(|member| member.status == Status::Dead).count(),
-            has_met: neighbours > 0 || others().any(|member| !member.is_recalled()),
+            has_met: neighbours > 0 || others().any(|member| !member.is_restored()),
             is_isolated: swim.is_isolated(),
             peer_was_down: swim.last_failure_was_remote(),
             is_partial: swim.is_partial(),
@@ -73,7 +73,7 @@ impl Contact {
 
 impl NetworkHealth {
     pub(crate) async fn of(agent: &Agent) -> Result<NetworkHealth, Stopped> {
-        let contact = agent.node.handle().look(Contact::read).await?;
+        let contact = agent.node.handle().inspect(Contact::read).await?;
         let has_met = agent.has_met_peers.fetch_or(contact.has_met, Ordering::Relaxed) || contact.has_met;
         let seeds = &agent.loaded().settings.join;
         let is_alone = contact.live == 0;
@@ -137,7 +137,7 @@ pub(crate) async fn log_faults(agent: Arc<Agent>) {
         }
         // Members that have left are eventually removed, so record the contact even if no health check runs before then.
         if !agent.has_met_peers.load(Ordering::Relaxed)
-            && agent.node.handle().look(Contact::read).await.is_ok_and(|contact| contact.has_met)
+            && agent.node.handle().inspect(Contact::read).await.is_ok_and(|contact| contact.has_met)
         {
             agent.has_met_peers.store(true, Ordering::Relaxed);
         }

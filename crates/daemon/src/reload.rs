@@ -102,7 +102,7 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
     }
     if outcome.changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
         let (encrypt, keys) = (read.settings.encrypt_mode(), read.settings.keys.clone());
-        agent.node.reseal(encrypt, keys).await.map_err(Refused::Node)?;
+        agent.node.set_encryption(encrypt, keys).await.map_err(Refused::Node)?;
     }
     if outcome.changed.contains(&"state.schema") {
         agent.node.state().set_schemas(read.settings.state.schemas.clone()).await.map_err(Refused::Node)?;

@@ -1,7 +1,7 @@
 //! Logs why an agent's ring status differs from the configured one.
 
 use crate::LOG;
-use bruit::ring::Standing;
+use bruit::ring::RingStatus;
 use bruit::{CallError, Node};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -11,8 +11,8 @@ use tracing::{info, warn};
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs until the agent owns slots, or stops.
-pub(crate) async fn log_role(node: Node, configured: Standing) -> Result<(), CallError> {
-    let role = async || node.handle().look(|full| full.ring_control().map(|control| control.role().clone())).await;
+pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), CallError> {
+    let role = async || node.handle().inspect(|full| full.ring_control().map(|control| control.role().clone())).await;
     if let Some(role) = role().await?.filter(|role| role.wanted != configured) {
         info!(
             target: LOG, standing = %role.wanted, setting = %configured,

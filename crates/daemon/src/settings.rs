@@ -37,7 +37,7 @@ pub(crate) use value::{normalize_number, parse_duration};
 use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
 use axum::http::HeaderName;
-use bruit::ring::{OnCrash, Standing};
+use bruit::ring::{OnCrash, RingStatus};
 use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -80,7 +80,7 @@ pub(crate) struct Settings {
     /// The time limit of a graceful leave, after which the agent exits even without an acknowledgement.
     pub(crate) leave_within: Duration,
     /// The initial ring status, or `None` if the agent is not a ring member.
-    pub(crate) ring: Option<Standing>,
+    pub(crate) ring: Option<RingStatus>,
     /// The policy for the slots of a member that crashes.
     pub(crate) ring_crash: OnCrash,
     /// The address on which the agent accepts requests to forward to the owners of their keys.

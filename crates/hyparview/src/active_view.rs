@@ -3,7 +3,7 @@
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
-use bruit_proto::{Change, Context, Origin, PeerId, Time, Why, mutant};
+use bruit_proto::{Change, CloseReason, Context, Origin, PeerId, Time, mutant};
 
 /// An entry of the active view.
 #[derive(Debug)]
@@ -230,7 +230,7 @@ impl HyParView {
         while let Some(i) = self.requests.iter().position(|request| request.deadline <= now) {
             let late = self.requests.remove(i).id;
             if late.is_contact() {
-                cx.notify(Event::JoinFailed { contact: late, why: Why::Late });
+                cx.notify(Event::JoinFailed { contact: late, why: CloseReason::Late });
                 self.back_off(cx);
             } else if let Some(descriptor) = self.passive.remove(late) {
                 self.add_lost(cx, descriptor);
@@ -297,7 +297,7 @@ impl HyParView {
         {
             self.links[i].descriptor = descriptor.clone();
             if !cx.peers.contains(peer) {
-                cx.know(peer, Some(&descriptor.record()));
+                cx.set_peer_record(peer, Some(&descriptor.record()));
             }
             self.notify_change(cx, peer, Change::Changed);
         }
@@ -426,7 +426,7 @@ impl HyParView {
             self.evict(cx, self.links[i].descriptor.id(), room);
         }
         if !cx.peers.contains(peer) {
-            cx.know(peer, Some(&descriptor.record()));
+            cx.set_peer_record(peer, Some(&descriptor.record()));
         }
         self.temporary_addresses.retain(|other| *other != peer);
         self.passive.remove(peer);

@@ -57,7 +57,7 @@ pub use descriptor::PeerDescriptor;
 pub use message::{Mark, Message, Priority};
 
 use active_view::{Accepted, Neighbour, PendingRequest};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time, Why};
+use bruit_proto::{Change, CloseReason, Context, Duration, Origin, PeerId, Peers, Protocol, Record, Rng, Time};
 use census::Census;
 use failure_detection::OutsideProbe;
 use passive_view::PassiveView;
@@ -96,7 +96,7 @@ pub enum Event {
         /// The contact that failed.
         contact: PeerId,
         /// The reason for the failure.
-        why: Why,
+        why: CloseReason,
     },
 }
 
@@ -251,7 +251,7 @@ impl HyParView {
 
     /// Replaces this node's own record. New addresses are announced to each neighbour until it confirms them.
     pub fn set_record(&mut self, cx: &mut Context<'_, Self>, record: Arc<Record>) {
-        cx.know(self.id(), Some(&record));
+        cx.set_peer_record(self.id(), Some(&record));
         let old = std::mem::replace(&mut self.descriptor, PeerDescriptor::of(&record));
         self.record = record;
         if !old.has_addresses_of(&self.descriptor) {
@@ -273,7 +273,7 @@ impl HyParView {
         if self.is_linked(descriptor.id()) || cx.peers.contains(descriptor.id()) {
             return;
         }
-        cx.know(descriptor.id(), Some(&descriptor.record()));
+        cx.set_peer_record(descriptor.id(), Some(&descriptor.record()));
         self.track_temporary_address(cx, descriptor.id());
     }
 
@@ -284,7 +284,7 @@ impl HyParView {
             && let Some(gone) = self.temporary_addresses.pop_front()
             && !cx.peers.contains(gone)
         {
-            cx.know(gone, None);
+            cx.set_peer_record(gone, None);
         }
     }
 }
@@ -323,7 +323,7 @@ impl Protocol for HyParView {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        cx.know(self.id(), Some(&self.record));
+        cx.set_peer_record(self.id(), Some(&self.record));
         let (tick, shuffle) = (self.config.every, self.config.shuffle_every);
         // Random offsets keep nodes that start together from ticking in step.
         let first = cx.rng.between(Duration::ZERO, tick);

@@ -23,7 +23,6 @@ mod targets;
 
 pub use checksum_index::ChecksumIndex;
 pub use dedup_window::{DedupWindow, Seen};
-pub use deprecated::*;
 pub use filter::{BadFilter, Filter};
 pub use hlc::Hlc;
 pub use iblt::{RatelessIblt, Symbol};

@@ -8,7 +8,7 @@ use crate::key_hash::KeyHash;
 use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::{self as antientropy, Flow, NextMethod, Part};
-use bruit_kit::{Ledger, Mark, Order, Span};
+use bruit_kit::{Ledger, Order, Position, Span};
 use bruit_proto::{Duration, Time};
 
 /// The interval between probes.
@@ -47,7 +47,7 @@ fn each_range() -> impl Iterator<Item = (Ranges, Span)> {
 
 /// Builds a request for a peer's range checksums. A peer replies only if the total checksum differs, so a wrong one is sent.
 pub(crate) fn probe(table: &Table) -> Message {
-    Message::Repair(Repair::Check { flow: PROBE, how: NextMethod::Merkle, upto: Mark::EDGE, sum: !table.checksum() })
+    Message::Repair(Repair::Check { flow: PROBE, how: NextMethod::Merkle, upto: Position::EDGE, sum: !table.checksum() })
 }
 
 /// Returns the ranges that match, if `message` is the reply to a probe.
@@ -86,7 +86,7 @@ impl Comparisons {
     pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
         let mine = || Ledger::sum(table, Order::Place, Span::ALL);
         let is_equal = match message {
-            Repair::Check { upto: Mark::EDGE, sum, .. } => *sum == mine().prints,
+            Repair::Check { upto: Position::EDGE, sum, .. } => *sum == mine().prints,
             Repair::Sketch { sum, counts, .. } => {
                 let count = mine().count;
                 let differing = table.sketch().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));

@@ -1,4 +1,4 @@
-use bruit_kit::Mark;
+use bruit_kit::Position;
 use bruit_proto::{Malformed, Reader, Wire};
 use siphasher::sip128::{Hasher128, SipHasher24};
 use std::fmt;
@@ -20,11 +20,11 @@ impl KeyHash {
     }
 
     /// Returns the position of this key in hash order.
-    pub(crate) fn mark(self) -> Mark {
-        Mark((self.0 >> 64) as u64, self.0 as u64)
+    pub(crate) fn mark(self) -> Position {
+        Position((self.0 >> 64) as u64, self.0 as u64)
     }
 
-    pub(crate) fn at(mark: Mark) -> KeyHash {
+    pub(crate) fn at(mark: Position) -> KeyHash {
         KeyHash(u128::from(mark.0) << 64 | u128::from(mark.1))
     }
 }

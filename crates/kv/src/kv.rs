@@ -23,8 +23,8 @@ use crate::transfer::Transfer;
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
-    Change, Context, Duration, Lost, Origin as From, Outlet, PeerId, Protocol, Receipt, Restored, Room, Sorted, StreamId,
-    StreamNews, Time, Wiring, mutant, part,
+    Change, Context, Duration, Origin as From, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room, Sorted,
+    StreamEvent, StreamId, Time, Wiring, mutant, part,
 };
 use std::sync::Arc;
 
@@ -221,7 +221,7 @@ impl Kv {
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
         let (mut rng, peers) = (cx.rng.clone(), Sorted(self.replicas.active()));
-        let result = cx.lend::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
+        let result = cx.with_part::<InRepair, _>(&mut self.wiring, &mut rng, &peers, |cx| f(&mut self.repair, cx));
         *cx.rng = rng;
         result
     }
@@ -318,7 +318,7 @@ impl Kv {
         if self.table_mut().take_overflow() {
             self.on_out_of_room(cx);
         }
-        while let Some(Said::Repair(event)) = self.wiring.next_said() {
+        while let Some(Said::Repair(event)) = self.wiring.next_event() {
             match event {
                 antientropy::Event::NewItem(item) => self.on_repaired(&item),
                 antientropy::Event::Progress { permille, .. } => self.transfer.on_progress(permille),
@@ -451,14 +451,14 @@ impl Protocol for Kv {
         self.flush(cx);
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.expire(cx);
         self.wiring.stream(stream, event);
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         self.flush(cx);
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.expire(cx);
         self.saver.on_stored(self.repair.ledger_mut(), receipt, outcome.is_ok());
         if outcome.is_err() {
@@ -479,7 +479,7 @@ impl Protocol for Kv {
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         if let Outlet::Stream(_) = to {
-            room.lend::<InRepair, _>(|room| self.in_repair(cx, |repair, cx| repair.fill(cx, to, room)));
+            room.with_part::<InRepair, _>(|room| self.in_repair(cx, |repair, cx| repair.fill(cx, to, room)));
         }
     }
 }

@@ -1,6 +1,6 @@
 use crate::item::Item;
 use crate::message::{MAX_ITEMS, Message, UPDATE_OVERHEAD};
-use bruit_kit::{Ring, Segment};
+use bruit_kit::{Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Peers, Time, Wire};
 use std::collections::VecDeque;
 
@@ -60,8 +60,8 @@ impl Outbox {
         let (mut out, mut budget) = (Vec::new(), MAX_BURST_BYTES);
         while let Some(Update { root, segment, .. }) = self.queue.front() {
             let (root, segment) = (*root, *segment);
-            let ring = Ring { peers, me, root, fan_out };
-            let children = ring.below(segment, me);
+            let ring = SpanningTree { peers, me, root, fan_out };
+            let children = ring.children(segment, me);
             let same = |update: &Update| (update.root, update.segment) == (root, segment);
             while self.queue.front().is_some_and(same) {
                 let (mut items, mut left) = (Vec::new(), packet - UPDATE_OVERHEAD);

@@ -3,7 +3,7 @@
 use crate::item::{Item, KeyVersion};
 use crate::kv::{Cx, Kv};
 use crate::message::{Message, UPDATE_OVERHEAD};
-use bruit_kit::{Ring, Segment, Set};
+use bruit_kit::{Segment, Set, SpanningTree};
 use bruit_proto::{Duration, PeerId, Peers, Sorted, Time, Wire};
 
 /// The number of replicas that a node with a new large entry compares with.
@@ -37,9 +37,9 @@ impl Kv {
 
     /// Stores a replica's updates and relays them to the segment from this node up to `last`.
     pub(crate) fn on_updates(&mut self, root: PeerId, last: PeerId, items: Vec<Item>) {
-        let ring = Ring { peers: &Sorted(self.replicas.active()), me: self.me, root, fan_out: self.config.fan_out };
+        let ring = SpanningTree { peers: &Sorted(self.replicas.active()), me: self.me, root, fan_out: self.config.fan_out };
         let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
-        let below = below.filter(|segment| ring.among(*segment, self.me).next().is_some());
+        let below = below.filter(|segment| ring.descendants(*segment, self.me).next().is_some());
         for item in items {
             let (version, expires) = (item.version(), (1..u64::MAX).contains(&item.remaining()));
             if self.table_mut().insert(item) {

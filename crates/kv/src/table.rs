@@ -7,7 +7,7 @@ use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unsaved::Unsaved;
 use crate::version::Version;
-use bruit_kit::{Ledger, Order, Set, Sketch, Span, Sum, Sums, Symbol, Taken};
+use bruit_kit::{Checksum, ChecksumIndex, Ledger, MergeOutcome, Order, RatelessIblt, Set, Span, Symbol};
 use bruit_proto::{PeerId, Wall, mutant};
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -85,8 +85,8 @@ fn tombstone(version: Version, horizon: u64) -> Entry {
 /// The in-memory data of a replica, indexed by key hash and by key, with its checksums, TTLs and change journal.
 #[derive(Debug)]
 pub struct Table {
-    rows: Sums<Entry>,
-    sketch: Sketch,
+    rows: ChecksumIndex<Entry>,
+    sketch: RatelessIblt,
     keys: KeyIndex,
     /// The deadlines of values with a TTL and of expiring tombstones, in node time.
     deadlines: BTreeSet<(u64, KeyHash)>,
@@ -118,8 +118,8 @@ pub struct Table {
 impl Table {
     pub(crate) fn new(max: u64) -> Table {
         Table {
-            rows: Sums::default(),
-            sketch: Sketch::default(),
+            rows: ChecksumIndex::default(),
+            sketch: RatelessIblt::default(),
             keys: KeyIndex::default(),
             deadlines: BTreeSet::new(),
             clock: Clock::default(),
@@ -381,7 +381,7 @@ impl Table {
             if let Some(until) = entry.until() {
                 self.deadlines.insert((until, hash));
             }
-            let fingerprint = key_version(hash, entry.version()).print(hash.mark().0);
+            let fingerprint = key_version(hash, entry.version()).fingerprint(hash.mark().0);
             self.sketch.insert(Symbol::new(hash.mark().0, fingerprint));
             self.rows.insert(hash.mark(), fingerprint, entry);
         }
@@ -518,8 +518,8 @@ impl Ledger for Table {
     }
 
     /// The table has no time index. Only the total can be requested in time order; comparisons use key hash order.
-    fn sum(&self, order: Order, span: Span) -> Sum {
-        if order == Order::Place || span == Span::ALL { self.rows.sum(span) } else { Sum::default() }
+    fn sum(&self, order: Order, span: Span) -> Checksum {
+        if order == Order::Place || span == Span::ALL { self.rows.sum(span) } else { Checksum::default() }
     }
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = KeyVersion> {
@@ -527,11 +527,11 @@ impl Ledger for Table {
         spans.flat_map(|span| self.rows.iter(span)).map(|(mark, entry)| key_version(KeyHash::at(mark), entry.version()))
     }
 
-    fn sketch(&self) -> Option<&Sketch> {
+    fn sketch(&self) -> Option<&RatelessIblt> {
         Some(&self.sketch)
     }
 
-    fn take(&mut self, item: Item, _: Wall) -> Taken<Item> {
-        if self.insert(item) { Taken::News } else { Taken::Known }
+    fn take(&mut self, item: Item, _: Wall) -> MergeOutcome<Item> {
+        if self.insert(item) { MergeOutcome::News } else { MergeOutcome::Known }
     }
 }

@@ -2,9 +2,9 @@
 
 use bruit_aggregate::Aggregate;
 use bruit_kv::Kv;
-use bruit_node::{KeyRing, Mode, Node, Seal, Settings};
-use bruit_proto::{Nobody, PeerId, Peers, Record, Tags, Time, mix};
-use bruit_sim::{Birth, Disk, Links, World};
+use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
+use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
+use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::beside::{Listener, Watcher};
 use bruit_stacks::{CoreConfig, Full, Membership, history, state};
 use std::sync::Arc;
@@ -15,20 +15,20 @@ pub use bruit_sim::{id, name};
 
 /// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if `seal` is
 /// given.
-pub fn full(birth: &Birth<'_>, config: &CoreConfig, name: &str, seal: Option<Seal>) -> Node<Full> {
+pub fn full(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str, seal: Option<EncryptionConfig>) -> Node<Full> {
     full_with(birth, config, name, seal, |full| full)
 }
 
 /// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
 pub(crate) fn full_with(
-    birth: &Birth<'_>,
+    birth: &ProcessStart<'_>,
     config: &CoreConfig,
     name: &str,
-    seal: Option<Seal>,
+    seal: Option<EncryptionConfig>,
     add: impl FnOnce(Full) -> Full,
 ) -> Node<Full> {
     let settings = Settings { seal, group: birth.group, ..Settings::new(PeerId::named(name), birth.seed) };
-    Node::new(settings, add(stack(birth, config, name)), Box::new(Nobody))
+    Node::new(settings, add(stack(birth, config, name)), Box::new(NoPeers))
 }
 
 /// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation events.
@@ -50,22 +50,22 @@ pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
     full.with_kv(kv, watcher)
 }
 
-fn stack(birth: &Birth<'_>, config: &CoreConfig, name: &str) -> Full {
+fn stack(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str) -> Full {
     let record = Record::new(name, birth.seed, vec![birth.address], Tags::default());
     let record = Arc::new(record.expect("the record is within the size limits"));
     Full::full(birth.seed, config.clone(), history::Config::default(), record, &birth.disk.restored())
 }
 
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
-pub fn seal(seed: u64, mode: Mode) -> Seal {
+pub fn seal(seed: u64, mode: Mode) -> EncryptionConfig {
     let counter = AtomicU64::new(0);
     let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
-    Seal { mode, keys: KeyRing::generate([7; 32]), session: seed, fresh }
+    EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session: seed, fresh }
 }
 
 /// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
 pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
-    let make = move |birth: Birth<'_>| full(&birth, &config, &name(birth.node), mode.map(|mode| seal(birth.seed, mode)));
+    let make = move |birth: ProcessStart<'_>| full(&birth, &config, &name(birth.node), mode.map(|mode| seal(birth.seed, mode)));
     World::new(n, seed, links, make)
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn cluster_with_membership(
     links: Links,
     config: CoreConfig,
 ) -> World<Full> {
-    let make = move |birth: Birth<'_>| {
+    let make = move |birth: ProcessStart<'_>| {
         let add = |full: Full| full.with_membership(membership, Arc::default());
         full_with(&birth, &config, &name(birth.node), None, add)
     };
@@ -86,17 +86,17 @@ pub(crate) fn cluster_with_membership(
 
 /// Creates an unencrypted world of `n` hosts whose nodes run endpoint state with the settings `state`.
 pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Arc<state::Config>) -> World<Full> {
-    let make = move |birth: Birth<'_>| {
+    let make = move |birth: ProcessStart<'_>| {
         let name = name(birth.node);
         let full = stack(&birth, &config, &name).with_state(state.clone(), &birth.disk.restored());
-        Node::new(Settings::new(PeerId::named(&name), birth.seed), full, Box::new(Nobody))
+        Node::new(Settings::new(PeerId::named(&name), birth.seed), full, Box::new(NoPeers))
     };
     World::new(n, seed, links, make)
 }
 
 /// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
-    let make = move |birth: Birth<'_>| {
+    let make = move |birth: ProcessStart<'_>| {
         full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
             let full = full.with_state(Arc::default(), &birth.disk.restored());
             with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))

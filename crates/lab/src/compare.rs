@@ -126,7 +126,7 @@ impl Comparison {
     fn sample(&mut self) {
         let (n, crashed, survivors) = (self.options.nodes, self.crashed, self.survivors());
         let alive = |target: u32| !crashed || target < survivors;
-        for emitted in self.world.told() {
+        for emitted in self.world.take_events() {
             let FullEvent::Core(Event::Member { peer, change }) = emitted.event else { continue };
             let target = (0..n).find(|i| id(*i) == peer).expect("the peer is a simulated node");
             match change {
@@ -159,7 +159,7 @@ fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
     (1..n).for_each(|i| join(world, i, &[0]));
     world.run_until(TIMEOUT, |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1))?;
     world.run(WARM_UP);
-    world.told();
+    world.take_events();
     Some(())
 }
 

@@ -58,7 +58,7 @@ pub fn load(config: &Config, n: u32, rate: f64, span: u32, seed: u64) -> Load {
         started = due;
         cycles.step();
     }
-    let during = cycles.heard();
+    let during = cycles.delivered();
     // Count the traffic of rumors that are still hot, but not the pull requests of the extra cycles.
     let mut after = 0u32;
     while cycles.protocols().any(|rumor| !rumor.is_quiet()) {
@@ -67,7 +67,7 @@ pub fn load(config: &Config, n: u32, rate: f64, span: u32, seed: u64) -> Load {
     }
     let pull_requests = if config.exchange == Exchange::Pull { u64::from(n) * u64::from(after) } else { 0 };
     let delivered: usize = cycles.protocols().map(|rumor| rumor.set().len()).sum();
-    let messages = during + (cycles.heard() - during).saturating_sub(pull_requests);
+    let messages = during + (cycles.delivered() - during).saturating_sub(pull_requests);
     Load {
         messages: messages as f64 / f64::from(n) / f64::from(span),
         residue: if started == 0 { 0.0 } else { 1.0 - delivered as f64 / f64::from(n) / f64::from(started) },

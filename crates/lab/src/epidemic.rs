@@ -116,7 +116,7 @@ impl<O: Overlay> Epidemic<O> {
             average: self.arrival_time_sum as f64 / reached,
             average_useful: self.useful_time_sum as f64 / reached,
             last: self.last as f64,
-            messages: self.cycles.heard() as f64 / n,
+            messages: self.cycles.delivered() as f64 / n,
         }
     }
 }

@@ -52,7 +52,7 @@ mod true_average;
 
 use bruit_proto::{PeerId, Protocol};
 use bruit_sim::CrashMidSend;
-use bruit_sim::cycles::{Cycles, Overlay, Tally};
+use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
 use outcome::TrafficTotals;
 use population::Population;
 use std::ops::RangeInclusive;
@@ -141,7 +141,7 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: imp
         cycles.hop_by_hop();
     }
     if S::IN_TURN {
-        cycles.in_turn();
+        cycles.sequential();
     }
     let mut population = Population::new(experiment);
     population.departed().for_each(|slot| cycles.set_up(slot, false));
@@ -149,14 +149,14 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: imp
         cycles.arm(mid_send);
     }
     cycles.command(experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
-    cycles.lose(experiment.loss_ppm);
+    cycles.set_loss(experiment.loss_ppm);
     cycles.shuffle();
     let (mut outcome, mut totals) = (Outcome::default(), TrafficTotals::default());
     population.crashed(0).into_iter().for_each(|node| cycles.set_up(node, false));
     let mut true_average = TrueAverage::compute(subject, cycles.live());
     let mut informed = count_informed(subject, true_average, &cycles);
     while cycles.cycle() < experiment.horizon && !outcome.over {
-        let received_before = cycles.heard();
+        let received_before = cycles.delivered();
         cycles.split(experiment.is_cut(cycles.cycle() + 1).then_some(experiment.slots() / 2));
         cycles.step();
         let cycle = cycles.cycle();
@@ -175,16 +175,16 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: imp
             true_average = TrueAverage::compute(subject, cycles.live());
             informed = count_informed(subject, true_average, &cycles);
         }
-        let round = count(subject, true_average, &cycles, cycles.heard() - received_before);
+        let round = count(subject, true_average, &cycles, cycles.delivered() - received_before);
         outcome.record(&round);
         outcome.record_delays(&round);
-        let quiet = || !cycles.is_under_way() && cycles.live().all(|protocol| subject.is_quiet(protocol));
+        let quiet = || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
         outcome.over = experiment.is_over::<S>(&round, quiet);
         on_cycle(&round);
     }
     cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
-    let Tally { heard, wasted, .. } = cycles.tally();
-    totals.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::unsaid));
+    let MessageStats { heard, wasted, .. } = cycles.stats();
+    totals.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::suppressed));
     outcome
 }
 

@@ -26,5 +26,5 @@ pub mod swarm;
 pub mod sweep;
 
 pub use bruit_sim::{
-    Bandwidth, Birth, Burst, Delay, Disk, Entry, Links, Order, Solo, Told, Traffic, Weight, Wheel, World, cycles,
+    Bandwidth, Burst, Delay, Disk, Entry, Links, NodeEvent, Order, ProcessStart, SentTraffic, Solo, Traffic, Wheel, World, cycles,
 };

@@ -2,7 +2,7 @@
 
 use bruit_proto::{Record, Tags};
 use bruit_sim::{Links, Solo};
-use bruit_swim::{Base, Config, Order, Profile, Swim};
+use bruit_swim::{Config, Order, Profile, SharedView, Swim};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
     };
     let mut records: Vec<Arc<Record>> = (0..n).map(record).collect();
     records.sort_unstable_by_key(|r| r.id());
-    let base = Arc::new(Base::new(records.iter().cloned()));
+    let base = Arc::new(SharedView::new(records.iter().cloned()));
     let (roster, config) = (base.roster().clone(), Arc::new(config));
-    Solo::of(
+    Solo::with_roster(
         seed,
         Links::default(),
         roster,

@@ -50,7 +50,7 @@ pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, threads: usize, do
     let Stop::Counter { k, .. } = config.stop else { return Err(Invalid("a target miss probability requires a counter")) };
     let run = |seed| {
         let mut epidemic = Epidemic::new(&config, Complete(nodes), seed).expect("config was validated");
-        epidemic.cycles().lose(loss_ppm);
+        epidemic.cycles().set_loss(loss_ppm);
         while !epidemic.is_over() {
             epidemic.step();
         }

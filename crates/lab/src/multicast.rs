@@ -114,13 +114,13 @@ struct Cluster<P: Protocol> {
 
 impl<P: Node> Cluster<P> {
     fn new(group: Group, seed: u64, item: u8, mut make: impl FnMut(PeerId) -> P) -> Self {
-        let solo = Solo::over(seed, links(0), group, 1, |i| make(PeerId(u64::from(i) + 1)));
+        let solo = Solo::with_overlay(seed, links(0), group, 1, |i| make(PeerId(u64::from(i) + 1)));
         Cluster { solo, item, delivered: 0, last: Time::ZERO }
     }
 
     /// Sets the packet loss rate, in parts per million.
     fn lose(&mut self, loss_ppm: u32) {
-        self.solo.lose(loss_ppm);
+        self.solo.set_loss(loss_ppm);
     }
 
     /// Returns the number of live nodes that lack the item.

@@ -256,7 +256,7 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
         solo.set_up(gone, false);
     }
     if setup.loss_ppm > 0 {
-        solo.lose(setup.loss_ppm);
+        solo.set_loss(setup.loss_ppm);
     }
     let sent = |solo: &Solo<Node<V, S>>| {
         let each = up.iter().map(|i| solo.protocol(*i).broadcast.sent());
@@ -276,7 +276,7 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
     }
     solo.run(DRAIN_TIME);
     let live = up.len() as f64;
-    let place = |id: PeerId| roster.place(id).map(|place| place as u32).filter(|place| solo.is_up(*place));
+    let place = |id: PeerId| roster.index_of(id).map(|place| place as u32).filter(|place| solo.is_up(*place));
     let neighbours = |i: u32| {
         let view = &solo.protocol(i).view;
         (0..view.len()).filter_map(|k| place(view.get(k))).collect::<Vec<u32>>()

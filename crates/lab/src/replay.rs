@@ -28,7 +28,7 @@ pub fn run(case: &Case, options: Options, out: &mut dyn Write) -> io::Result<Opt
     loop {
         let has_more = run.step();
         let mut lines = run.log.as_mut().map(std::mem::take).unwrap_or_default();
-        lines.extend(run.world.story());
+        lines.extend(run.world.take_log());
         sort_by_key(&mut lines, |line| line.0);
         for (at, line) in lines.iter().filter(|l| l.0 >= options.from && options.until.is_none_or(|until| l.0 <= until)) {
             writeln!(out, "{:>11.6} {line}", at.as_secs_f64())?;

@@ -1,6 +1,6 @@
 //! Deprecated aliases of renamed items.
 
-use crate::{Directory, Node, Now, PAUSE_THRESHOLD, Scratch, Seal, TAP_CAPACITY, Tally, Traffic};
+use crate::{Directory, EncryptionConfig, Node, Now, PAUSE_THRESHOLD, Scratch, TAP_CAPACITY, Tally, Traffic};
 use bruit_proto::{PeerId, Protocol};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,6 @@ pub type Lane = Traffic;
 /// Former name of [`TAP_CAPACITY`].
 #[deprecated(since = "0.2.0", note = "renamed to `TAP_CAPACITY`")]
 pub const TAPPED: usize = TAP_CAPACITY;
-
-// Temporary
 
 /// Former name of [`PAUSE_THRESHOLD`].
 #[deprecated(since = "0.2.0", note = "renamed to `PAUSE_THRESHOLD`")]
@@ -40,7 +38,7 @@ impl<P: Protocol> Node<P> {
 
     /// Former name of [`set_encryption`](Self::set_encryption).
     #[deprecated(since = "0.2.0", note = "renamed to `set_encryption`")]
-    pub fn reseal(&mut self, label: &str, seal: Option<Seal>) {
+    pub fn reseal(&mut self, label: &str, seal: Option<EncryptionConfig>) {
         self.set_encryption(label, seal)
     }
 

@@ -8,9 +8,9 @@ use crate::stream::Stream;
 use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::{
-    Batch, Class, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Why, Wire,
+    Batch, Class, CloseReason, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Wire,
 };
-use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_sealed};
+use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_encrypted};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl<P: Protocol> EffectSink<P> {
     pub(crate) fn dispatch(&mut self, to: Destination, packer: Packer) {
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
-        let closed = self.envelope.close(self.now, to.peer, to.address, draft);
+        let closed = self.envelope.finish(self.now, to.peer, to.address, draft);
         if let ([Some(bytes), _], Some(body)) = (&closed, body) {
             self.tap(Direction::Out, to, bytes, body);
         }
@@ -86,7 +86,7 @@ impl<P: Protocol> EffectSink<P> {
     /// Stores a packet's plaintext `body` in the tap.
     pub(crate) fn tap(&mut self, direction: Direction, peer: Destination, packet: &[u8], body: Vec<u8>) {
         let Destination { peer, address } = peer;
-        let (number, at, bytes, sealed) = (0, self.now, packet.len(), is_sealed(packet));
+        let (number, at, bytes, sealed) = (0, self.now, packet.len(), is_encrypted(packet));
         if let Some(tap) = &mut self.tap {
             tap.push(Tapped { number, at, direction, peer, address, bytes, sealed, body });
         }
@@ -167,7 +167,7 @@ where
         };
         // Reset the stream rather than drop a message from the middle of it.
         if !stream.write_reply(message) {
-            stream.end(Why::Reset);
+            stream.end(CloseReason::Reset);
             self.counters.drop().stream_overflow += 1;
         }
         self.touch(id);
@@ -195,7 +195,7 @@ where
         let Some(packer) = self.pack_alone(group, &message) else { return };
         let draft = packer.into_draft();
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
-        let bytes = self.envelope.close_group(draft);
+        let bytes = self.envelope.finish_group(draft);
         if let Some(body) = body {
             self.tap(Direction::Out, Destination { peer: PeerId::NONE, address: group }, &bytes, body);
         }
@@ -226,13 +226,13 @@ where
         match address {
             Some(address) => {
                 stream.connected = true;
-                let hello = self.envelope.knock(self.now, to, address);
+                let hello = self.envelope.discovery_hello(self.now, to, address);
                 if let Some(hello) = hello {
                     self.emit_packet(address, hello);
                 }
                 self.output(Output::Dial { stream: id, to: address });
             }
-            None => stream.deadline = (self.now + UNCONNECTED_FAILURE_DELAY, Why::Refused),
+            None => stream.deadline = (self.now + UNCONNECTED_FAILURE_DELAY, CloseReason::Refused),
         }
         if full {
             self.counters.drop().outbound_full += 1;
@@ -298,7 +298,7 @@ where
             diagnostics.blocked_tcp.forget(peer);
         }
         self.book.set_record(peer, record);
-        self.envelope.know(peer, record.map(|r| r.session()), self.book.find(peer));
+        self.envelope.set_peer_session(peer, record.map(|r| r.session()), self.book.find(peer));
     }
 
     fn reject(&mut self, from: Origin, why: &'static str) {

@@ -45,7 +45,7 @@ pub use address_book::{Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADD
 /// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
 /// Encryption settings, keys and statistics.
-pub use bruit_wire::{BadKeys, Fresh, KeyId, KeyRing, Mode, Seal, Tally};
+pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, Mode, Tally};
 /// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 pub use counters::{Counters, Dropped, Group, MAX_REASONS, Traffic};

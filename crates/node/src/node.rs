@@ -10,11 +10,12 @@ use crate::stream::Stream;
 use crate::streams::MAX_INBOUND;
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::{
-    Context, Lost, Malformed, Origin, Path, PeerId, Peers, Protocol, Reader, Receipt, Rng, StreamId, StreamNews, Time, Wall, Why,
-    Wire,
+    CloseReason, Context, Malformed, Origin, Path, PeerId, Peers, PersistError, Protocol, Reader, Receipt, Rng, StreamEvent,
+    StreamId, Time, Wall, Wire,
 };
 use bruit_wire::{
-    Arrival, Channel, Envelope, Hello, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, Piece, Seal, Tally, take_message,
+    Arrival, Channel, EncryptionConfig, Envelope, Hello, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, StreamItem, Tally,
+    take_message,
 };
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ impl<P: Protocol> Node<P> {
 
     /// Returns the encryption counters, or `None` if encryption is off.
     pub fn encryption_stats(&self) -> Option<Tally> {
-        self.effects.envelope.tally()
+        self.effects.envelope.encryption_stats()
     }
 
     /// Returns the ids of the keys in use, the primary key first. Empty if encryption is off.
@@ -68,12 +69,12 @@ impl<P: Protocol> Node<P> {
     ///
     /// # Panics
     /// If `label` is not the node's cluster label.
-    pub fn set_encryption(&mut self, label: &str, seal: Option<Seal>) {
+    pub fn set_encryption(&mut self, label: &str, seal: Option<EncryptionConfig>) {
         let EffectSink { envelope, book, .. } = &mut self.effects;
-        let was_plaintext = envelope.tally().is_none();
-        envelope.reseal(label, seal);
+        let was_plaintext = envelope.encryption_stats().is_none();
+        envelope.set_encryption(label, seal);
         if was_plaintext {
-            book.records().for_each(|(peer, record)| envelope.know(peer, Some(record.session()), book.find(peer)));
+            book.records().for_each(|(peer, record)| envelope.set_peer_session(peer, Some(record.session()), book.find(peer)));
         }
     }
 
@@ -224,8 +225,8 @@ where
     /// maintains its own.
     pub fn new(settings: Settings, protocol: P, outer: Box<dyn Peers + Send>) -> Self {
         let envelope = match settings.seal {
-            Some(seal) => Envelope::sealed(&settings.label, settings.id, seal),
-            None => Envelope::clear(&settings.label, settings.id),
+            Some(seal) => Envelope::encrypted(&settings.label, settings.id, seal),
+            None => Envelope::plaintext(&settings.label, settings.id),
         };
         Node {
             protocol,
@@ -361,7 +362,7 @@ where
             diagnostics.blocked_tcp = BlockedTcp::default();
         }
         self.effects.touch(stream);
-        self.turn(|p, cx| p.on_stream(cx, stream, StreamNews::Opened));
+        self.turn(|p, cx| p.on_stream(cx, stream, StreamEvent::Opened));
         self.settle();
     }
 
@@ -402,7 +403,7 @@ where
     }
 
     /// Reports that a connection attempt failed or an established connection broke.
-    pub fn stream_failed(&mut self, now: Now, stream: StreamId, why: Why) {
+    pub fn stream_failed(&mut self, now: Now, stream: StreamId, why: CloseReason) {
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
         s.on_failure(why);
@@ -411,7 +412,7 @@ where
     }
 
     /// Reports the result of an [`Output::Persist`].
-    pub fn stored(&mut self, now: Now, receipt: Receipt, outcome: Result<(), Lost>) {
+    pub fn stored(&mut self, now: Now, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.command(now, |p, cx| p.on_stored(cx, receipt, outcome));
     }
 
@@ -431,7 +432,7 @@ where
         let late = self.deadline().map_or(Duration::ZERO, |(due, _)| now.mono.since(due.max(self.pause_reported_at)));
         self.effects.now = now.mono;
         self.wall = now.wall;
-        let clocks_diverged = self.effects.envelope.clocks(now.mono, now.wall);
+        let clocks_diverged = self.effects.envelope.check_clocks(now.mono, now.wall);
         // Report a pause on the first call after it. Otherwise a packet could be handled against timers that ran on during it.
         if late > PAUSE_THRESHOLD {
             self.pause_reported_at = now.mono;
@@ -476,8 +477,8 @@ where
         while let Some(s) = self.effects.streams.get(stream).filter(|s| s.accepts_input()) {
             match channel.next(&self.effects.envelope) {
                 Ok(None) => return,
-                Ok(Some(Piece::Hello(hello))) => self.on_hello(stream, hello),
-                Ok(Some(Piece::Body(body))) => {
+                Ok(Some(StreamItem::Hello(hello))) => self.on_hello(stream, hello),
+                Ok(Some(StreamItem::Body(body))) => {
                     s.extend_deadline(self.effects.now);
                     s.known = true;
                     let origin = Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };
@@ -533,7 +534,7 @@ where
 
     fn reset_stream(&mut self, stream: StreamId) {
         if let Some(s) = self.effects.streams.get(stream) {
-            s.end(Why::Reset);
+            s.end(CloseReason::Reset);
             self.effects.touch(stream);
         }
     }

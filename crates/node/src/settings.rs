@@ -1,5 +1,5 @@
 use bruit_proto::{PeerId, Time, Wall};
-use bruit_wire::Seal;
+use bruit_wire::EncryptionConfig;
 use std::net::SocketAddr;
 
 /// The driver's clock readings, passed with each call.
@@ -24,7 +24,7 @@ pub struct Settings {
     /// that does not fit is sent alone, in a packet of up to [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub packet: usize,
     /// The encryption settings for packets and streams, or `None` for plaintext.
-    pub seal: Option<Seal>,
+    pub seal: Option<EncryptionConfig>,
     /// The address of the IP multicast group for messages to all nodes on the local link, or `None` to disable multicast.
     pub group: Option<SocketAddr>,
 }
@@ -42,7 +42,7 @@ impl Settings {
     }
 
     /// Enables encryption. The session must match the one in the node's record, which is drawn at each process start.
-    pub fn seal(mut self, seal: Seal) -> Settings {
+    pub fn seal(mut self, seal: EncryptionConfig) -> Settings {
         self.seal = Some(seal);
         self
     }

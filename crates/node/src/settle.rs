@@ -3,7 +3,7 @@ use crate::effect_sink::EffectSink;
 use crate::node::Node;
 use crate::output::Output;
 use crate::stream::{Flushed, Stream};
-use bruit_proto::{Context, FillSink, Offer, Outlet, Protocol, Room, StreamId, StreamNews, Why, Wire};
+use bruit_proto::{CloseReason, Context, FillSink, Offer, Outlet, Protocol, Room, StreamEvent, StreamId, Wire};
 use bruit_wire::Mismatch;
 
 /// The largest capacity of the draft list that is reused, so that sending to a whole large cluster once does not pin memory.
@@ -35,7 +35,7 @@ where
             self.note_mismatch(&stream);
             self.note_failure(&stream, why);
             if stream.known {
-                self.turn(|p, cx| p.on_stream(cx, id, StreamNews::Closed(why)));
+                self.turn(|p, cx| p.on_stream(cx, id, StreamEvent::Closed(why)));
             } else {
                 self.effects.counters.drop().unspoken += 1;
             }
@@ -43,19 +43,19 @@ where
     }
 
     /// Reports an outbound stream if it failed.
-    fn note_failure(&mut self, stream: &Stream, why: Why) {
+    fn note_failure(&mut self, stream: &Stream, why: CloseReason) {
         let (Some((exchange, opened_at)), now) = (stream.purpose, self.effects.now) else { return };
         let reason = match (why, stream.open) {
-            (Why::Done, _) => return,
+            (CloseReason::Done, _) => return,
             _ if !stream.connected => "the address is unknown, or too many streams are open",
-            (Why::Late, false) => "the TCP connection timed out",
-            (Why::Refused, false) => "the TCP connection was refused",
+            (CloseReason::Late, false) => "the TCP connection timed out",
+            (CloseReason::Refused, false) => "the TCP connection was refused",
             (_, false) => "there is no route for a TCP connection",
-            (Why::Late, true) => "the peer did not answer in time",
+            (CloseReason::Late, true) => "the peer did not answer in time",
             (_, true) => "the connection broke",
         };
         self.effects.fail((exchange, reason), Some(stream.peer), stream.address);
-        let is_conclusive = why != Why::Late || now.since(opened_at) >= CONCLUSIVE_TIMEOUT;
+        let is_conclusive = why != CloseReason::Late || now.since(opened_at) >= CONCLUSIVE_TIMEOUT;
         if stream.connected && !stream.open && is_conclusive {
             self.effects.diagnostics.get_or_insert_default().blocked_tcp.on_connect_failed(now, stream.peer);
         }
@@ -67,8 +67,8 @@ where
         // Ignore a hang-up on a plaintext stream if the peer has since been found to encrypt: the next stream is encrypted.
         let is_resolved = |mismatch| {
             mismatch == Mismatch::HungUp
-                && stream.channel.is_open()
-                && self.effects.envelope.seals(now, stream.peer, stream.address)
+                && stream.channel.is_plaintext()
+                && self.effects.envelope.encrypts_to(now, stream.peer, stream.address)
         };
         let mismatch = stream.mismatch.filter(|mismatch| !is_resolved(*mismatch));
         if mismatch.is_none() && (stream.inbound || self.effects.diagnostics.is_none()) {
@@ -131,7 +131,7 @@ impl<P: Protocol> EffectSink<P> {
         }
     }
 
-    fn take_finished(&mut self, id: StreamId) -> Option<(Box<Stream>, Why)> {
+    fn take_finished(&mut self, id: StreamId) -> Option<(Box<Stream>, CloseReason)> {
         let why = self.streams.get(id)?.end_reason()?;
         Some((self.streams.remove(id)?, why))
     }

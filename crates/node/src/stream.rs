@@ -1,4 +1,4 @@
-use bruit_proto::{Class, PeerId, StreamId, Time, Why, Wire};
+use bruit_proto::{Class, CloseReason, PeerId, StreamId, Time, Wire};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -65,9 +65,9 @@ pub(crate) struct Stream {
     /// Whether the stream was rejected. It then ignores input and sends only the local hello.
     rejected: bool,
     /// The reason why the stream ended, until it is reported.
-    pub(crate) ended: Option<Why>,
+    pub(crate) ended: Option<CloseReason>,
     /// When the stream times out, and the reason to report then.
-    pub(crate) deadline: (Time, Why),
+    pub(crate) deadline: (Time, CloseReason),
     /// The idle timeout by which activity extends the deadline, or `None` for a fixed deadline.
     idle_timeout: Option<Duration>,
     close_state: CloseState,
@@ -87,17 +87,17 @@ impl Stream {
         (now, deadline): (Time, Duration),
     ) -> Stream {
         let idle_timeout = (class == Class::Bulk).then_some(deadline);
-        let new = Stream::new(id, peer, idle_timeout, (now + deadline, Why::Late));
-        Stream { known: true, purpose: Some(("request", now)), address: at, channel: Channel::dialled(at), ..new }
+        let new = Stream::new(id, peer, idle_timeout, (now + deadline, CloseReason::Late));
+        Stream { known: true, purpose: Some(("request", now)), address: at, channel: Channel::outbound(at), ..new }
     }
 
     /// Creates an inbound stream.
     pub(crate) fn inbound(id: StreamId, from: SocketAddr, now: Time) -> Stream {
-        let new = Stream::new(id, PeerId::NONE, Some(INBOUND_IDLE_TIMEOUT), (now + INBOUND_IDLE_TIMEOUT, Why::Late));
+        let new = Stream::new(id, PeerId::NONE, Some(INBOUND_IDLE_TIMEOUT), (now + INBOUND_IDLE_TIMEOUT, CloseReason::Late));
         Stream { inbound: true, address: Some(from), connected: true, open: true, ..new }
     }
 
-    fn new(id: StreamId, peer: PeerId, idle_timeout: Option<Duration>, deadline: (Time, Why)) -> Stream {
+    fn new(id: StreamId, peer: PeerId, idle_timeout: Option<Duration>, deadline: (Time, CloseReason)) -> Stream {
         Stream {
             id,
             peer,
@@ -106,7 +106,7 @@ impl Stream {
             open: false,
             known: false,
             wants_write: false,
-            channel: Channel::accepted(),
+            channel: Channel::inbound(),
             address: None,
             purpose: None,
             mismatch: None,
@@ -174,7 +174,7 @@ impl Stream {
             return flushed;
         }
         if self.rejected {
-            self.channel.greet(envelope, self.peer, &mut flushed.bytes);
+            self.channel.write_hello(envelope, self.peer, &mut flushed.bytes);
         }
         let had_body = !self.body.is_empty();
         self.channel.write(now, envelope, self.peer, &mut self.body, &mut flushed.bytes);
@@ -192,7 +192,7 @@ impl Stream {
     pub(crate) fn close(&mut self) {
         self.close_state.closing = true;
         if !self.open && self.body.is_empty() {
-            self.end(Why::Done);
+            self.end(CloseReason::Done);
         }
     }
 
@@ -209,12 +209,12 @@ impl Stream {
     /// Returns whether this is an outbound stream to a contact that has been written to but has sent nothing back.
     pub(crate) fn is_unanswered(&self) -> bool {
         let waits = self.open && !self.inbound && !self.close_state.closing && self.peer.is_contact();
-        waits && self.channel.has_spoken() && self.channel.held() == 0
+        waits && self.channel.has_sent_hello() && self.channel.buffered() == 0
     }
 
     /// Ends the stream after a connection failure. A reset before any reply is recorded as a hang-up.
-    pub(crate) fn on_failure(&mut self, why: Why) {
-        if self.ended.is_none() && why == Why::Reset && self.is_unanswered() {
+    pub(crate) fn on_failure(&mut self, why: CloseReason) {
+        if self.ended.is_none() && why == CloseReason::Reset && self.is_unanswered() {
             self.mismatch = Some(Mismatch::HungUp);
         }
         self.end(why);
@@ -231,20 +231,20 @@ impl Stream {
         self.close_state.peer_closed = true;
         // A contact is known only by address, so it must identify itself before closing.
         if self.is_unanswered() {
-            self.on_failure(Why::Reset);
-        } else if self.channel.is_amid() || (self.inbound && self.peer == PeerId::NONE) {
-            self.end(Why::Reset);
+            self.on_failure(CloseReason::Reset);
+        } else if self.channel.is_incomplete() || (self.inbound && self.peer == PeerId::NONE) {
+            self.end(CloseReason::Reset);
         }
     }
 
     /// Ends the stream. Only the first reason is kept.
-    pub(crate) fn end(&mut self, why: Why) {
+    pub(crate) fn end(&mut self, why: CloseReason) {
         self.ended.get_or_insert(why);
     }
 
     /// Returns the reason why the stream ended, or `None` if it has not. A clean close of both sides is [`Why::Done`].
-    pub(crate) fn end_reason(&self) -> Option<Why> {
+    pub(crate) fn end_reason(&self) -> Option<CloseReason> {
         let CloseState { shut, peer_closed, .. } = self.close_state;
-        self.ended.or((shut && peer_closed && self.unsent == 0).then_some(Why::Done))
+        self.ended.or((shut && peer_closed && self.unsent == 0).then_some(CloseReason::Done))
     }
 }

@@ -1,5 +1,5 @@
 use crate::stream::Stream;
-use bruit_proto::{StreamId, Time, Why};
+use bruit_proto::{CloseReason, StreamId, Time};
 use bruit_wire::Channel;
 
 /// The maximum number of inbound streams, enough for a thousand nodes that join through one seed at once.
@@ -75,7 +75,7 @@ impl Streams {
         let Err(i) = table.position(stream.id) else { unreachable!("{:?} is already in the table", stream.id) };
         table.soonest = table.soonest.min((stream.deadline.0, stream.id));
         table.inbound += usize::from(stream.inbound);
-        table.partial_bytes += stream.channel.held();
+        table.partial_bytes += stream.channel.buffered();
         table.list.insert(i, (stream.id, stream));
     }
 
@@ -84,7 +84,7 @@ impl Streams {
         let i = table.position(id).ok()?;
         let (_, stream) = table.list.remove(i);
         table.inbound -= usize::from(stream.inbound);
-        table.partial_bytes -= stream.channel.held();
+        table.partial_bytes -= stream.channel.buffered();
         if table.list.is_empty() {
             self.table = None;
         }
@@ -107,18 +107,18 @@ impl Streams {
     /// Takes a stream's channel out of the table while input is added to it and decoded.
     pub(crate) fn take_channel(&mut self, id: StreamId) -> Option<Channel> {
         let table = self.table.as_mut()?;
-        let channel = std::mem::replace(&mut table.get(id)?.channel, Channel::accepted());
-        table.partial_bytes -= channel.held();
+        let channel = std::mem::replace(&mut table.get(id)?.channel, Channel::inbound());
+        table.partial_bytes -= channel.buffered();
         Some(channel)
     }
 
     /// Puts a channel back. If that would exceed [`MAX_PARTIAL_BYTES`], resets its stream instead and returns `false`.
     pub(crate) fn restore_channel(&mut self, id: StreamId, channel: Channel) -> bool {
         let Some(table) = &mut self.table else { return true };
-        let total = table.partial_bytes + channel.held();
+        let total = table.partial_bytes + channel.buffered();
         let Some(stream) = table.get(id) else { return true };
         if total > MAX_PARTIAL_BYTES {
-            stream.end(Why::Reset);
+            stream.end(CloseReason::Reset);
             return false;
         }
         stream.channel = channel;

@@ -102,7 +102,9 @@ pub(crate) async fn describe(node: &Node, event: &Event) -> Option<(&'static str
             let mut data = json!({ "why": format!("{why:?}").to_lowercase() });
             if let Some(contact) = node.contact(*contact).await.ok().flatten() {
                 data["address"] = contact.address.to_string().into();
-                if let Some(problem) = node.loopback_problem(contact.address).filter(|_| *why != bruit::proto::Why::Refused) {
+                if let Some(problem) =
+                    node.loopback_problem(contact.address).filter(|_| *why != bruit::proto::CloseReason::Refused)
+                {
                     data["why"] = problem.into();
                 }
                 if let Some(seed) = contact.seed {
@@ -138,7 +140,7 @@ pub fn merge(into: &mut Value, from: Value) {
 
 /// Returns a peer's name, or its id if the name is unknown.
 async fn name(node: &Node, peer: PeerId) -> String {
-    let found = node.handle().look(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
+    let found = node.handle().inspect(move |core| core.swim().last_known(peer).map(|m| m.record.name().to_owned())).await;
     found.ok().flatten().unwrap_or_else(|| format!("{peer:?}"))
 }
 

@@ -2,7 +2,7 @@
 
 use super::Watched;
 use bruit::proto::Time;
-use bruit::{Full, Node, Question};
+use bruit::{Full, Node, Query};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ pub(super) async fn snapshot(nodes: &[Watched]) -> Value {
 
 async fn fetch_estimates(node: &Node) -> Vec<Estimate> {
     let now = node.now();
-    timeout(QUERY_TIMEOUT, node.handle().look(move |full| read_estimates(full, now)))
+    timeout(QUERY_TIMEOUT, node.handle().inspect(move |full| read_estimates(full, now)))
         .await
         .ok()
         .and_then(Result::ok)
@@ -50,8 +50,8 @@ async fn fetch_estimates(node: &Node) -> Vec<Estimate> {
 fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
     let Some(aggregate) = full.aggregate() else { return Vec::new() };
     let record = &full.swim().me().record;
-    let estimates = aggregate.found().filter_map(|(query, totals, at)| {
-        let gauge = query.number()?;
+    let estimates = aggregate.standing_results().filter_map(|(query, totals, at)| {
+        let gauge = query.gauge()?;
         let in_group = query.group().matches(record.name(), record.tags());
         Some(Estimate {
             key: (gauge.to_string(), group(query)),
@@ -63,7 +63,7 @@ fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
 }
 
 /// Formats a query's member filter in command-line syntax. The result is empty if the query covers all members.
-fn group(query: &Question) -> String {
+fn group(query: &Query) -> String {
     let terms = query.group().terms().map(|(key, glob)| format!("{key}={glob}"));
     query.group().node_glob().map(str::to_owned).into_iter().chain(terms).collect::<Vec<_>>().join(" ")
 }

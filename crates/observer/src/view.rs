@@ -42,7 +42,7 @@ pub type View = BTreeMap<PeerId, MemberView>;
 /// Returns the node's membership view, or `None` if the node does not respond.
 async fn view(node: &Node) -> Option<View> {
     let now = node.now();
-    timeout(QUERY_TIMEOUT, node.handle().look(move |full| read_view(full, now))).await.ok()?.ok()
+    timeout(QUERY_TIMEOUT, node.handle().inspect(move |full| read_view(full, now))).await.ok()?.ok()
 }
 
 fn read_view(full: &Full, now: Time) -> View {
@@ -91,7 +91,7 @@ pub(super) async fn picture(State(observer): State<Observer>) -> JsonResult {
         "demo": observer.is_demo(),
         "me": observer.local_name,
         "membership": format!("{:?}", observer.membership).to_lowercase(),
-        "ring": watched.iter().filter_map(Watched::queryable).any(|node| node.ring().shares().is_ok()),
+        "ring": watched.iter().filter_map(Watched::queryable).any(|node| node.ring().snapshot().is_ok()),
         "entry": entry,
         "now_ms": unix_ms(SystemTime::now()),
         "round_ms": observer.round.as_millis() as u64,
@@ -147,7 +147,7 @@ pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<Stri
     let (members, now) = (node.members().await?, node.now());
     let mut view: Vec<Value> = members.iter().map(|m| json::member(m, now)).collect();
     view.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
-    let (health, store_sizes) = node.handle().look(|full| (full.swim().health(), store_sizes(full))).await?;
+    let (health, store_sizes) = node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
     let timers = node.handle().timers().await?;
     let timers = timers.iter().map(|(name, left)| json!({ "name": timer_name(name), "in_ms": left.as_millis() as u64 }));
     Ok(Json(json!({
@@ -164,7 +164,7 @@ pub(super) async fn node(State(observer): State<Observer>, Path(name): Path<Stri
 fn store_sizes(full: &Full) -> Value {
     json!({
         "events": full.events().store().len(),
-        "history": full.history().book().len(),
+        "history": full.history().log().len(),
         "state": full.state().map(|state| state.nodes().count()),
     })
 }

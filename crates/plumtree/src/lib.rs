@@ -28,7 +28,6 @@
 //! digests with its neighbours.
 
 mod config;
-mod deprecated;
 mod message;
 mod missing;
 mod plumtree;

@@ -1,7 +1,6 @@
 //! Deprecated aliases of renamed items.
 
 use crate::agreement::Agreement;
-use crate::control::Control;
 use crate::{BALANCED_OWNERS, Ring};
 use bruit_proto::{Context, PeerId};
 use std::collections::BTreeMap;
@@ -31,14 +30,5 @@ impl Agreement {
     #[deprecated(since = "0.2.0", note = "renamed to `request_version`")]
     pub fn ask(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.request_version(cx, peer)
-    }
-}
-
-// Temporary
-impl Control {
-    /// Former name of [`next_status`](Self::next_status).
-    #[deprecated(since = "0.2.0", note = "renamed to `next_status`")]
-    pub fn next_standing(&self) -> Option<crate::RingStatus> {
-        self.next_status()
     }
 }

@@ -17,8 +17,6 @@ use std::slice::from_ref;
 use std::time::Duration;
 use streams::{Due, Step, Streams, Unbounded};
 
-// Temporary
-pub use crate::deprecated::cycles_aliases::*;
 pub use crate::overlay::{Complete, Isolated, Overlay};
 pub use spatial::{FromSite, FromSubnet, Line, Subnets};
 

@@ -12,12 +12,12 @@ use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
-use bruit_proto::guest::Guest;
+use bruit_proto::guest::CustomProtocol;
 use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring, compose};
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::Control;
 use bruit_swim::Swim;
-use bruit_unicast::{self as unicast, Letter, Undelivered, Unicast};
+use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
 pub(crate) use ring::RingHost;
 use shared::SharedKeySync;
 use std::marker::PhantomData;
@@ -33,7 +33,7 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     own: Q,
     also: Option<R>,
-    pub(crate) guest: Option<Guest>,
+    pub(crate) guest: Option<CustomProtocol>,
     /// The members that run the same custom protocol.
     guest_peers: Participants,
     aggregate: Option<Aggregate>,
@@ -69,7 +69,7 @@ pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
 /// The receiver of direct messages and delivery results from [`Unicast`]. Its methods are called during the node's turn.
 pub trait Mailbox: Send {
     /// Handles an incoming direct message. Returns whether it was accepted.
-    fn take(&mut self, from: PeerId, letter: Letter) -> bool;
+    fn take(&mut self, from: PeerId, letter: DirectMessage) -> bool;
     /// Handles the delivery result of a message sent with [`Beside::send`].
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>);
 }
@@ -126,14 +126,14 @@ compose! {
     Carrier: Carrier = lend_carrier, [core.carrier], [core.rngs.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
                        optional by on_carrier_message;
     /// The partial view.
-    View: HyParView  = lend_view,    [core.view],    [core.rngs.3], [by core.swim.everybody()], [96..=103], 9,
+    View: HyParView  = lend_view,    [core.view],    [core.rngs.3], [by core.swim.full_membership()], [96..=103], 9,
                        optional by on_view_message;
     /// The protocol `Q`: history, or a custom protocol.
-    Own: <Own = Q>   = lend_own,     [own],          [rngs.own],    [by core.swim.everybody()], [48..=55 | 128..=255], 1;
+    Own: <Own = Q>   = lend_own,     [own],          [rngs.own],    [by core.swim.full_membership()], [48..=55 | 128..=255], 1;
     /// The protocol `R`: endpoint state.
     Also: <Also = R> = lend_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
     /// A type-erased custom protocol.
-    Guest: Guest     = lend_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
+    Guest: CustomProtocol     = lend_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
     /// Cluster-wide aggregation.
     Aggregate: Aggregate = lend_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
     /// The key-value store.
@@ -228,7 +228,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             state_hooks: None,
             shared: SharedKeySync::default(),
             rngs,
-            wiring: Wiring::keyed(Self::KEYS),
+            wiring: Wiring::with_key_prefixes(Self::KEYS),
         }
     }
 
@@ -237,7 +237,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// The protocol's peers are the members that announce it in endpoint state, or all members if the stack has no endpoint
     /// state.
     #[must_use]
-    pub fn with_guest(mut self, guest: Guest) -> Self {
+    pub fn with_guest(mut self, guest: CustomProtocol) -> Self {
         self.guest_peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
         self.guest = Some(guest);
         self
@@ -314,7 +314,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// `node.command(now, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &contacts)))`.
     pub fn in_core<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Core, &mut Context<'_, Core>) -> T) -> T {
         let outer = cx.peers;
-        let result = cx.lend::<InCore<Q, R>, _>(&mut self.wiring, &mut self.rngs.core, outer, |cx| f(&mut self.core, cx));
+        let result = cx.with_part::<InCore<Q, R>, _>(&mut self.wiring, &mut self.rngs.core, outer, |cx| f(&mut self.core, cx));
         // Take over the streams and disk writes that Core's protocols started, so that their completions are routed from here.
         let lane = |lane| {
             if lane == <core::at::View<Core> as Part>::LANE {
@@ -386,7 +386,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     /// Sends a direct message with [`Unicast::send`]. Returns `None` if the stack has no [mailbox](Beside::with_mailbox).
-    pub fn send(&mut self, cx: &mut Context<'_, Self>, to: PeerId, letter: Letter) -> Option<Result<StreamId, Undelivered>> {
+    pub fn send(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: PeerId,
+        letter: DirectMessage,
+    ) -> Option<Result<StreamId, Undelivered>> {
         self.lend_unicast(cx, |unicast, cx| unicast.send(cx, to, letter))
     }
 
@@ -397,7 +402,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Requests the ring version of `peer`. The response appears in [`agreement`](Beside::agreement).
     pub fn request_ring_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.lend_ring(cx, |agreement, cx| agreement.ask(cx, peer));
+        self.lend_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
@@ -406,7 +411,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         match event {
             unicast::Event::Came(stream, from, letter) => {
                 let accepted = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
-                self.lend_unicast(cx, |unicast, cx| unicast.answer(cx, stream, accepted));
+                self.lend_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted));
             }
             unicast::Event::Done(id, outcome) => mailbox.done(id, outcome),
         }
@@ -431,7 +436,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Passes the events of the protocols on, to each other and to the application.
     fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(emitted) = self.wiring.next_said() {
+        while let Some(emitted) = self.wiring.next_event() {
             let event = match emitted {
                 Said::Swim(event) => Event::Core(self.on_swim(cx, event)),
                 Said::View(event) => match self.on_view(cx, event) {

@@ -7,7 +7,7 @@
 pub use crate::deprecated::Came;
 
 use crate::event_set::EventSet;
-use bruit_events::{self as events, Parcel, Stamp};
+use bruit_events::{self as events, CarriedEvent, Stamp};
 use bruit_kit::Invalid;
 use bruit_multicast::{Build, Mail, Repair, Root, Tree, mail, tree};
 use bruit_plumtree::{self as plumtree, Plumtree};
@@ -88,13 +88,13 @@ enum Disseminator {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// A rumor mongering message (tag 64).
-    Rumor(rumor::Message<Stamp, Parcel>),
+    Rumor(rumor::Message<Stamp, CarriedEvent>),
     /// A direct mail message (tag 80).
-    Mail(mail::Message<Stamp, Parcel>),
+    Mail(mail::Message<Stamp, CarriedEvent>),
     /// A spanning tree message (tag 81).
-    Tree(tree::Message<Parcel>),
+    Tree(tree::Message<CarriedEvent>),
     /// A Plumtree message (tag 88).
-    Plumtree(plumtree::Message<Stamp, Parcel>),
+    Plumtree(plumtree::Message<Stamp, CarriedEvent>),
 }
 
 /// A timer of a dissemination protocol.
@@ -114,20 +114,20 @@ pub enum Timer {
 #[derive(Debug)]
 pub enum Said {
     /// A rumor mongering event.
-    Rumor(rumor::Event<Stamp, Parcel>),
+    Rumor(rumor::Event<Stamp, CarriedEvent>),
     /// A direct mail event.
-    Mail(mail::Event<Parcel>),
+    Mail(mail::Event<CarriedEvent>),
     /// A spanning tree event.
-    Tree(tree::Event<Parcel>),
+    Tree(tree::Event<CarriedEvent>),
     /// A Plumtree event.
-    Plumtree(plumtree::Event<Parcel>),
+    Plumtree(plumtree::Event<CarriedEvent>),
 }
 
 /// A user event received by a dissemination protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     /// The event and its age.
-    pub parcel: Parcel,
+    pub parcel: CarriedEvent,
     /// The peer that forwarded the event.
     pub via: Option<PeerId>,
     /// The number of hops that the event has travelled.
@@ -160,7 +160,7 @@ macro_rules! accessor {
             let Disseminator::$variant(protocol) = &mut self.disseminator else { return };
             protocol.set_mut().now = cx.now;
             let (mut rng, peers) = (cx.rng.clone(), cx.peers);
-            cx.lend::<$part, _>(&mut self.wiring, &mut rng, peers, |cx| f(protocol, cx));
+            cx.with_part::<$part, _>(&mut self.wiring, &mut rng, peers, |cx| f(protocol, cx));
             *cx.rng = rng;
             self.drain(cx);
         }
@@ -196,7 +196,7 @@ impl Carrier {
     accessor!(in_plumtree, Plumtree, InPlumtree, Plumtree<EventSet>);
 
     /// Starts disseminating an event that originates at this node.
-    pub fn broadcast(&mut self, cx: &mut Context<'_, Self>, parcel: Parcel) {
+    pub fn broadcast(&mut self, cx: &mut Context<'_, Self>, parcel: CarriedEvent) {
         match self.disseminator {
             Disseminator::Rumor(_) => self.in_rumor(cx, |rumor, cx| _ = rumor.start(cx, parcel)),
             Disseminator::Mail(_) => self.in_mail(cx, |mail, cx| _ = mail.send(cx, parcel)),
@@ -208,10 +208,10 @@ impl Carrier {
     /// Returns the events that this node is still disseminating.
     pub fn in_flight(&self) -> BTreeSet<Stamp> {
         match &self.disseminator {
-            Disseminator::Rumor(rumor) => rumor.telling().collect(),
+            Disseminator::Rumor(rumor) => rumor.hot_ids().collect(),
             Disseminator::Mail(mail) => mail.sending().collect(),
             Disseminator::Tree(tree) => tree.sending().collect(),
-            Disseminator::Plumtree(tree) => tree.telling().collect(),
+            Disseminator::Plumtree(tree) => tree.unannounced().collect(),
         }
     }
 
@@ -247,7 +247,7 @@ impl Carrier {
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(emitted) = self.wiring.next_said() {
+        while let Some(emitted) = self.wiring.next_event() {
             match emitted {
                 Said::Rumor(rumor::Event::News { item, via, hop })
                 | Said::Mail(mail::Event::News { item, via, hop })
@@ -261,7 +261,7 @@ impl Carrier {
 
 impl Message {
     /// Returns the event in this message and its hop count, if the message contains one.
-    pub fn parcel(&self) -> Option<(&Parcel, u8)> {
+    pub fn parcel(&self) -> Option<(&CarriedEvent, u8)> {
         match self {
             Message::Rumor(rumor::Message::Tell(parcel, hop))
             | Message::Plumtree(plumtree::Message::Gossip(parcel, hop))
@@ -392,7 +392,7 @@ impl Notation for Message {
         }
     }
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
-        if let Some((Parcel { event, .. }, hop)) = self.parcel() {
+        if let Some((CarriedEvent { event, .. }, hop)) = self.parcel() {
             let stamp = event.stamp;
             let of = format!("{:?} by {} at {}", event.name, name(stamp.id.origin), stamp.ltime);
             return format!("{} {of}, hop {hop}, {} B", self.kind(), event.payload.len());

@@ -2,7 +2,9 @@ use crate::carrier::{self, Carrier, Received, Spread};
 use bruit_events::{self as events, Delivered, EventId, Events, Filter};
 use bruit_hyparview::{self as hyparview, HyParView};
 use bruit_kit::Seen;
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Protocol, Record, Restored, Rng, Tags, Why, Wiring, compose};
+use bruit_proto::{
+    Change, CloseReason, Context, Duration, Origin, PeerId, Protocol, Record, Restored, Rng, Tags, Wiring, compose,
+};
 use bruit_swim::{self as swim, Swim};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -99,7 +101,7 @@ pub enum Event {
         /// The contact that was tried.
         contact: PeerId,
         /// The cause of the failure.
-        why: Why,
+        why: CloseReason,
     },
     /// A ping sent with [`Core::ping`] was answered or timed out.
     Pinged {
@@ -144,7 +146,7 @@ compose! {
     Carrier: Carrier = lend_carrier, [carrier],  [rngs.2],  [view or swim], [64 | 80 | 81 | 88], 2,
                        optional by on_carrier_message;
     /// The partial view.
-    View: HyParView  = lend_view,    [view],     [rngs.3],  [by swim.everybody()], [96..=103], 3,
+    View: HyParView  = lend_view,    [view],     [rngs.3],  [by swim.full_membership()], [96..=103], 3,
                        optional by on_view_message;
 }
 
@@ -179,8 +181,8 @@ impl Core {
 
     /// Enables persistence, and loads the state that an earlier process of this node left in `restored`.
     pub fn with_persistence(mut self, restored: &Restored) -> Core {
-        self.swim = self.swim.keep(&restored.part::<at::Swim<Core>>());
-        self.events = self.events.keep(&restored.part::<at::Events<Core>>());
+        self.swim = self.swim.with_persistence(&restored.part::<at::Swim<Core>>());
+        self.events = self.events.with_persistence(&restored.part::<at::Events<Core>>());
         self
     }
 
@@ -201,7 +203,7 @@ impl Core {
         self.events = if membership == Membership::Both {
             self.events.also_carried()
         } else {
-            self.swim.become_shown().iter().for_each(|record| view.hear_of(&mut self.rngs.3, record));
+            self.swim.enable_partial_membership().iter().for_each(|record| view.add_passive(&mut self.rngs.3, record));
             self.events.carried()
         };
         self.view = Some(Box::new(view));
@@ -333,7 +335,7 @@ impl Core {
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         self.feed_carrier(cx);
         self.update_cluster_size();
-        while let Some(emitted) = self.wiring.next_said() {
+        while let Some(emitted) = self.wiring.next_event() {
             let event = match emitted {
                 Said::Swim(event) => self.on_swim(cx, event),
                 Said::View(event) => match self.on_view(cx, event) {
@@ -396,21 +398,21 @@ pub(crate) trait CoreWiring: Protocol {
                 let neighbour =
                     self.core().view().and_then(|view| view.neighbours().find(|neighbour| neighbour.id() == peer)).cloned();
                 self.with_swim(cx, |swim, cx| match neighbour.filter(|_| matches!(change, Change::Up | Change::Changed)) {
-                    Some(neighbour) => swim.show(cx, neighbour.record()),
-                    None => swim.hide(cx, peer, change),
+                    Some(neighbour) => swim.add_neighbour(cx, neighbour.record()),
+                    None => swim.remove_neighbour(cx, peer, change),
                 });
             }
             // Full membership already has the record of every node.
             hyparview::Event::Peer { change: Change::Changed, .. } => {}
             hyparview::Event::Peer { peer, change } => {
-                self.core_mut().swim.set_beside(peer, change);
+                self.core_mut().swim.set_overlay_neighbour(peer, change);
                 // The first neighbour connects this node to the cluster, whichever full members it meets later.
                 self.with_events(cx, |events, cx| events.on_peer(cx, peer, change));
                 self.with_carrier(cx, |carrier, cx| carrier.on_peer(cx, peer, change));
             }
             hyparview::Event::Joined { contact } if is_partial => return Some(Event::Joined { contact }),
             hyparview::Event::JoinFailed { contact, why } if is_partial => {
-                self.with_swim(cx, |swim, cx| swim.ask_who(cx, contact));
+                self.with_swim(cx, |swim, cx| swim.request_identity(cx, contact));
                 return Some(Event::JoinFailed { contact, why });
             }
             hyparview::Event::Joined { .. } | hyparview::Event::JoinFailed { .. } => {}
@@ -435,7 +437,7 @@ pub(crate) trait CoreWiring: Protocol {
     fn update_cluster_size(&mut self) {
         let Core { swim, view, .. } = self.core_mut();
         if let Some(view) = view {
-            swim.set_others(view.size() - 1);
+            swim.set_peer_estimate(view.size() - 1);
         }
     }
 
@@ -454,7 +456,7 @@ pub(crate) trait CoreWiring: Protocol {
                 && let Some(record) = self.core().swim.member(peer).map(|member| member.record.clone())
             {
                 // The new member may also run a partial view.
-                self.with_view(cx, |view, cx| view.hear_of(cx.rng, &record));
+                self.with_view(cx, |view, cx| view.add_passive(cx.rng, &record));
             }
         }
         event.into()
@@ -462,7 +464,7 @@ pub(crate) trait CoreWiring: Protocol {
 
     /// Passes an event that the carrier received to `events`.
     fn on_carrier_event(&mut self, cx: &mut Context<'_, Self>, Received { parcel, via, hop }: Received) {
-        self.with_events(cx, |events, cx| events.take(cx, parcel, via, hop));
+        self.with_events(cx, |events, cx| events.receive_carried(cx, parcel, via, hop));
         self.feed_carrier(cx);
     }
 
@@ -481,7 +483,7 @@ pub(crate) trait CoreWiring: Protocol {
                     cx.reply(from.path, Self::wrap_carrier_message(receipt));
                 }
                 let parcel = parcel.clone();
-                return self.with_events(cx, |events, cx| events.take(cx, parcel, from.peer, hop));
+                return self.with_events(cx, |events, cx| events.receive_carried(cx, parcel, from.peer, hop));
             }
         }
         self.with_carrier(cx, |carrier, cx| carrier.on_message(cx, from, message));
@@ -493,11 +495,11 @@ pub(crate) trait CoreWiring: Protocol {
         if !self.core().events.has_carried() {
             return;
         }
-        for parcel in self.with_events(cx, |events, cx| events.hand_over(cx)) {
+        for parcel in self.with_events(cx, |events, cx| events.take_outgoing(cx)) {
             self.with_carrier(cx, |carrier, cx| carrier.broadcast(cx, parcel));
         }
         if let Some(in_flight) = self.core().carrier().map(Carrier::in_flight) {
-            self.with_events(cx, |events, cx| events.still_told(cx, &in_flight));
+            self.with_events(cx, |events, cx| events.retain_in_flight(cx, &in_flight));
         }
     }
 }

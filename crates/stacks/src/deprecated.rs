@@ -2,7 +2,7 @@
 
 use crate::carrier::{Carrier, Message, Received};
 use crate::{Beside, Core, OptionalState};
-use bruit_events::{Parcel, Stamp};
+use bruit_events::{CarriedEvent, Stamp};
 use bruit_proto::{Context, PeerId, Protocol, Restored};
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 impl Carrier {
     /// Former name of [`broadcast`](Carrier::broadcast).
     #[deprecated(since = "0.2.0", note = "renamed to `broadcast`")]
-    pub fn begin(&mut self, cx: &mut Context<'_, Self>, parcel: Parcel) {
+    pub fn begin(&mut self, cx: &mut Context<'_, Self>, parcel: CarriedEvent) {
         self.broadcast(cx, parcel);
     }
 

@@ -1,5 +1,5 @@
-use bruit_events::{Config, Parcel, Stamp, UserEvent};
-use bruit_kit::{Seen, Set, Window};
+use bruit_events::{CarriedEvent, Config, Stamp, UserEvent};
+use bruit_kit::{DedupWindow, Seen, Set};
 use bruit_proto::Time;
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// as the window of the `events` protocol.
 #[derive(Debug)]
 pub struct EventSet {
-    window: Window<Stamp, StoredEvent>,
+    window: DedupWindow<Stamp, StoredEvent>,
     /// The time of the current turn, from which the age of an event is computed.
     pub(crate) now: Time,
 }
@@ -15,21 +15,21 @@ pub struct EventSet {
 /// An event with its age on arrival, and the time of its arrival.
 #[derive(Debug)]
 struct StoredEvent {
-    parcel: Parcel,
+    parcel: CarriedEvent,
     received_at: Time,
 }
 
 impl EventSet {
     pub(crate) fn new(config: &Config) -> EventSet {
-        EventSet { window: Window::new(config.window, config.window_bytes), now: Time::ZERO }
+        EventSet { window: DedupWindow::new(config.window, config.window_bytes), now: Time::ZERO }
     }
 }
 
 impl Set for EventSet {
     type Id = Stamp;
-    type Item = Parcel;
+    type Item = CarriedEvent;
 
-    fn id(item: &Parcel) -> Stamp {
+    fn id(item: &CarriedEvent) -> Stamp {
         item.event.stamp
     }
 
@@ -37,12 +37,12 @@ impl Set for EventSet {
         self.window.seen(&id) != Seen::New
     }
 
-    fn get(&self, id: Stamp) -> Option<Parcel> {
-        let StoredEvent { parcel: Parcel { event, age }, received_at } = self.window.get(&id)?;
-        Some(Parcel { event: Arc::clone(event), age: *age + self.now.since(*received_at) })
+    fn get(&self, id: Stamp) -> Option<CarriedEvent> {
+        let StoredEvent { parcel: CarriedEvent { event, age }, received_at } = self.window.get(&id)?;
+        Some(CarriedEvent { event: Arc::clone(event), age: *age + self.now.since(*received_at) })
     }
 
-    fn insert(&mut self, item: Parcel) -> bool {
+    fn insert(&mut self, item: CarriedEvent) -> bool {
         let (stamp, cost) = (item.event.stamp, UserEvent::size(&item.event));
         let seen = self.window.insert(stamp, StoredEvent { parcel: item, received_at: self.now }, cost);
         while self.window.shrink().is_some() {}

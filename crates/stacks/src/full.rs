@@ -11,7 +11,7 @@ use crate::core::{Core, CoreConfig, Membership};
 #[cfg(feature = "state")]
 use crate::participants::StateHooks;
 use bruit_events::{self as events, EventId, Events, Filter};
-use bruit_history::{self as history, EntryId, History, What};
+use bruit_history::{self as history, EntryId, History, Operation};
 use bruit_hyparview as hyparview;
 use bruit_kv as kv;
 use bruit_proto::{Context, Part, PeerId, Protocol, Record, Restored, Tags};
@@ -155,7 +155,13 @@ impl Full {
     ///
     /// # Errors
     /// Fails if a name is invalid or the history cannot accept an entry yet. See [`History::append`].
-    pub fn append(&mut self, cx: &mut Context<'_, Self>, what: What, node: &str, by: &str) -> Result<EntryId, history::Refused> {
+    pub fn append(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        what: Operation,
+        node: &str,
+        by: &str,
+    ) -> Result<EntryId, history::Refused> {
         self.in_own(cx, |history, cx| history.append(cx, what, node, by))
     }
 
@@ -167,7 +173,7 @@ impl Full {
     pub fn write(
         &mut self,
         cx: &mut Context<'_, Self>,
-        mutations: &[kv::Order],
+        mutations: &[kv::Mutation],
         ack: Option<kv::Ack>,
     ) -> Option<Result<kv::Accepted, kv::Refused>> {
         #[cfg(feature = "state")]
@@ -222,7 +228,7 @@ impl Full {
     }
 
     /// Checks a write to the store against the rules of endpoint state, if its key denotes a shared key.
-    fn check_shared_write(&mut self, cx: &mut Context<'_, Self>, mutation: &kv::Order) -> Result<(), String> {
+    fn check_shared_write(&mut self, cx: &mut Context<'_, Self>, mutation: &kv::Mutation) -> Result<(), String> {
         let Some(key) = path::decode(&mutation.key) else { return Ok(()) };
         if self.is_reserved(&key, None) {
             return Err(format!(

@@ -2,7 +2,7 @@ use crate::delta::Delta;
 use crate::delta::Order;
 use crate::round::Round;
 use crate::value::{Key, Value};
-use bruit_kit::Arrivals;
+use bruit_kit::ArrivalWindow;
 use bruit_kit::Schema;
 use bruit_proto::Duration;
 use std::collections::BTreeMap;
@@ -161,7 +161,7 @@ impl Default for Config {
             spread: true,
             threshold: 8.0,
             form: PhiDistribution::default(),
-            window: Arrivals::WINDOW,
+            window: ArrivalWindow::WINDOW,
             guard: Duration::from_secs(5),
             shadow_every: Duration::from_secs(5),
             shadow_limit: Duration::from_secs(30),

@@ -6,7 +6,7 @@ use crate::round::{Candidates, Round};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::table::{Entry, LastSeen};
-use bruit_kit::Arrivals;
+use bruit_kit::ArrivalWindow;
 use bruit_proto::{Context, PeerId, Sorted, Time};
 
 /// The maximum number of nodes declared dead or dropped in one round; the rest follow in the next. It keeps a turn within its
@@ -85,9 +85,9 @@ impl<S: Spread> State<S> {
         let (now, every, window) = (cx.now, self.config.every, self.config.window);
         let liveness = self.liveness();
         let Some(entry) = self.table.get_mut(node).filter(|entry| liveness.tracks_heartbeats(entry)) else { return };
-        let arrivals = entry.arrivals.get_or_insert_with(|| Arrivals::new(window));
+        let arrivals = entry.arrivals.get_or_insert_with(|| ArrivalWindow::new(window));
         // As in Cassandra, the first interval counts as two rounds, and any longer interval is treated as an outage.
-        arrivals.arrive(now, every * 2, every * 2);
+        arrivals.record(now, every * 2, every * 2);
     }
 
     /// Handles a graceful leave reported by membership. The node's heartbeats are no longer tracked.
@@ -129,9 +129,9 @@ impl<S: Spread> State<S> {
     }
 }
 
-fn suspicion(form: PhiDistribution, arrivals: &Arrivals, now: Time) -> f64 {
+fn suspicion(form: PhiDistribution, arrivals: &ArrivalWindow, now: Time) -> f64 {
     match form {
-        PhiDistribution::Exponential => arrivals.exponential(now),
-        PhiDistribution::Normal => arrivals.normal(now),
+        PhiDistribution::Exponential => arrivals.phi_exponential(now),
+        PhiDistribution::Normal => arrivals.phi_normal(now),
     }
 }

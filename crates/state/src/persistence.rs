@@ -5,7 +5,7 @@ use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
-use bruit_proto::{Batch, Context, Duration, Lost, Reader, Receipt, Restored, put_bytes};
+use bruit_proto::{Batch, Context, Duration, PersistError, Reader, Receipt, Restored, put_bytes};
 use std::collections::BTreeSet;
 
 /// The key of the row that holds the generation, as eight big-endian bytes.
@@ -97,7 +97,7 @@ impl<S: Spread> State<S> {
         }
     }
 
-    pub(crate) fn on_write_complete(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    pub(crate) fn on_write_complete(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         let Some(persistence) = &mut self.persistence else { return };
         let Some((_, generation, shared)) = persistence.writing.take_if(|writing| writing.0 == receipt) else { return };
         if outcome.is_err() {
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
     use crate::config::Config;
     use crate::wiki::Recorder;
-    use bruit_proto::{Nobody, PeerId, Protocol, Rng, Time, Wall};
+    use bruit_proto::{NoPeers, PeerId, Protocol, Rng, Time, Wall};
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
@@ -169,11 +169,11 @@ mod tests {
 
         fn turn<R>(&mut self, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
             let mut rng = Rng::seeded(1);
-            f(&mut self.state, &mut Context::new(Time(1), Wall(50_000_000), &mut rng, &Nobody, &mut self.sink))
+            f(&mut self.state, &mut Context::new(Time(1), Wall(50_000_000), &mut rng, &NoPeers, &mut self.sink))
         }
 
         /// Completes the pending disk write with `outcome`.
-        fn settle(&mut self, outcome: Result<(), Lost>) {
+        fn settle(&mut self, outcome: Result<(), PersistError>) {
             let batch = std::mem::take(&mut self.sink.batches);
             if outcome.is_ok() {
                 for (key, value) in batch.into_iter().flatten() {
@@ -205,7 +205,7 @@ mod tests {
     fn failed_writes_are_retried_and_unreadable_rows_are_counted() {
         let mut node = Node::start(BTreeMap::new());
         node.turn(|state, cx| state.set_in(cx, "bucket", "w", "2").map(drop)).unwrap();
-        node.settle(Err(Lost));
+        node.settle(Err(PersistError));
         assert_eq!((node.rows.len(), node.state.counters().unsaved, node.state.is_saved()), (0, 1, false));
         node.turn(|state, cx| state.on_timer(cx, Timer::Keep));
         node.settle(Ok(()));

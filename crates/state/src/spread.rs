@@ -1,4 +1,4 @@
-use bruit_kit::{Backlog, Offered, targets, transmit_limit};
+use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 
 /// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides which changes are new.
@@ -39,7 +39,7 @@ pub trait Spread {
 /// The queue has one entry per node. A later change replaces the queued one and keeps its base version.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    backlog: Backlog<PeerId, Piggyback>,
+    backlog: RetransmitQueue<PeerId, Piggyback>,
 }
 
 #[derive(Clone, Debug)]
@@ -59,7 +59,7 @@ const CAPACITY: usize = 512;
 
 impl Default for Relay {
     fn default() -> Self {
-        Relay { backlog: Backlog::new(CAPACITY) }
+        Relay { backlog: RetransmitQueue::new(CAPACITY) }
     }
 }
 

@@ -18,7 +18,9 @@ use crate::table::Table;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use bruit_kit::{Hlc, Schema};
-use bruit_proto::{Change, Context, Duration, Lost, Origin, Outlet, PeerId, Protocol, Receipt, Room, Sorted, Time, Wire, mutant};
+use bruit_proto::{
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, Time, Wire, mutant,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -456,7 +458,7 @@ impl<S: Spread> Protocol for State<S> {
         }
     }
 
-    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, cx: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.on_write_complete(cx, receipt, outcome);
     }
 

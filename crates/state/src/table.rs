@@ -5,7 +5,7 @@ use crate::heart_beat::HeartBeat;
 use crate::node_map::NodeMap;
 use crate::store_cache::{SharedWrite, StoreCache};
 use crate::value::{Key, Value};
-use bruit_kit::{Arrivals, Hlc};
+use bruit_kit::{ArrivalWindow, Hlc};
 use bruit_proto::{Duration, PeerId, Time, mix, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     pub(crate) last_seen: LastSeen,
     /// The time of the outstanding echo request.
     pub(crate) echo: Option<EchoSent>,
-    pub(crate) arrivals: Option<Arrivals>,
+    pub(crate) arrivals: Option<ArrivalWindow>,
     /// Whether the last evaluation of phi contradicted `alive`.
     pub(crate) phi_disagrees: bool,
     /// Whether membership reported a graceful leave.

@@ -6,7 +6,7 @@ use crate::notation::Exchange;
 use crate::state::State;
 use crate::table::Table;
 use crate::value::{Key, Value};
-use bruit_proto::{Batch, Class, Context, Duration, Nobody, Origin, Path, PeerId, Protocol, Receipt, Record, Rng, Sink};
+use bruit_proto::{Batch, Class, Context, Duration, NoPeers, Origin, Path, PeerId, Protocol, Receipt, Record, Rng, Sink};
 use bruit_proto::{StreamId, Time, Wall};
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ pub(crate) fn insert_endpoint(table: &mut Table, node: PeerId, generation: u64, 
 /// Runs one turn, and returns the messages sent in it.
 pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, &mut Context<'_, State>)) -> Vec<Message> {
     let (mut sink, mut rng) = (Recorder::default(), Rng::seeded(1));
-    f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &Nobody, &mut sink));
+    f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &NoPeers, &mut sink));
     sink.messages
 }
 

@@ -1,5 +1,5 @@
 use crate::{Message, Swim, Timer, Update};
-use bruit_kit::{Backlog, Offered};
+use bruit_kit::{Offered, RetransmitQueue};
 use bruit_proto::{Context, Duration, PeerId, Room, Time, mutant};
 
 /// The maximum number of queued updates. The queue holds at most one update per member.
@@ -18,7 +18,7 @@ pub(crate) struct Broadcast {
 
 /// Membership updates waiting to be disseminated.
 pub(crate) struct BroadcastQueue {
-    backlog: Backlog<PeerId, Broadcast>,
+    backlog: RetransmitQueue<PeerId, Broadcast>,
     last_round: Option<Time>,
     /// For each target of the last gossip round, the subject of the update that starts its packet. Piggybacking skips that
     /// update, so that it is not in the packet twice.
@@ -29,7 +29,7 @@ pub(crate) struct BroadcastQueue {
 }
 
 bruit_kit::idle!(BroadcastQueue {
-    backlog: Backlog::new(MAX_BROADCASTS),
+    backlog: RetransmitQueue::new(MAX_BROADCASTS),
     last_round: None,
     leading_updates: Vec::new(),
     timer_armed: false,
@@ -39,7 +39,7 @@ bruit_kit::idle!(BroadcastQueue {
 impl BroadcastQueue {
     /// Discards all queued updates.
     pub(crate) fn clear(&mut self) {
-        self.backlog = Backlog::new(MAX_BROADCASTS);
+        self.backlog = RetransmitQueue::new(MAX_BROADCASTS);
     }
 
     fn put(&mut self, update: Update, from: Option<PeerId>) {
@@ -103,7 +103,7 @@ impl Swim {
             }
         }
         let has_more =
-            if self.native() { self.active.broadcasts.backlog.has_untold() } else { !self.active.broadcasts.backlog.is_empty() };
+            if self.native() { self.active.broadcasts.backlog.has_unsent() } else { !self.active.broadcasts.backlog.is_empty() };
         if has_more && has_recipient {
             self.active.broadcasts.timer_armed = true;
             cx.set(Timer::News, self.round_interval());

@@ -9,7 +9,7 @@
 use crate::member::is_far_ahead;
 use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
 use crate::{Event, Message, Swim, Timer};
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Record, Rng, StreamId, StreamNews, Time, Why};
+use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -164,7 +164,7 @@ impl Swim {
             return;
         }
         if leaving || join.queued.len() >= MAX_QUEUED_GROUPS {
-            return group.into_iter().for_each(|contact| cx.notify(Event::JoinFailed { contact, why: Why::Refused }));
+            return group.into_iter().for_each(|contact| cx.notify(Event::JoinFailed { contact, why: CloseReason::Refused }));
         }
         join.explicit_contacts.retain(|old| !group.contains(old));
         join.explicit_contacts.splice(..0, group.iter().copied());
@@ -298,7 +298,7 @@ impl Swim {
         }
     }
 
-    pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    pub(crate) fn join_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         if self.active.join.round.is_none() {
             return;
         }
@@ -308,7 +308,7 @@ impl Swim {
         let Some(round) = &mut self.active.join.round else { return };
         let Some(i) = round.attempts.iter().position(|attempt| attempt.stream == stream) else { return };
         match event {
-            StreamNews::Opened if round.active_stream.is_some() => {
+            StreamEvent::Opened if round.active_stream.is_some() => {
                 // Another connection opened first. Keep this peer as a fallback in case that join fails.
                 let Attempt { to, contact, .. } = round.attempts.swap_remove(i);
                 if !round.has_attempt_to(to) {
@@ -316,7 +316,7 @@ impl Swim {
                 }
                 cx.close(stream);
             }
-            StreamNews::Opened => {
+            StreamEvent::Opened => {
                 round.active_stream = Some(stream);
                 cx.cancel(Timer::Join);
                 if self.open_session(stream) {
@@ -324,7 +324,7 @@ impl Swim {
                     self.send_join(cx, stream);
                 }
             }
-            StreamNews::Closed(why) => {
+            StreamEvent::Closed(why) => {
                 let Attempt { contact, .. } = round.attempts.swap_remove(i);
                 let was_active = round.active_stream.take_if(|active_stream| *active_stream == stream).is_some();
                 self.on_attempt_failed(cx, contact, why, was_active);
@@ -339,7 +339,7 @@ impl Swim {
     }
 
     /// Handles a failed attempt: tries the next contact, or ends the round. `was_active` is whether the join ran on it.
-    fn on_attempt_failed(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: Why, was_active: bool) {
+    fn on_attempt_failed(&mut self, cx: &mut Context<'_, Self>, contact: PeerId, why: CloseReason, was_active: bool) {
         let Some(round) = &mut self.active.join.round else { return };
         if !was_active && round.attempts.iter().any(|attempt| attempt.contact == contact) {
             return; // another attempt for this contact may still succeed
@@ -354,7 +354,7 @@ impl Swim {
         }
         if !round.busy.contains(&contact) && (round.explicit || exhausted) {
             // A clean close without a completed join counts as a refusal.
-            let why = if why == Why::Done { Why::Refused } else { why };
+            let why = if why == CloseReason::Done { CloseReason::Refused } else { why };
             cx.notify(Event::JoinFailed { contact, why });
         }
         if exhausted {
@@ -414,7 +414,7 @@ impl Swim {
         }
         let record = ask.filter(|record| record.id() != self.id());
         if let Some(record) = record.as_ref().filter(|record| self.members.status(record.id()).is_none()) {
-            cx.know(record.id(), Some(record));
+            cx.set_peer_record(record.id(), Some(record));
         }
         let Some(round) = &mut self.active.join.round else { return };
         let Some(contact) = round.attempts.iter().find(|attempt| attempt.stream == stream).map(|attempt| attempt.contact) else {

@@ -74,8 +74,8 @@ pub use user_ping::MAX_PINGS;
 
 use bruit_kit::Lazy;
 use bruit_proto::{
-    BadRecord, Change, Context, Duration, Lost, Origin, Outlet, PeerId, Peers, Protocol, Receipt, Record, Rng, Room, StreamId,
-    StreamNews, Tags, Time, Why,
+    BadRecord, Change, CloseReason, Context, Duration, Origin, Outlet, PeerId, Peers, PersistError, Protocol, Receipt, Record,
+    Rng, Room, StreamEvent, StreamId, Tags, Time,
 };
 use std::fmt;
 use std::net::SocketAddr;
@@ -140,7 +140,7 @@ pub enum Event {
         /// The contact that failed.
         contact: PeerId,
         /// The reason for the failure.
-        why: Why,
+        why: CloseReason,
     },
     /// A ping requested with [`Swim::ping`] was answered or timed out.
     Pinged {
@@ -351,7 +351,7 @@ impl Protocol for Swim {
         if self.me().since != cx.now {
             self.members.update(me, |m| m.since = cx.now);
         }
-        cx.know(me, Some(&record));
+        cx.set_peer_record(me, Some(&record));
         if self.is_partial() {
             return;
         }
@@ -407,16 +407,16 @@ impl Protocol for Swim {
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.probe_stream(cx, stream, event);
         self.join_stream(cx, stream, event);
         self.sync_stream(cx, stream, event);
-        if event != StreamNews::Opened && self.active.admission.has_stream(stream) {
+        if event != StreamEvent::Opened && self.active.admission.has_stream(stream) {
             self.active.admission.remove_stream(stream);
         }
     }
 
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.stored(receipt, outcome);
     }
 

@@ -233,7 +233,7 @@ impl Swim {
         self.members.remove(peer);
         self.cease_probing(cx, peer);
         self.cancel_broadcast(peer);
-        cx.know(peer, None);
+        cx.set_peer_record(peer, None);
     }
 
     /// Records that a message arrived from `peer`, whatever its status in the table.

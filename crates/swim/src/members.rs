@@ -61,7 +61,7 @@ const NO_INDEX: u32 = u32::MAX;
 impl Members {
     /// Creates a table that contains the base and the local node.
     pub(crate) fn new(base: Arc<SharedView>, record: Arc<Record>) -> Members {
-        if let Some(index) = base.roster.place(record.id()) {
+        if let Some(index) = base.roster.index_of(record.id()) {
             return Members { base, my_index: index as u32, overrides: None };
         }
         let me = Member::new(record, 0, Status::Alive, Time::ZERO);
@@ -81,13 +81,13 @@ impl Members {
 
     pub(crate) fn get(&self, id: PeerId) -> Option<&Member> {
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.get(id));
-        overrides.or_else(|| Some(&self.base.members[self.base.roster.place(id)?]))
+        overrides.or_else(|| Some(&self.base.members[self.base.roster.index_of(id)?]))
     }
 
     /// Returns a member's status. Base members are always alive, so their entries need not be read.
     pub(crate) fn status(&self, id: PeerId) -> Option<Status> {
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.get(id));
-        overrides.map(|m| m.status).or_else(|| self.base.roster.place(id).map(|_| Status::Alive))
+        overrides.map(|m| m.status).or_else(|| self.base.roster.index_of(id).map(|_| Status::Alive))
     }
 
     /// Returns the number of members of any status, including the local node.
@@ -113,7 +113,7 @@ impl Members {
         let others = base - u32::from(self.my_index != NO_INDEX);
         if k >= others {
             let overrides = self.overrides.iter().flat_map(|overrides| &overrides.live);
-            let new = overrides.filter(|p| self.base.roster.place(**p).is_none()).nth((k - others) as usize);
+            let new = overrides.filter(|p| self.base.roster.index_of(**p).is_none()).nth((k - others) as usize);
             return *new.expect("the remaining live peers are outside the base");
         }
         let start = if self.my_index == NO_INDEX { 0 } else { self.my_index + 1 };
@@ -219,14 +219,14 @@ impl Members {
         if let Some(slot) = overrides.slot_by_id.get(&id).copied() {
             return Some(overrides.take_member(slot));
         }
-        let index = self.base.roster.place(id)?;
+        let index = self.base.roster.index_of(id)?;
         let member = self.base.members[index].clone();
         self.overrides_mut().hide(index as u32, member.hash()).then_some(member)
     }
 
     /// Returns the first live peer after `id` on the ring of ids.
     pub(crate) fn next(&self, id: PeerId) -> Option<PeerId> {
-        let split = self.base.roster.upto(id);
+        let split = self.base.roster.count_up_to(id);
         let around = (split..self.base.roster.len()).chain(0..split);
         let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.next(id));
@@ -236,7 +236,7 @@ impl Members {
 
     /// Returns the last live peer before `id` on the ring of ids.
     pub(crate) fn previous(&self, id: PeerId) -> Option<PeerId> {
-        let split = self.base.roster.before(id);
+        let split = self.base.roster.count_below(id);
         let around = (0..split).rev().chain((split..self.base.roster.len()).rev());
         let base = around.filter(|p| !self.is_hidden(*p as u32)).map(|p| self.base.roster.id(p)).next();
         let overrides = self.overrides.as_ref().and_then(|overrides| overrides.previous(id));

@@ -7,7 +7,7 @@
 use crate::duplicate_name::DuplicateName;
 use crate::member::{Member, Status};
 use crate::{Event, Message, Swim, Update};
-use bruit_proto::{Change, Context, Nobody, Origin, PeerId, Peers, Record};
+use bruit_proto::{Change, Context, NoPeers, Origin, PeerId, Peers, Record};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -65,7 +65,7 @@ impl Swim {
 
     /// Returns the peer table for protocols that need the whole member list. It is empty under partial membership.
     pub fn full_membership(&self) -> &dyn Peers {
-        if self.is_partial() { &Nobody } else { self }
+        if self.is_partial() { &NoPeers } else { self }
     }
 
     /// Returns the name of a peer that runs full membership, if the local node runs partial membership and has met one.

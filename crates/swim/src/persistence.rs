@@ -7,7 +7,9 @@
 use crate::member::Status;
 use crate::members::Members;
 use crate::{Member, Swim};
-use bruit_proto::{Batch, Context, Lost, Malformed, PeerId, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint};
+use bruit_proto::{
+    Batch, Context, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time, Wall, Wire, put_varint,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -78,7 +80,7 @@ impl Swim {
         let me = self.id();
         persistence.loaded.retain(|(record, _)| record.id() != me);
         if let Some((_, clock)) = persistence.persisted.me {
-            self.active.clock.approach(clock);
+            self.active.clock.witness_clamped(clock);
         }
         if let Some(incarnation) = incarnation {
             self.members.update(me, |m| m.incarnation = m.incarnation.max(incarnation));
@@ -97,7 +99,7 @@ impl Swim {
         for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
             let dead_since = dead_since.unwrap_or(cx.wall);
             if cx.wall.0.saturating_sub(dead_since.0) <= tombstone {
-                cx.know(record.id(), Some(&record));
+                cx.set_peer_record(record.id(), Some(&record));
                 persistence.restored.push(RestoredMember { member: Member::restored(record, cx.now), dead_since });
             }
         }
@@ -139,7 +141,7 @@ impl Swim {
             let unknown = members.get(member.id()).is_none();
             let old = cx.now.since(member.since) > tombstone;
             if unknown && old {
-                cx.know(member.id(), None);
+                cx.set_peer_record(member.id(), None);
             }
             unknown && !old
         });
@@ -166,7 +168,7 @@ impl Swim {
         }
     }
 
-    pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), Lost>) {
+    pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
         let Some(persistence) = self.active.get_mut().and_then(|active| active.persistence.as_mut()) else { return };
         let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt) else { return };
         if outcome.is_err() {

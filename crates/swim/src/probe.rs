@@ -3,7 +3,7 @@ use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::user_ping::UserPing;
 use crate::{Event, Message, Order, Swim, Timer, earlier, pick_live};
 use bruit_kit::Permutation;
-use bruit_proto::{Class, Context, Duration, Origin, Path, PeerId, StreamId, StreamNews, Time, Wall, Why, mix, mutant};
+use bruit_proto::{Class, CloseReason, Context, Duration, Origin, Path, PeerId, StreamEvent, StreamId, Time, Wall, mix, mutant};
 
 /// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3 within one timeout.
 const MAX_RELAYS: usize = 256;
@@ -265,11 +265,11 @@ impl Swim {
     }
 
     /// Handles an event on the stream of the fallback ping.
-    pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    pub(crate) fn probe_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         let indirect = self.probe.current.as_mut().and_then(|c| c.indirect.as_mut());
         if let Some(indirect) = indirect.filter(|i| i.stream == Some(stream)) {
-            indirect.host_responded |= matches!(event, StreamNews::Opened | StreamNews::Closed(Why::Refused));
-            if event == StreamNews::Opened {
+            indirect.host_responded |= matches!(event, StreamEvent::Opened | StreamEvent::Closed(CloseReason::Refused));
+            if event == StreamEvent::Opened {
                 return;
             }
             indirect.stream = None;

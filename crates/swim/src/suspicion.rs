@@ -116,7 +116,7 @@ impl Swim {
                 m.pruned = false;
             });
             if let Some(record) = returned {
-                cx.know(peer, Some(&record));
+                cx.set_peer_record(peer, Some(&record));
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
             self.active

@@ -25,7 +25,7 @@
 use crate::member::fingerprint;
 use crate::message::{MAX_DEPTH, MAX_FINGERPRINTS};
 use crate::{Member, Message, Swim, Timer};
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, StreamNews, Time, mix, mutant};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamEvent, StreamId, Time, mix, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of concurrent sessions. It allows a seed to queue or redirect a thousand joiners.
@@ -256,7 +256,7 @@ impl Swim {
     /// Handles `Sent`: finishes the sync, or starts a bucket comparison if the digests differ and none has run yet.
     pub(crate) fn on_sent(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u32, clock: u64) {
         let Some(stream) = from.path.stream() else { return cx.reject(from, "a sync outside a conversation") };
-        self.active.clock.approach(clock);
+        self.active.clock.witness_clamped(clock);
         if self.active.sync.initiated != Some(stream) {
             return cx.close(stream); // the initiator's final message
         }
@@ -347,11 +347,11 @@ impl Swim {
         self.active.sync.initiated == Some(stream)
     }
 
-    pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
-        if event == StreamNews::Opened && self.active.sync.initiated == Some(stream) {
+    pub(crate) fn sync_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        if event == StreamEvent::Opened && self.active.sync.initiated == Some(stream) {
             self.active.sync.connecting_since = None;
         }
-        if event != StreamNews::Opened {
+        if event != StreamEvent::Opened {
             self.active.sync.sessions.remove(&stream);
             if self.active.sync.initiated == Some(stream) {
                 self.active.sync.initiated = None;

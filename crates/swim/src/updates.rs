@@ -43,7 +43,7 @@ impl Swim {
                 return cx.reject(from, "more members than this node keeps");
             }
             self.members.insert(record.clone(), incarnation, Status::Alive, cx.now);
-            cx.know(peer, Some(&record));
+            cx.set_peer_record(peer, Some(&record));
             cx.notify(Event::Peer { peer, change: Change::Up });
             return self.on_update_applied(cx, from, Update::Alive { incarnation, record });
         };
@@ -76,7 +76,7 @@ impl Swim {
             }
         });
         if changed || !was.is_live() {
-            cx.know(peer, Some(&record));
+            cx.set_peer_record(peer, Some(&record));
         }
         if replaced {
             self.cease_probing(cx, peer);
@@ -180,7 +180,7 @@ impl Swim {
             m.pruned |= prune;
         });
         if prune {
-            cx.know(peer, None);
+            cx.set_peer_record(peer, None);
         }
     }
 

@@ -18,7 +18,6 @@
 
 mod channel;
 mod config;
-mod deprecated;
 mod dissect;
 mod encryption;
 mod envelope;
@@ -40,7 +39,6 @@ pub mod tags;
 
 pub use channel::Channel;
 pub use config::{EncryptionConfig, EntropySource, Mode, Tally};
-pub use deprecated::*;
 pub use dissect::{Captured, Unsealed, unseal, verifies};
 pub use encryption::{Arrival, is_encrypted};
 pub use envelope::{Envelope, Opened};

@@ -128,7 +128,7 @@ async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
 
 async fn wait_until_converged(nodes: &[Node]) -> Result<()> {
     for node in nodes {
-        while node.handle().look(|full| full.swim().members().count()).await? < nodes.len() {
+        while node.handle().inspect(|full| full.swim().members().count()).await? < nodes.len() {
             sleep(Duration::from_millis(50)).await;
         }
     }

@@ -6,7 +6,7 @@ use crate::cli::{Format, KvBenchOptions};
 use crate::output::{self, progress};
 use anyhow::{Context, Result, ensure};
 use bruit::Node;
-use bruit::kv::{Config, Seen, Stage, Write};
+use bruit::kv::{Config, Stage, WatchEvent, Write};
 use bruit_lab::bench::Spread;
 use serde::Serialize;
 use std::fs::File;
@@ -147,7 +147,7 @@ async fn time_single_writes(a: &Node, b: &Node, dir: &Path) -> Result<(Vec<f64>,
         let put = async { a.kv().put(&key, VALUE).await.map(|_| millis()) };
         let visible = async {
             while let Some(change) = watch.next().await {
-                if matches!(change, Seen::Put(entry) if entry.key == key) {
+                if matches!(change, WatchEvent::Put(entry) if entry.key == key) {
                     return Some(millis());
                 }
             }

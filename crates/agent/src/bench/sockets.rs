@@ -6,7 +6,7 @@ use crate::output::progress;
 use anyhow::Result;
 use bruit::proto::{Rng, Wire};
 use bruit::stacks::swim::{Message, Update};
-use bruit::{Cut, Encrypt, Filter, KeyRing, Node, Share};
+use bruit::{Coverage, Encrypt, Filter, KeyRing, Node, Partition};
 use bruit_daemon::process::{cpu, resident_mib};
 use bruit_lab::bench::{Figures, Trial};
 use indicatif::ProgressBar;
@@ -79,7 +79,7 @@ impl Bench {
     /// Returns a lower bound on the bytes of a join: each node must receive every other node's record, counted as at most 40
     /// bytes.
     async fn min_join_bytes(&self) -> Result<f64> {
-        let size = self.cluster.nodes[0].handle().look(|core| {
+        let size = self.cluster.nodes[0].handle().inspect(|core| {
             let me = core.swim().me();
             Message::Update(Update::Alive { incarnation: me.incarnation, record: me.record.clone() }).size()
         });
@@ -125,7 +125,7 @@ impl Bench {
     async fn covered(&mut self, trial: &mut Trial) -> Result<()> {
         let from = &self.cluster.nodes[self.rng.below(self.cluster.nodes.len() as u32) as usize];
         let before = Bench::reports(from).await?;
-        let waited = from.event_wait(Filter::all(), "bench", [7; 64], Share::All, TIMEOUT / 4).await?;
+        let waited = from.event_wait(Filter::all(), "bench", [7; 64], Coverage::All, TIMEOUT / 4).await?;
         trial.covered_all_ms = if waited.met { waited.took.as_secs_f64() * 1_000.0 } else { f64::INFINITY };
         sleep(QUIESCE_TIME).await;
         trial.covered_packets = (Bench::reports(from).await? - before) as f64;
@@ -133,18 +133,18 @@ impl Bench {
     }
 
     async fn reports(node: &Node) -> Result<u64> {
-        Ok(node.handle().look(|full| full.events().counters().reports).await?)
+        Ok(node.handle().inspect(|full| full.events().counters().reports).await?)
     }
 
     /// Partitions one node while ten others change their tags, and measures the stream traffic that it needs to catch up.
     async fn delta(&mut self, trial: &mut Trial) -> Result<()> {
         self.cluster.tally.counts().partitioned = true;
-        self.cluster.nodes[0].faults().cut(Cut::Everyone).await?;
+        self.cluster.nodes[0].faults().partition(Partition::Everyone).await?;
         for node in self.cluster.nodes.iter().skip(1).take(CHANGED_MEMBERS) {
             node.set_tags([("v", "2")]).await?;
         }
         sleep(PARTITION_DURATION).await;
-        self.cluster.nodes[0].faults().cut(Cut::Nobody).await?;
+        self.cluster.nodes[0].faults().partition(Partition::Nobody).await?;
         let (before, start) = (self.stream_bytes(0), Instant::now());
         let last = self.cluster.nodes.len() - 1;
         while self.digest(0).await? != self.digest(last).await? && start.elapsed() < TIMEOUT {
@@ -168,7 +168,7 @@ impl Bench {
     }
 
     async fn digest(&self, i: usize) -> Result<u32> {
-        Ok(self.cluster.nodes[i].handle().look(|core| core.swim().digest()).await?)
+        Ok(self.cluster.nodes[i].handle().inspect(|core| core.swim().digest()).await?)
     }
 
     /// Returns the bytes that node `i` has sent and received on streams.

@@ -2,9 +2,9 @@
 
 use super::faults::{Direction, Partitions};
 use anyhow::{Context, Result, bail};
-use bruit::ring::Standing;
+use bruit::ring::RingStatus;
 use bruit::stacks::state::Detector;
-use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Question, Spread, StartError, StateConfig};
+use bruit::{AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Query, Spread, StartError, StateConfig};
 use bruit_observer::{Observer, RunState, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -96,11 +96,11 @@ impl Cluster {
         let node = Node::bind(slot.at.to_string()).name(&slot.name).config(self.core.clone());
         let node = node.membership(self.membership).aggregate(Arc::clone(&self.aggregate));
         let node = if self.membership == Membership::Partial { node } else { node.state(Arc::clone(&self.state)) };
-        let node = if self.ring { node.ring(Default::default()).ring_status(Standing::Ready) } else { node };
+        let node = if self.ring { node.ring(Default::default()).ring_status(RingStatus::Ready) } else { node };
         let node = node.start().await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
-        let mut average = node.aggregate().watch(Question::of(LOAD)?).await?;
+        let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
         // Every node holds the standing query until it stops, so that it continues on both sides of a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });
         let (observer, watched, source) = (self.observer.clone(), node.clone(), node.events());
@@ -196,8 +196,8 @@ impl Cluster {
         let addresses: Vec<SocketAddr> = self.slots.iter().map(|slot| slot.at).collect();
         for i in self.running().filter(|i| !self.is_paused(*i)) {
             let faults = self.slots[i].node()?.faults();
-            faults.cut(self.partitions.blocked_links(i, &addresses)).await?;
-            faults.lose(self.loss * 10_000).await?;
+            faults.partition(self.partitions.blocked_links(i, &addresses)).await?;
+            faults.set_packet_loss(self.loss * 10_000).await?;
             self.show(i);
         }
         Ok(())

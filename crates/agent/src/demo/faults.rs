@@ -1,6 +1,6 @@
 //! Network partitions between the demo's nodes.
 
-use bruit::Cut;
+use bruit::Partition;
 use serde::Deserialize;
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ impl Partitions {
     }
 
     /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open connections also break.
-    pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Cut {
+    pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Partition {
         let lost = |from: usize, to: usize| {
             self.0.iter().any(|(island, direction)| match (island.contains(&from), island.contains(&to)) {
                 (true, false) => *direction != Direction::In,
@@ -40,6 +40,6 @@ impl Partitions {
         let others = || (0..addresses.len()).filter(|j| *j != i);
         let from: Vec<_> = others().filter(|j| lost(*j, i)).map(|j| addresses[j]).collect();
         let to: Vec<_> = others().filter(|j| lost(i, *j)).map(|j| addresses[j]).collect();
-        if from.is_empty() && to.is_empty() { Cut::Nobody } else { Cut::OneWay { from, to } }
+        if from.is_empty() && to.is_empty() { Partition::Nobody } else { Partition::OneWay { from, to } }
     }
 }

@@ -4,7 +4,7 @@ use bruit_aggregate::averaging::{
     Averaging, Exchange, Flow, FlowUpdating, Flows, Half, MAX_VALUE, Mass, Method, PushPull, PushSum,
 };
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Duration, PeerId, Reader, Wire};
 
 const CYCLE: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ fn max_error<M: Method>(net: &Harness<Averaging<M>>) -> f64 {
 
 fn check_conformance<M: Method>(samples: &[M::Message], most: usize, holds: fn(&M) -> usize) {
     round_trips(samples);
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| node::<M>(site.into()),
         greet: &|_, _, _| {},

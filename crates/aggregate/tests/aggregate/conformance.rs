@@ -3,7 +3,7 @@
 use crate::common::{self, load, millis, node};
 use bruit_aggregate::{Aggregate, Ask, Config, Message, Query, Round, Sample, Subtree, Totals, Wave};
 use bruit_kit::Filter;
-use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ fn check(configure: &dyn Fn(Aggregate) -> Aggregate, extra: usize) {
             node.subscribe(cx, load()).unwrap();
         }
     };
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| configure(node(site.into(), &config)),
         greet: &greet,
@@ -90,7 +90,7 @@ fn messages_round_trip() {
 
 #[test]
 fn decoded_messages_encode_consistently() {
-    reads_alike(&samples());
+    corrupted_round_trips(&samples());
 }
 
 /// An inconsistent report is rejected with a specific reason and does not affect the result.

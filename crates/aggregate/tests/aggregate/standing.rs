@@ -47,7 +47,7 @@ fn query_stops_after_the_last_unsubscribe() {
     cluster.h.run(millis(15_000));
     cluster.h.record();
     cluster.h.run(millis(60_000));
-    assert_eq!(cluster.h.story(), Vec::<String>::new());
+    assert_eq!(cluster.h.take_trace_lines(), Vec::<String>::new());
     assert!((1..=30).all(|site| cluster.h.timers(site) == 0));
 }
 

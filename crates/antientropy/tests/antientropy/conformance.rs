@@ -2,8 +2,8 @@
 
 use crate::common::{self, ALL, Item, Node, Number, item, timestamp};
 use bruit_antientropy::{Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention};
-use bruit_kit::{Mark, Order, Set, Span, Sum, Version};
-use bruit_proto::laws::{Subject, corrupted, round_trips};
+use bruit_kit::{Checksum, Order, Position, Set, Span, Version};
+use bruit_proto::laws::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ fn samples() -> Vec<Message> {
     let versions =
         vec![Version::new(Number(3), timestamp(3)), Version { active: timestamp(9), ..Version::new(Number(500), timestamp(4)) }];
     let part = Part::ALL.parts().nth(11).and_then(|part| part.parts().nth(3)).expect("the root has grandchildren");
-    let span = Span { from: Mark(1 << 60, 0), upto: Mark(u64::MAX, 7) };
-    let (order, then) = (Order::Place, NextStep::Next(Mark(5 << 40, 0)));
+    let span = Span { from: Position(1 << 60, 0), upto: Position(u64::MAX, 7) };
+    let (order, then) = (Order::Place, NextStep::Next(Position(5 << 40, 0)));
     vec![
         Message::Give(item(3)),
         Message::Give(Entry::deleted(Number(3), timestamp(4), &[PeerId(1), PeerId(2)])),
@@ -29,20 +29,20 @@ fn samples() -> Vec<Message> {
         Message::List { flow, order: Order::Time, span, versions, then: NextStep::Heard },
         Message::More { flow: Flow { gives: false, takes: true }, order, span },
         Message::Check { flow, how: NextMethod::Full, upto: span.upto, sum: 9 },
-        Message::Check { flow, how: NextMethod::PeelBack, upto: Mark::EDGE, sum: 9 },
-        Message::Check { flow, how: NextMethod::Merkle, upto: Mark::EDGE, sum: 0 },
+        Message::Check { flow, how: NextMethod::PeelBack, upto: Position::EDGE, sum: 9 },
+        Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0 },
         Message::Heard { flow, since: span.from },
         Message::Sums { flow, part, sums: [5; 16] },
-        Message::Sketch { flow, sum: Sum { count: 300, prints: 7 }, counts: Box::new([3; 128]), cells: vec![1, 2, 3] },
-        Message::Cells { flow, sum: Sum { count: 3, prints: 7 }, first: 2, upto: 4, cells: vec![1 << 90, 2] },
-        Message::Further { flow, sum: Sum::default(), first: 20, upto: 400 },
+        Message::Sketch { flow, sum: Checksum { count: 300, prints: 7 }, counts: Box::new([3; 128]), cells: vec![1, 2, 3] },
+        Message::Cells { flow, sum: Checksum { count: 3, prints: 7 }, first: 2, upto: 4, cells: vec![1 << 90, 2] },
+        Message::Further { flow, sum: Checksum::default(), first: 20, upto: 400 },
         Message::Places(vec![5, 1 << 50]),
         Message::Items(vec![item(3), item(4)]),
         Message::Piece { at: 0, size: 5, bytes: vec![1, 2, 3] },
         Message::Piece { at: 3, size: 5, bytes: vec![1, 2] },
         Message::Fetch(part.span()),
         Message::Upto { upto: span.from, sum: 0 },
-        Message::Upto { upto: Mark::EDGE, sum: 17 },
+        Message::Upto { upto: Position::EDGE, sum: 17 },
         Message::Over(true),
         Message::Over(false),
     ]
@@ -62,7 +62,7 @@ fn every_method_passes_conformance_tests() {
         let greet = |site: u32, node: &mut Node, _: &mut Context<'_, Node>| {
             (0..20).for_each(|i| assert!(node.ledger_mut().insert(item(1000 * u64::from(site) + i))));
         };
-        let subject = Subject {
+        let subject = ConformanceTest {
             ids: (1..=5).map(PeerId).collect(),
             make: &make,
             greet: &greet,
@@ -92,9 +92,9 @@ fn encoding_matches_known_bytes() {
     let span = Part::ALL.parts().nth(15).expect("the root has sixteen children").span();
     let list = Message::List { flow, order: Order::Place, span, versions, then: NextStep::Stop };
     assert_eq!(hex(list), "0a01f0000100000000000200000005");
-    assert_eq!(hex(Message::Check { flow, how: NextMethod::Merkle, upto: Mark::EDGE, sum: 0x0102 }), "8c000000000000000102");
+    assert_eq!(hex(Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0x0102 }), "8c000000000000000102");
     assert_eq!(hex(Message::Give(item(5))), "00000000000005000000050005");
-    let span = Span { from: Mark(1 << 16, 1), upto: Mark::EDGE };
+    let span = Span { from: Position(1 << 16, 1), upto: Position::EDGE };
     assert_eq!(hex(Message::More { flow, order: Order::Time, span }), "2b100000000000010000000000000000000100");
 }
 

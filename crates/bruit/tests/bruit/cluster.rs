@@ -288,5 +288,5 @@ async fn a_member_that_leaves_right_after_joining_has_both_entries() {
     member.leave().await.unwrap();
     let changes: Vec<_> = seed.history().await.unwrap().iter().map(|entry| entry.what).collect();
     // On a stalled machine the leave may give up before it has handed its entry over.
-    assert!([bruit::What::Join, bruit::What::Leave].starts_with(&changes), "{changes:?}");
+    assert!([bruit::Operation::Join, bruit::Operation::Leave].starts_with(&changes), "{changes:?}");
 }

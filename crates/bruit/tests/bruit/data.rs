@@ -2,7 +2,7 @@
 
 use crate::programs::example;
 use crate::wait::TIMEOUT;
-use bruit::{Event, Events, Node, StartError, Status, What};
+use bruit::{Event, Events, Node, Operation, StartError, Status};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -181,7 +181,7 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
     let dir = Dir::new();
     let a = start(&dir, "a").await;
     for i in 0..20 {
-        let appended = a.handle().command(move |full, cx| full.append(cx, What::Join, &format!("n{i}"), "ops")).await;
+        let appended = a.handle().command(move |full, cx| full.append(cx, Operation::Join, &format!("n{i}"), "ops")).await;
         appended.unwrap().unwrap();
         // Batches that are written together share one record.
         until("it is stored", || async { names(&a).await.len() == i + 1 }).await;

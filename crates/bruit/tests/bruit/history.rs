@@ -1,7 +1,7 @@
 //! History replication and persistence in the simulator.
 #![cfg(feature = "testkit")]
 
-use bruit::What;
+use bruit::Operation;
 use bruit::testkit::{Cluster, World, converged};
 use bruit::{Event, Full};
 use std::time::Duration;
@@ -19,11 +19,11 @@ fn histories_converge_after_partition_and_restart() {
         let mut cluster = Cluster::new(7).seed(seed);
         cluster.run_until(converged).expect("the cluster converges");
         cluster.run(Duration::from_secs(6));
-        cluster.append(1, What::Join, "node-001", "alice").expect("the node has fetched the history");
+        cluster.append(1, Operation::Join, "node-001", "alice").expect("the node has fetched the history");
         cluster.run_until(|world| equal(world, 1)).expect("the entries replicate");
         cluster.partition(&[0, 1, 2]);
-        cluster.append(0, What::ForceLeave, "node-006", "bob").expect("the first side appends");
-        cluster.append(5, What::ForceLeave, "node-000", "carol").expect("the second side appends");
+        cluster.append(0, Operation::ForceLeave, "node-006", "bob").expect("the first side appends");
+        cluster.append(5, Operation::ForceLeave, "node-000", "carol").expect("the second side appends");
         cluster.run(Duration::from_secs(30));
         (0..7).for_each(|i| cluster.restart(i));
         cluster.run(Duration::from_secs(30));
@@ -41,7 +41,7 @@ fn wiped_node_fetches_the_history_and_reports_each_entry_once() {
     cluster.run_until(converged).expect("the cluster converges");
     cluster.run(Duration::from_secs(6));
     for i in 0..5 {
-        cluster.append(i, What::Join, "x", "ops").expect("the node has fetched the history");
+        cluster.append(i, Operation::Join, "x", "ops").expect("the node has fetched the history");
     }
     cluster.run_until(|world| equal(world, 5)).expect("the entries replicate");
     cluster.events(4);

@@ -7,8 +7,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use bruit::stacks::aggregate::Refused;
-use bruit::{CallError, Filter, Node, Question, Summary, Watch};
-use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
+use bruit::{CallError, Filter, Node, Query, Summary, Watch};
+use bruit_http::{Body, JsonResult, Path, Problem, body_json};
 use bruit_observer::StreamPermit;
 use futures_util::{Stream, stream};
 use serde::Deserialize;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-type Params = Query<Vec<(String, String)>>;
+type Params = bruit_http::Query<Vec<(String, String)>>;
 
 /// The default and maximum time to wait for unresponsive members. An unknown gauge name takes two queries, and the response
 /// must start before the server's request timeout.
@@ -38,7 +38,7 @@ struct AggregateQuery {
 
 impl AggregateQuery {
     /// Parses the query parameters, accepting only those in `allowed`. Only `tag` may be repeated.
-    fn read(Query(params): Params, allowed: &[&str]) -> Result<AggregateQuery, Problem> {
+    fn read(bruit_http::Query(params): Params, allowed: &[&str]) -> Result<AggregateQuery, Problem> {
         if let Some((name, _)) = params.iter().find(|x| !allowed.contains(&x.0.as_str())) {
             return Err(Problem::bad_request(format!("unknown field `{name}`, expected one of {}", allowed.join(", "))));
         }
@@ -59,8 +59,8 @@ impl AggregateQuery {
         Ok(AggregateQuery { function, group, wait: Duration::from_millis(wait) })
     }
 
-    fn query(&self, name: &str) -> Result<Question, CallError> {
-        let query = Question::of(name)?.within(self.group.clone());
+    fn query(&self, name: &str) -> Result<Query, CallError> {
+        let query = Query::of(name)?.within(self.group.clone());
         Ok(match self.function {
             Some(function) => function.extend_query(query)?,
             None => query,
@@ -74,7 +74,7 @@ fn coverage(summary: &Summary) -> Value {
     missing.sort_unstable();
     let named = &missing[..missing.len().min(MAX_NAMED_MISSING)];
     let unnamed = missing.len() - named.len() + summary.unnamed as usize;
-    json!({ "answered": summary.answered, "of": summary.of(), "missing": named, "unnamed": unnamed })
+    json!({ "answered": summary.answered, "of": summary.expected(), "missing": named, "unnamed": unnamed })
 }
 
 fn summary_json(name: &str, function: Option<AggregateFn>, summary: &Summary) -> Value {
@@ -96,7 +96,7 @@ fn summary_json(name: &str, function: Option<AggregateFn>, summary: &Summary) ->
 /// Lists the gauges in the cluster, each with the number of nodes that have it.
 pub(super) async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult {
     let request = AggregateQuery::read(params, &["tag", "node", "wait_ms"])?;
-    let summary = agent.node.aggregate().ask(Question::names().within(request.group), request.wait).await?;
+    let summary = agent.node.aggregate().query(Query::names().within(request.group), request.wait).await?;
     let gauges = summary.names.iter().map(|(name, nodes)| json!({ "name": &**name, "nodes": nodes }));
     let mut body = json!({ "numbers": gauges.collect::<Vec<_>>() });
     bruit_observer::merge(&mut body, coverage(&summary));
@@ -108,7 +108,7 @@ const PARAMS: [&str; 4] = ["fn", "tag", "node", "wait_ms"];
 /// Aggregates a gauge over all members, or over those that match the filter.
 pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(name): Path<String>, params: Params) -> JsonResult {
     let request = AggregateQuery::read(params, &PARAMS)?;
-    let summary = agent.node.aggregate().ask(request.query(&name)?, request.wait).await?;
+    let summary = agent.node.aggregate().query(request.query(&name)?, request.wait).await?;
     Ok(Json(summary_json(&name, request.function, &summary)))
 }
 
@@ -150,7 +150,7 @@ enum Source {
     /// A standing query, which one node runs on behalf of all subscribers.
     Standing(Watch),
     /// A query that the local node repeats at an interval.
-    Polled(Node, Question, Interval),
+    Polled(Node, Query, Interval),
 }
 
 impl Source {
@@ -159,7 +159,7 @@ impl Source {
             Source::Standing(watch) => watch.next().await,
             Source::Polled(node, query, ticker) => {
                 ticker.tick().await;
-                node.aggregate().ask(query.clone(), wait).await.ok()
+                node.aggregate().query(query.clone(), wait).await.ok()
             }
         }
     }
@@ -183,7 +183,7 @@ pub(super) async fn watch(
     let request = AggregateQuery::read(params, &PARAMS)?;
     let (query, permit) = (request.query(&name)?, bruit_observer::permit(&agent.observer)?);
     // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
-    let first = Some(agent.node.aggregate().ask(query.clone(), request.wait).await?);
+    let first = Some(agent.node.aggregate().query(query.clone(), request.wait).await?);
     let source = if request.function.is_none_or(AggregateFn::fits_standing_query) {
         Source::Standing(agent.node.aggregate().watch(query).await?)
     } else {

@@ -4,7 +4,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use bruit::{EventId, Infection, Standing, Tree};
+use bruit::{EventId, Infection, InfectionState, Tree};
 use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::unix_ms;
 use serde::Deserialize;
@@ -22,8 +22,8 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>) -> JsonResult {
     };
     let row = |infection: &Infection| {
         let (state, left) = match infection.standing {
-            Standing::Infective { left } => ("infective", Some(left)),
-            Standing::Removed => ("removed", None),
+            InfectionState::Infective { left } => ("infective", Some(left)),
+            InfectionState::Removed => ("removed", None),
         };
         json!({
             "id": infection.event.stamp.id.to_string(),

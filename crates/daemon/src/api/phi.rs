@@ -6,7 +6,7 @@ use crate::settings::{DETECTORS, word};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use bruit::{Detector, Disagreement, PeerId, Pulse, Status};
+use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, Status};
 use bruit_http::{JsonResult, Problem, Query};
 use bruit_observer::{Names, rounded, unix_ms};
 use serde_json::{Value, json};
@@ -50,8 +50,8 @@ pub(super) async fn phi(State(agent): State<Arc<Agent>>, Query(query): Query<Nod
     })))
 }
 
-fn phi_json(name: &str, pulse: Option<Pulse>, status: Option<Status>) -> Value {
-    let millis = |f: fn(&Pulse) -> bruit::proto::Duration| pulse.as_ref().map(|pulse| f(pulse).as_millis() as u64);
+fn phi_json(name: &str, pulse: Option<HeartbeatStats>, status: Option<Status>) -> Value {
+    let millis = |f: fn(&HeartbeatStats) -> bruit::proto::Duration| pulse.as_ref().map(|pulse| f(pulse).as_millis() as u64);
     json!({
         "node": name,
         "phi": pulse.map(|pulse| rounded(pulse.phi)),

@@ -4,7 +4,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::PeerId;
-use bruit::ring::{Standing, slot};
+use bruit::ring::{RingStatus, slot};
 use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
 use bruit_observer::zone;
 use serde::Deserialize;
@@ -24,7 +24,7 @@ pub(super) async fn owners(
     Path(key): Path<String>,
     Query(OwnersQuery { n }): Query<OwnersQuery>,
 ) -> JsonResult {
-    let snapshot = agent.node.ring().shares()?;
+    let snapshot = agent.node.ring().snapshot()?;
     let owners = snapshot.owners(&key, n.unwrap_or(1)).map_err(bruit::CallError::from)?;
     let owners: Vec<Value> = owners
         .iter()
@@ -50,12 +50,12 @@ struct StatusRequest {
 /// Sets this agent's ring status.
 pub(super) async fn set_status(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult {
     let StatusRequest { standing } = body_json(&body)?;
-    let standing: Standing = standing
+    let standing: RingStatus = standing
         .parse()
         .map_err(|_| Problem::bad_request(format!("`{standing}` is not one of `joining`, `ready`, `leaving`, `left`")))?;
     let (ring, name) = (agent.node.ring(), agent.node.name());
-    ring.stand(standing).await?;
-    let status = ring.shares()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
+    ring.set_status(standing).await?;
+    let status = ring.snapshot()?.get(PeerId::named(name)).map_or(standing, |me| me.standing);
     Ok(Json(json!({ "name": name, "standing": status.name() })))
 }
 

@@ -4,7 +4,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use bruit::{Endpoint, Key, PeerId, Shared};
+use bruit::{Endpoint, Key, PeerId, SharedValue};
 use bruit_http::{Body, JsonResult, Path, Problem, Query, body_json};
 use bruit_observer::Names;
 use serde::Deserialize;
@@ -42,7 +42,7 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<Nod
     Ok(Json(listed.into_iter().map(|x| x.1).collect()))
 }
 
-fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, Shared>) -> Value {
+fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, SharedValue>) -> Value {
     let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == id);
     let values = endpoint.values().filter(|x| is_listed(x.0));
     json!({
@@ -57,7 +57,7 @@ fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<
 pub(super) async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> JsonResult {
     let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
     let key = Key::own(&key);
-    if agent.node.state().of(&node).await?.is_none() {
+    if agent.node.state().endpoint(&node).await?.is_none() {
         return Err(Problem::unknown_member(&node));
     }
     let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("key \"{key}\" not found on node {node:?}"));

@@ -4,7 +4,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
-use bruit::{Case, Ended, Tried};
+use bruit::{Ended, SuspicionRecord, Tried};
 use bruit_http::{JsonResult, Path, Problem};
 use bruit_observer::{Names, rounded, unix_ms};
 use serde_json::{Value, json};
@@ -14,7 +14,7 @@ use std::time::SystemTime;
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health at the time, and the outcome.
 pub(super) async fn why(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
     let node = &agent.node;
-    let (member, case) = (node.member(&name).await?, node.why(&name).await?);
+    let (member, case) = (node.member(&name).await?, node.last_suspicion(&name).await?);
     if member.is_none() && case.is_none() {
         return Err(Problem::unknown_member(&name));
     }
@@ -54,9 +54,9 @@ impl Clock {
     }
 }
 
-fn case_json(case: &Case, names: &Names, clock: Clock) -> Value {
+fn case_json(case: &SuspicionRecord, names: &Names, clock: Clock) -> Value {
     let name = |id: &bruit::PeerId| names.name(*id);
-    let step = |step: &bruit::Step| {
+    let step = |step: &bruit::ProbeStep| {
         let (what, helper) = match step.what {
             Tried::Ping => ("ping", None),
             Tried::Helper(helper) => ("ask-helper", Some(helper)),

@@ -34,7 +34,7 @@ pub(super) async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Ext
     }
     let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
     let seeds = seeds.map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
-    agent.node.asked_by(caller.identity()).join(&seeds).await?;
+    agent.node.on_behalf_of(caller.identity()).join(&seeds).await?;
     let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
     Ok(Json(json!({ "joined": true, "live": live })))
 }
@@ -121,7 +121,7 @@ pub(super) async fn force_leave(State(agent): State<Arc<Agent>>, Extension(calle
             "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
         return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
     }
-    agent.node.asked_by(caller.identity()).force_leave(&name, prune).await?;
+    agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
     Ok(Json(json!({ "name": name, "pruned": prune })))
 }
 

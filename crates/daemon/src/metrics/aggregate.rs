@@ -27,7 +27,7 @@ pub(super) fn write(page: &mut Exposition, agent: &Agent) {
     page.family("aggregate", "gauge", "Cluster-wide aggregates of the gauges listed in `aggregate.keep`.", stats);
     let answered = fresh().map(|x| (label(&x.0), x.1.answered));
     page.family("aggregate_answered", "gauge", "Members that responded to the aggregate query.", answered);
-    let expected = fresh().map(|x| (label(&x.0), x.1.of()));
+    let expected = fresh().map(|x| (label(&x.0), x.1.expected()));
     page.family("aggregate_members", "gauge", "Members that were expected to respond to the aggregate query.", expected);
     let age = results.iter().map(|x| (label(&x.0), x.2.as_secs_f64()));
     page.family(

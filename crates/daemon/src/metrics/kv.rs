@@ -15,7 +15,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         Err(CallError::NoKv) => return Ok(()),
         status => status?,
     };
-    let refused = agent.node.handle().look(|full| full.kv().map(|kv| kv.base().refused())).await?;
+    let refused = agent.node.handle().inspect(|full| full.kv().map(|kv| kv.table().refused())).await?;
     page.gauge("kv_whole", "1 if this replica has a complete copy of the database.", u8::from(stage == Stage::Whole));
     let sync = agent.node.kv().sync_status().await?;
     let states = STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));

@@ -3,7 +3,7 @@
 use super::{Exposition, Problem};
 use crate::agent::Agent;
 use bruit::PeerId;
-use bruit::ring::{Health, Standing};
+use bruit::ring::{Health, RingStatus};
 
 /// The number of ring version bits that are exported, chosen so that a floating-point sample represents them exactly.
 const VERSION_BITS: u32 = 48;
@@ -12,13 +12,13 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     if agent.settings().ring.is_none() {
         return Ok(());
     }
-    let snapshot = agent.node.ring().shares()?;
-    let by_status = [Standing::Joining, Standing::Ready, Standing::Leaving, Standing::Left].map(|standing| {
-        let members = snapshot.sharers().iter().filter(|member| member.standing == standing).count();
+    let snapshot = agent.node.ring().snapshot()?;
+    let by_status = [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left].map(|standing| {
+        let members = snapshot.members().iter().filter(|member| member.standing == standing).count();
         (format!("standing=\"{standing}\""), members)
     });
     page.family("ring_members", "gauge", "Ring members, by ring status.", by_status);
-    let (held, health) = (snapshot.sharers().iter().filter(|member| member.held).count(), agent.node.ring().health()?);
+    let (held, health) = (snapshot.members().iter().filter(|member| member.held).count(), agent.node.ring().health()?);
     page.gauge("ring_held", "Ring members that are not serving and whose slots are held for them.", held);
     page.gauge(
         "ring_alone",
@@ -32,7 +32,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
         u8::from(differs),
     );
     if let Ok(ring) = snapshot.ring() {
-        let own = ring.shares().get(&PeerId::named(agent.node.name())).map_or(0, |share| share.0);
+        let own = ring.slot_counts().get(&PeerId::named(agent.node.name())).map_or(0, |share| share.0);
         page.gauge("ring_slots", "Slots that this agent owns, out of 16,384.", own);
         page.gauge(
             "ring_version",

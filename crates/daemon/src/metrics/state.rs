@@ -19,7 +19,7 @@ struct Usage {
 }
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let look = agent.node.handle().look(|full| {
+    let look = agent.node.handle().inspect(|full| {
         let state = full.state()?;
         let mut usage = Usage::default();
         for (node, endpoint) in state.nodes() {

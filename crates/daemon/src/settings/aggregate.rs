@@ -2,8 +2,8 @@
 
 use super::fault::{Invalid, invalid};
 use super::{Settings, schema};
-use bruit::stacks::aggregate::{MAX_KEPT, MAX_NUMBERS};
-use bruit::{AggregateConfig, Profile, Question, Schema};
+use bruit::stacks::aggregate::{MAX_GAUGES, MAX_STANDING_QUERIES};
+use bruit::{AggregateConfig, Profile, Query, Schema};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,16 +30,16 @@ impl Aggregate {
 
 /// Checks that `name` is a valid gauge name.
 fn check_name(name: &str) -> Result<(), Invalid> {
-    Question::of(name).map(drop).map_err(|why| invalid(why.to_string()))
+    Query::of(name).map(drop).map_err(|why| invalid(why.to_string()))
 }
 
 pub(super) fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     texts.iter().try_for_each(|name| check_name(name))?;
     texts.sort();
     texts.dedup();
-    if texts.len() > MAX_KEPT {
+    if texts.len() > MAX_STANDING_QUERIES {
         return Err(invalid(format!(
-            "{} gauges are listed, but a cluster runs at most {MAX_KEPT} standing queries",
+            "{} gauges are listed, but a cluster runs at most {MAX_STANDING_QUERIES} standing queries",
             texts.len()
         )));
     }
@@ -56,8 +56,8 @@ pub(super) fn schema(settings: &mut Settings, texts: &mut Vec<String>) -> Result
         return Err(Invalid { message: format!("invalid schema for `{name}`: a gauge must be numeric"), help });
     }
     settings.aggregate.schemas.insert(name.into(), schema);
-    if settings.aggregate.schemas.len() > MAX_NUMBERS {
-        return Err(invalid(format!("too many schemas: a node has at most {MAX_NUMBERS} gauges")));
+    if settings.aggregate.schemas.len() > MAX_GAUGES {
+        return Err(invalid(format!("too many schemas: a node has at most {MAX_GAUGES} gauges")));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use super::setting::Setting;
 use super::setting::Shape::{List, Number, Schemas, Table, Text, Word};
 use super::value::{choice, first_text, number, parse_duration};
 use super::{aggregate, events, kv, read, schema};
-use bruit::ring::{OnCrash, Standing};
+use bruit::ring::{OnCrash, RingStatus};
 use bruit::{Detector, Encrypt, Membership, Profile};
 
 /// All settings, in display order. The defaults of `node` and `bind` are not listed, because they depend on the other agents on
@@ -144,8 +144,8 @@ pub(crate) const ENCRYPT_MODES: [(&str, Encrypt); 3] =
 /// The values of `state.detector`.
 pub(crate) const DETECTORS: [(&str, Detector); 3] = [("swim", Detector::Swim), ("phi", Detector::Phi), ("both", Detector::Both)];
 /// The values of `ring`.
-const RING_MODES: [(&str, Option<Standing>); 3] =
-    [("off", None), ("joining", Some(Standing::Joining)), ("ready", Some(Standing::Ready))];
+const RING_MODES: [(&str, Option<RingStatus>); 3] =
+    [("off", None), ("joining", Some(RingStatus::Joining)), ("ready", Some(RingStatus::Ready))];
 const ON_CRASH: [(&str, OnCrash); 2] = [("move", OnCrash::Move), ("hold", OnCrash::Hold)];
 
 /// Returns the keyword for `value` in one of the tables above.

@@ -3,7 +3,7 @@
 use crate::common::{descriptor, id, record};
 use bruit_hyparview::{Config, HyParView, Mark, Message, Priority};
 use bruit_proto::PeerId;
-use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use std::sync::Arc;
 
 fn samples() -> Vec<Message> {
@@ -36,7 +36,7 @@ fn samples() -> Vec<Message> {
 #[test]
 fn hyparview_passes_the_conformance_tests() {
     let (config, samples) = (Arc::new(Config { active: 3, passive: 10, ..Config::default() }), samples());
-    Subject {
+    ConformanceTest {
         ids: (1..=5).map(id).collect(),
         make: &|site| HyParView::new(config.clone(), record(site)).expect("the settings are valid"),
         greet: &|site, node, cx| {
@@ -55,5 +55,5 @@ fn hyparview_passes_the_conformance_tests() {
 #[test]
 fn messages_round_trip() {
     round_trips(&samples());
-    reads_alike(&samples());
+    corrupted_round_trips(&samples());
 }

@@ -37,7 +37,7 @@ fn full_view_refuses_a_low_priority_request() {
     cluster.net.record();
     deliver(&mut cluster, full, request(Priority::Low));
     cluster.net.run(Duration::from_millis(100));
-    assert!(cluster.net.story().iter().any(|line| line.contains(&format!("{full} -> {me} [Refuse"))));
+    assert!(cluster.net.take_trace_lines().iter().any(|line| line.contains(&format!("{full} -> {me} [Refuse"))));
 }
 
 /// The evicted neighbour links with the joiner, so no link is lost.

@@ -350,7 +350,7 @@ fn lost_batch_is_not_acknowledged() {
     cluster.h.run(millis(300));
     let disk = Kv::new(PeerId(2), Default::default(), Restored::new(cluster.h.disk(2).clone())).unwrap();
     assert_eq!((disk.table().row("a"), disk.table().row("b").is_some()), (None, true));
-    assert!(!cluster.h.story().iter().any(|line| line.contains("Kept(9")));
+    assert!(!cluster.h.take_trace_lines().iter().any(|line| line.contains("Kept(9")));
 }
 
 #[test]

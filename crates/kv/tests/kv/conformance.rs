@@ -3,7 +3,7 @@
 use crate::common::{Cluster, del, millis, put};
 use bruit_kit::Hlc;
 use bruit_kv::{Ack, Config, Item, KeyHash, Kv, Message, Origin, Version};
-use bruit_proto::laws::{Subject, corrupted, reads_alike, round_trips};
+use bruit_proto::laws::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Restored, Wire};
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ fn passes_conformance_tests() {
         }
     };
     let samples = samples();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| Kv::new(PeerId(site.into()), Arc::clone(&config), Restored::default()).unwrap(),
         greet: &greet,
@@ -58,7 +58,7 @@ fn messages_round_trip() {
 
 #[test]
 fn decoded_messages_encode_consistently() {
-    reads_alike(&samples());
+    corrupted_round_trips(&samples());
 }
 
 #[test]

@@ -139,7 +139,7 @@ impl<F: Fast> Backed<F> {
 
     /// Processes the pending events of both parts, copying each item that one part received to the other.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(output) = self.wiring.next_said() {
+        while let Some(output) = self.wiring.next_event() {
             match output {
                 Said::Fast(event) => {
                     if let Some(item) = F::received_item(event) {
@@ -163,7 +163,7 @@ impl<F: Fast> Backed<F> {
 mod tests {
     use super::*;
     use crate::antientropy::item;
-    use bruit_proto::laws::Subject;
+    use bruit_proto::laws::ConformanceTest;
     use bruit_rumor::Stop;
     use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn passes_composition_conformance_tests() {
-        let subject = Subject {
+        let subject = ConformanceTest {
             ids: (1..=4).map(PeerId).collect(),
             make: &|site| node(PeerId(site.into()), 1, 1, true),
             greet: &|site, node: &mut Backed<Rumor<Items>>, cx| node.write(cx, item(site.into(), site.into())),

@@ -104,14 +104,14 @@ pub fn reconcile<const PADDING: usize>(config: &Config, common: &Database<Name<P
     let make = |_| AntiEntropy::new(Arc::clone(&config), sides.next().expect("one database per node")).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(2), make);
     (0..CYCLES).for_each(|_| cycles.step());
-    cycles.weigh_by(if setup.count_items { Message::size } else { discovery_size });
+    cycles.measure_bytes_with(if setup.count_items { Message::size } else { discovery_size });
     cycles.command(0, |node, cx| node.begin(cx, PeerId(2)));
     cycles.step();
     let sums: Vec<_> = cycles.protocols().map(|node| node.ledger().sum(Order::Place, Span::ALL)).collect();
     Cost {
-        bytes: cycles.tally().bytes,
-        messages: cycles.tally().heard,
-        round_trips: cycles.last_weighed() as f64 / 2.0,
+        bytes: cycles.stats().bytes,
+        messages: cycles.stats().heard,
+        round_trips: cycles.last_nonempty_wave() as f64 / 2.0,
         equal: sums[0] == sums[1] && sums[0].count == setup.items + setup.differ,
         newer,
     }

@@ -43,22 +43,22 @@ const MAX_CYCLES: u64 = 2_000;
 /// Fails if `config` is invalid.
 pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
     let mut cycles = nodes(config, setup.nodes, setup.items, setup.seed)?;
-    cycles.weigh();
-    cycles.lose(setup.loss_ppm);
+    cycles.measure_bytes();
+    cycles.set_loss(setup.loss_ppm);
     let origin = (setup.seed % u64::from(setup.nodes)) as u32;
     let (new, n) = (setup.items, f64::from(setup.nodes));
     cycles.command(origin, |node, _| node.ledger_mut().insert(item(new, new + 1)));
     while holders(&cycles, new) < setup.nodes && cycles.cycle() < MAX_CYCLES {
         cycles.step();
     }
-    let (last, spread) = (cycles.cycle(), cycles.tally());
+    let (last, spread) = (cycles.cycle(), cycles.stats());
     (0..setup.after).for_each(|_| cycles.step());
     let idle = f64::from(setup.after.max(1)) * n;
     Ok(Metrics {
         residue: 1.0 - f64::from(holders(&cycles, new)) / n,
         last,
         bytes: spread.bytes as f64 / n,
-        idle_messages: (cycles.tally().heard - spread.heard) as f64 / idle,
-        idle_bytes: (cycles.tally().bytes - spread.bytes) as f64 / idle,
+        idle_messages: (cycles.stats().heard - spread.heard) as f64 / idle,
+        idle_bytes: (cycles.stats().bytes - spread.bytes) as f64 / idle,
     })
 }

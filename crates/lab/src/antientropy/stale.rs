@@ -7,7 +7,7 @@ use bruit_antientropy::Config;
 use bruit_kit::Set;
 use bruit_proto::{Protocol, Rng};
 use bruit_rumor::{self as rumor, Rumor};
-use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay, Tally};
+use bruit_sim::cycles::{CYCLE, Complete, Cycles, MessageStats, Overlay};
 use std::sync::Arc;
 
 /// The parameters of a run.
@@ -46,12 +46,12 @@ pub struct Waste {
 /// Panics if `config` is invalid.
 pub fn antientropy(config: &Config, setup: Setup) -> Waste {
     let mut cycles = nodes(config, setup.nodes, setup.items, setup.seed).expect("valid config");
-    cycles.weigh();
+    cycles.measure_bytes();
     let new = setup.items;
     cycles.command(0, |node, _| node.ledger_mut().insert(item(new, new + 1)));
     let up = churn(&mut cycles, setup);
     let has = cycles.protocols().map(|node| node.ledger().len() as u64 == new + 1);
-    waste(setup, &up, has, cycles.tally())
+    waste(setup, &up, has, cycles.stats())
 }
 
 /// Spreads one item as a rumor under churn. The initial items do not affect a rumor, so `setup.items` is ignored.
@@ -63,7 +63,7 @@ pub fn rumor(config: &rumor::Config, setup: Setup) -> Waste {
     let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("valid config");
     let mut cycles = Cycles::new(setup.seed, Complete(setup.nodes), node);
     // `One` has no encoding, so model the sizes: a byte for the tag, a version if the message names the item, a byte for the hop.
-    cycles.weigh_by(|message| match message {
+    cycles.measure_bytes_with(|message| match message {
         rumor::Message::Tell(..) => ID_MESSAGE_BYTES + 1,
         rumor::Message::Ask | rumor::Message::Call | rumor::Message::Accept | rumor::Message::Busy => 1,
         _ => ID_MESSAGE_BYTES,
@@ -71,7 +71,7 @@ pub fn rumor(config: &rumor::Config, setup: Setup) -> Waste {
     cycles.command(0, |node, cx| node.start(cx, ()));
     let up = churn(&mut cycles, setup);
     let has = cycles.protocols().map(|node| node.set().has(()));
-    waste(setup, &up, has, cycles.tally())
+    waste(setup, &up, has, cycles.stats())
 }
 
 /// The size of a message that names an item: a tag and a version of 17 bytes, as in anti-entropy.
@@ -97,7 +97,7 @@ fn churn<P: Protocol, O: Overlay>(cycles: &mut Cycles<P, O>, setup: Setup) -> Ve
     up
 }
 
-fn waste(setup: Setup, up: &[bool], has: impl Iterator<Item = bool>, tally: Tally) -> Waste {
+fn waste(setup: Setup, up: &[bool], has: impl Iterator<Item = bool>, tally: MessageStats) -> Waste {
     let per = f64::from(setup.nodes) * f64::from(setup.cycles);
     let lacking = up.iter().zip(has).filter(|(up, has)| **up && !has).count();
     let live = up.iter().filter(|up| **up).count();

@@ -88,7 +88,7 @@ pub(super) const SUM: Claim = Claim {
         let averages = |value: fn(u32) -> f64| {
             let node = |i| PushPull::new(CYCLE, value(i)).expect("value is in range");
             let mut nodes = Cycles::new(1, Complete(n), node);
-            nodes.in_turn();
+            nodes.sequential();
             // After 40 cycles the variance is below 10^-20 of its initial value.
             (0..40).for_each(|_| nodes.step());
             nodes.protocols().map(Averaging::estimate).collect::<Vec<f64>>()

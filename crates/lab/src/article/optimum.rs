@@ -39,10 +39,10 @@ fn measure(n: u32, quiet: Duration, crashes: u32) -> Option<Measured> {
     let mistakes = per_member_second(failed(&world) - before.1);
     let mut detection = Mean::default();
     for victim in n - crashes..n {
-        world.told();
+        world.take_events();
         world.kill(victim);
         let suspects = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim));
-        let took = world.run_until(DETECTION_TIMEOUT, |w| w.told().iter().any(|entry| suspects(&entry.event)))?;
+        let took = world.run_until(DETECTION_TIMEOUT, |w| w.take_events().iter().any(|entry| suspects(&entry.event)))?;
         detection.add(took.as_secs_f64());
         world.run(Duration::from_secs(10));
     }

@@ -21,7 +21,7 @@ type Changes = Vec<(PeerId, bool)>;
 fn observe_changes(n: u32) -> Option<Vec<Changes>> {
     let mut world = cluster(n + CHANGES, 1, Links::default(), CoreConfig::default(), None);
     form(&mut world, n, TIMEOUT)?;
-    world.told();
+    world.take_events();
     for i in 0..CHANGES {
         world.kill(i);
         world.start(n + i);
@@ -29,7 +29,7 @@ fn observe_changes(n: u32) -> Option<Vec<Changes>> {
     }
     let mut changes = vec![Changes::new(); (n + CHANGES) as usize];
     world.run_until(TIMEOUT, |world| {
-        for entry in world.told() {
+        for entry in world.take_events() {
             if let FullEvent::Core(Event::Member { peer, change: change @ (Change::Up | Change::Down) }) = entry.event {
                 changes[entry.node as usize].push((peer, change == Change::Up));
             }

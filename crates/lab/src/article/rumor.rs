@@ -87,7 +87,7 @@ pub(super) const ENDS: Claim = Claim {
             epidemic.step();
         }
         let cycles = epidemic.cycles();
-        let before = cycles.heard();
+        let before = cycles.delivered();
         (0..100).for_each(|_| cycles.step());
         let hot = cycles.protocols().filter(|rumor| !Rumor::is_quiet(rumor)).count();
         vec![
@@ -98,7 +98,7 @@ pub(super) const ENDS: Claim = Claim {
                 2.0 * (1.0 - expected_residue(4.0)),
                 f64::INFINITY,
             ),
-            Verdict::range("total messages in the next 100 cycles", (cycles.heard() - before) as f64, 0.0, 0.0),
+            Verdict::range("total messages in the next 100 cycles", (cycles.delivered() - before) as f64, 0.0, 0.0),
             Verdict::range("sites that are still infective", hot as f64, 0.0, 0.0),
         ]
     },

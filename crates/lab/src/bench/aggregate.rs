@@ -6,10 +6,10 @@
 use super::Spread;
 use super::trial::milliseconds;
 use crate::cluster::{full_with, join, name, with_gauge};
-use bruit_aggregate::{Aggregate, Answer, Event, Question};
+use bruit_aggregate::{Aggregate, Answer, Event, Query};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
 use bruit_sim::cycles::Complete;
-use bruit_sim::{Birth, Links, Solo, World, runner};
+use bruit_sim::{Links, ProcessStart, Solo, World, runner};
 use bruit_stacks::{CoreConfig, Full};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -92,8 +92,8 @@ pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> F
 /// The number of steps that [`measure`] reports to its `progress` callback.
 pub const STEPS: u64 = 5;
 
-fn query() -> Question {
-    Question::of(LOAD).expect("the gauge name is valid")
+fn query() -> Query {
+    Query::of(LOAD).expect("the gauge name is valid")
 }
 
 /// Returns a realistic pseudo-random load average: 0 to 8, with two decimals.
@@ -106,12 +106,12 @@ fn solo(nodes: u32, seed: u64, loss_ppm: u32) -> Solo<Aggregate, Complete> {
     let record = Record::new("node", 1, vec![([10, 0, 0, 1], 7946).into()], Tags::default());
     let (record, config) = (Arc::new(record.expect("the record is within the size limits")), Arc::default());
     let make = |i: u32| {
-        let mut node =
-            Aggregate::at(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config)).expect("the defaults are valid");
+        let mut node = Aggregate::with_id(PeerId(u64::from(i) + 1), Arc::clone(&record), Arc::clone(&config))
+            .expect("the defaults are valid");
         node.set(Time::ZERO, LOAD, load(i.into())).expect("the gauge is valid");
         node
     };
-    Solo::over(seed, Links { loss_ppm, ..Links::default() }, Complete(nodes), 1, make)
+    Solo::with_overlay(seed, Links { loss_ppm, ..Links::default() }, Complete(nodes), 1, make)
 }
 
 /// Runs a one-shot query. Returns its latency and whether its result is exact.
@@ -125,7 +125,7 @@ pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
         }
     });
     let origin = Rng::seeded(seed).below(NODES);
-    solo.command(origin, |node, cx| node.ask(cx, query(), TIMEOUT)).expect("no other query is in flight");
+    solo.command(origin, |node, cx| node.query(cx, query(), TIMEOUT)).expect("no other query is in flight");
     while answer.borrow().is_none() {
         solo.run(POLL_INTERVAL);
     }
@@ -137,11 +137,11 @@ pub fn once(seed: u64, loss_ppm: u32) -> (Duration, bool) {
 /// Returns the bytes sent per node per second for one standing query.
 pub fn kept(nodes: u32, seed: u64) -> f64 {
     let mut solo = solo(nodes, seed, 0);
-    solo.command(nodes / 2, |node, cx| node.keep(cx, query())).expect("the query is within the limits");
+    solo.command(nodes / 2, |node, cx| node.subscribe(cx, query())).expect("the query is within the limits");
     solo.run(SETTLE_TIME);
-    solo.weigh();
+    solo.measure_bytes();
     solo.run(MEASUREMENT_TIME);
-    solo.weight().bytes as f64 / f64::from(nodes) / MEASUREMENT_TIME.as_secs_f64()
+    solo.sent_traffic().bytes as f64 / f64::from(nodes) / MEASUREMENT_TIME.as_secs_f64()
 }
 
 /// A cluster of full-stack nodes, with spare hosts for replacements.
@@ -156,7 +156,7 @@ impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
         let config = CoreConfig::default();
-        let make = move |birth: Birth<'_>| {
+        let make = move |birth: ProcessStart<'_>| {
             let number = (LOAD, load(birth.node.into()));
             full_with(&birth, &config, &name(birth.node), None, |full| with_gauge(full, number, Box::new(drop)))
         };
@@ -164,7 +164,7 @@ impl FullStackCluster {
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120)).expect("the cluster forms");
         let loads = (0..NODES + REPLACEMENTS).map(|i| (i < NODES).then(|| load(i.into()))).collect();
         let mut cluster = FullStackCluster { world, rng: Rng::seeded(seed), loads };
-        cluster.with_aggregate(0, |node, cx| node.keep(cx, query()).expect("the query is within the limits"));
+        cluster.with_aggregate(0, |node, cx| node.subscribe(cx, query()).expect("the query is within the limits"));
         cluster.world.run(SETTLE_TIME);
         cluster
     }
@@ -179,7 +179,7 @@ impl FullStackCluster {
 
     /// Returns the latest average that `host` has received.
     fn average_at(&self, host: u32) -> Option<f64> {
-        self.world.protocol(host).aggregate()?.found().next()?.1.average()
+        self.world.protocol(host).aggregate()?.standing_results().next()?.1.average()
     }
 
     fn true_value(&self) -> f64 {
@@ -196,7 +196,7 @@ impl FullStackCluster {
         self.loads[host as usize] = Some(load);
         let true_value = self.true_value();
         let is_up_to_date = |world: &World<Full>, i| {
-            let found = world.protocol(i).aggregate().and_then(|node| node.found().next()?.1.average());
+            let found = world.protocol(i).aggregate().and_then(|node| node.standing_results().next()?.1.average());
             found.is_some_and(|average| (average - true_value).abs() < 1e-9 * true_value)
         };
         self.world.run_until(TIMEOUT, |world| (0..NODES).all(|i| is_up_to_date(world, i)))

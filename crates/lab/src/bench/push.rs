@@ -54,7 +54,7 @@ impl Simulated {
         let config =
             Arc::new(Config { every: CYCLE_INTERVAL, stop: Stop::Counter { feedback: true, k: K }, ..Config::default() });
         let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("the settings are valid");
-        let mut solo = Solo::over(seed, links(), Complete(nodes), 1, node);
+        let mut solo = Solo::with_overlay(seed, links(), Complete(nodes), 1, node);
         solo.command(0, |rumor, cx| rumor.start(cx, ()));
         Simulated(solo)
     }

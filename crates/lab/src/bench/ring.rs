@@ -5,7 +5,7 @@ use super::trial::milliseconds;
 use crate::cluster::{form, id, with_state};
 use bruit_proto::Rng;
 use bruit_sim::{Links, World};
-use bruit_stacks::sharing::{Config, Shares, Standing};
+use bruit_stacks::sharing::{Config, RingSnapshot, RingStatus};
 use bruit_stacks::{CoreConfig, Full};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,13 +34,13 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let links = Links { loss_ppm, ..Links::default() };
     let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::default());
     form(&mut world, nodes, TIMEOUT).expect("the cluster forms");
-    (0..nodes).for_each(|i| set_status(&mut world, i, Standing::Ready));
+    (0..nodes).for_each(|i| set_status(&mut world, i, RingStatus::Ready));
     let config = Config::default();
-    let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).sharers(&config).len() == nodes as usize);
+    let all_ready = |world: &World<Full>| (0..nodes).all(|i| world.protocol(i).ring_members(&config).len() == nodes as usize);
     // Poll only once per second, because each poll scans all members of every node.
     let converged = (0..TIMEOUT.as_secs()).any(|_| {
         world.run(Duration::from_secs(1));
-        world.told();
+        world.take_events();
         all_ready(&world)
     });
     assert!(converged, "not every node sees all ring members");
@@ -48,19 +48,19 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let mut switch = || {
         world.run(IDLE_TIME);
         let node = rng.below(nodes);
-        let status_at = |world: &World<Full>, i: u32| world.protocol(i).sharer(id(node)).map(|sharer| sharer.standing);
-        let standing = if status_at(&world, node) == Some(Standing::Ready) { Standing::Left } else { Standing::Ready };
+        let status_at = |world: &World<Full>, i: u32| world.protocol(i).ring_member(id(node)).map(|sharer| sharer.standing);
+        let standing = if status_at(&world, node) == Some(RingStatus::Ready) { RingStatus::Left } else { RingStatus::Ready };
         set_status(&mut world, node, standing);
         let took = world.run_until(TIMEOUT, |world| (0..nodes).all(|i| status_at(world, i) == Some(standing)));
         done();
         milliseconds(took)
     };
     let spread = Spread::of((0..switches).map(|_| switch()).collect::<Vec<_>>());
-    let ring_version = |i: u32| Shares::of_nobody(id(i)).next(world.protocol(i).sharers(&config), &config).version();
+    let ring_version = |i: u32| RingSnapshot::empty(id(i)).next(world.protocol(i).ring_members(&config), &config).version();
     assert_eq!(ring_version(0), ring_version(nodes - 1), "nodes with the same members must compute the same ring");
     spread
 }
 
-fn set_status(world: &mut World<Full>, i: u32, standing: Standing) {
-    world.command(i, |full, cx| full.stand(cx, standing, &Config::default())).expect("the node accepts the status");
+fn set_status(world: &mut World<Full>, i: u32, standing: RingStatus) {
+    world.command(i, |full, cx| full.set_ring_status(cx, standing, &Config::default())).expect("the node accepts the status");
 }

@@ -124,14 +124,14 @@ fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'stati
     let mut rng = Rng::seeded(seed);
     let hosts = (0..nodes).map(|i| node(id(i), config, BASE_GENERATION + u64::from(rng.below(DAY)))).collect();
     let mut solo = Solo::new(seed, hosts);
-    solo.weigh();
+    solo.measure_bytes();
     let joined = until(&mut solo, JOIN_POLL_INTERVAL, |solo| solo.protocols().all(|state| sees_all_alive(state, nodes)));
     progress("settle");
     solo.run(SETTLE_TIME);
     progress("idle");
-    let before = solo.weight();
+    let before = solo.sent_traffic();
     solo.run(IDLE_TIME);
-    let (after, node_seconds) = (solo.weight(), f64::from(nodes) * IDLE_TIME.as_secs_f64());
+    let (after, node_seconds) = (solo.sent_traffic(), f64::from(nodes) * IDLE_TIME.as_secs_f64());
     progress("value");
     // Write at a random time within a round.
     solo.run(rng.between(Duration::ZERO, config.every));
@@ -145,7 +145,7 @@ fn trial(nodes: u32, seed: u64, config: &Arc<Config>, progress: &(dyn Fn(&'stati
         idle_bytes_per_node_s: (after.bytes - before.bytes) as f64 / node_seconds,
         idle_packets_per_node_s: (after.packets - before.packets) as f64 / node_seconds,
         set_all_ms: milliseconds(set),
-        largest_packet: solo.weight().largest as f64,
+        largest_packet: solo.sent_traffic().largest as f64,
     }
 }
 
@@ -156,7 +156,7 @@ pub(crate) fn id(i: u32) -> PeerId {
 /// Creates a node that will start with `generation`, by restoring the preceding one. Node 0 is its seed.
 pub(crate) fn node(me: PeerId, config: &Arc<Config>, generation: u64) -> State {
     let row = (b"generation".to_vec(), (generation - 1).to_be_bytes().to_vec());
-    let mut state = State::new(me, config.clone()).keep(&Restored::new([row].into_iter().collect()));
+    let mut state = State::new(me, config.clone()).with_persistence(&Restored::new([row].into_iter().collect()));
     state.set_seeds(&[id(0)]);
     state
 }

@@ -193,7 +193,7 @@ impl Bench {
 
     /// Drains the events that the nodes emitted and updates the counters.
     fn drain_events(&mut self) {
-        for emitted in self.world.told() {
+        for emitted in self.world.take_events() {
             let FullEvent::Core(event) = emitted.event else { continue };
             match event {
                 Event::Delivered(_) => self.reached += 1,

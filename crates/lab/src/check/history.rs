@@ -23,18 +23,18 @@ impl AcknowledgedEntries {
     pub(super) fn check_converged<'a>(&self, histories: impl Iterator<Item = (u32, &'a History)>) -> Result<(), (u32, String)> {
         let histories: Vec<_> = histories.collect();
         let Some((first, reference)) = histories.first() else { return Ok(()) };
-        let contents = |history: &'a History| (history.book().iter(), history.book().checkpoint());
+        let contents = |history: &'a History| (history.log().iter(), history.log().checkpoint());
         for (node, other) in &histories {
             let ((a, b), (c, d)) = (contents(reference), contents(other));
             if !a.eq(c) || b != d {
-                let (len, reference_len) = (other.book().len(), reference.book().len());
+                let (len, reference_len) = (other.log().len(), reference.log().len());
                 return Err((
                     *node,
                     format!("history of {len} entries differs from the history of node {first} with {reference_len} entries"),
                 ));
             }
         }
-        let lost = self.0.iter().find(|(host, id)| histories.iter().any(|h| h.0 == *host) && reference.book().get(id).is_none());
+        let lost = self.0.iter().find(|(host, id)| histories.iter().any(|h| h.0 == *host) && reference.log().get(id).is_none());
         lost.map_or(Ok(()), |(host, id)| Err((*host, format!("acknowledged entry {id:?} was lost"))))
     }
 }

@@ -3,7 +3,7 @@
 use super::events::Process;
 use super::violation::Invariant;
 use bruit_kit::{Set, Version};
-use bruit_kv::{Accepted, Base, Kv, Name, Order, Row, Safe, Stamp};
+use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, Row, Table, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ struct KeyVersion {
 #[derive(Debug)]
 struct TrackedWrite {
     at: Duration,
-    stamp: Stamp,
+    stamp: Version,
     keys: Vec<String>,
     disks: BTreeSet<u32>,
 }
@@ -41,9 +41,9 @@ struct RequiredWrite {
 /// The record of every write in a run.
 #[derive(Debug, Default)]
 pub(super) struct KvModel {
-    versions: BTreeMap<String, BTreeMap<Stamp, KeyVersion>>,
+    versions: BTreeMap<String, BTreeMap<Version, KeyVersion>>,
     /// The process that issued each version.
-    issuers: BTreeMap<Stamp, Process>,
+    issuers: BTreeMap<Version, Process>,
     /// The time, number of mutations and size in bytes of each write.
     sizes: Vec<(Duration, u64, u64)>,
     /// The writes that await their acknowledgement, by process and write id.
@@ -67,7 +67,7 @@ impl KvModel {
         &mut self,
         by: Process,
         at: Duration,
-        mutations: &[Order],
+        mutations: &[Mutation],
         accepted_write: Accepted,
         has_unique_name: bool,
     ) -> CheckResult {
@@ -91,7 +91,7 @@ impl KvModel {
     }
 
     /// Returns the latest version of `key` that any node has written.
-    pub(super) fn last(&self, key: &str) -> Option<Stamp> {
+    pub(super) fn last(&self, key: &str) -> Option<Version> {
         self.versions.get(key)?.last_key_value().map(|entry| *entry.0)
     }
 
@@ -103,7 +103,7 @@ impl KvModel {
 
     /// Checks that `row` was written with this value and version (K5).
     pub(super) fn check_written(&self, row: &Row) -> CheckResult {
-        let version = self.versions.get(row.key()).and_then(|versions| versions.get(&row.stamp()));
+        let version = self.versions.get(row.key()).and_then(|versions| versions.get(&row.version()));
         if version.is_some_and(|version| version.value.as_deref() == Some(row.value())) {
             return Ok(());
         }
@@ -119,7 +119,7 @@ impl KvModel {
         &mut self,
         by: Process,
         id: u32,
-        safe: Safe,
+        safe: Durability,
         (hosts, damaged): (u32, usize),
         disk: impl FnMut(u32) -> Kv,
     ) -> CheckResult {
@@ -158,18 +158,18 @@ impl KvModel {
         }
         let disks: Vec<(u32, Kv)> = up.iter().copied().zip(up.iter().copied().map(disk)).collect();
         for write in &mut only_here {
-            let holders: Vec<u32> = disks.iter().filter(|(_, kv)| write.is_in(kv.base())).map(|disk| disk.0).collect();
+            let holders: Vec<u32> = disks.iter().filter(|(_, kv)| write.is_in(kv.table())).map(|disk| disk.0).collect();
             write.disks.extend(holders);
         }
     }
 
     /// Checks that each write persisted by one of `members` is present at all of them, or was overwritten by a later write (K2).
     /// Applies after the fault-free phase.
-    pub(super) fn check_durable(&self, members: &[(u32, &Base)]) -> Result<(), (u32, String)> {
+    pub(super) fn check_durable(&self, members: &[(u32, &Table)]) -> Result<(), (u32, String)> {
         for write in self.durable.iter().filter(|write| members.iter().any(|member| write.disks.contains(&member.0))) {
             for (node, base) in members {
                 if let Some(key) = write.keys.iter().find(|key| !self.is_current(base, key, write.stamp)) {
-                    let (has, disks) = (base.row(key).map(Row::stamp), &write.disks);
+                    let (has, disks) = (base.row(key).map(Row::version), &write.disks);
                     return Err((
                         *node,
                         format!("{key} has version {has:?}, but {:?} is stored on disks {disks:?}", write.stamp),
@@ -180,9 +180,9 @@ impl KvModel {
         Ok(())
     }
 
-    fn is_current(&self, base: &Base, key: &str, stamp: Stamp) -> bool {
+    fn is_current(&self, base: &Table, key: &str, stamp: Version) -> bool {
         match base.row(key) {
-            Some(row) => row.stamp() >= stamp,
+            Some(row) => row.version() >= stamp,
             None => self.versions[key].range(stamp..).any(|(_, version)| version.value.is_none() || version.has_ttl),
         }
     }
@@ -193,8 +193,8 @@ impl KvModel {
     }
 
     /// Returns the hashes of all keys that were ever written with a TTL.
-    pub(super) fn ttl_keys(&self) -> BTreeSet<Name> {
-        self.versions.keys().filter(|key| self.has_ttl(key)).map(|key| Name::of(key)).collect()
+    pub(super) fn ttl_keys(&self) -> BTreeSet<KeyHash> {
+        self.versions.keys().filter(|key| self.has_ttl(key)).map(|key| KeyHash::of(key)).collect()
     }
 
     /// Returns whether a recent write still awaits its acknowledgement.
@@ -203,7 +203,7 @@ impl KvModel {
     }
 
     /// Records the writes that the process starting on `host` must obtain: those present in all of the synced replicas `others`.
-    pub(super) fn on_replica_start(&mut self, host: u32, others: &[&Base]) {
+    pub(super) fn on_replica_start(&mut self, host: u32, others: &[&Table]) {
         let is_everywhere = |write: &TrackedWrite| !others.is_empty() && others.iter().all(|other| write.is_in(other));
         let writes = self.durable.iter().enumerate().filter(|write| is_everywhere(write.1));
         self.required.insert(host, writes.map(|(index, _)| RequiredWrite { index, missed_in: BTreeSet::new() }).collect());
@@ -211,7 +211,7 @@ impl KvModel {
 
     /// Records that `kv` counts as synced without bootstrapping, although it may lack the writes made while it was down.
     pub(super) fn on_synced_without_bootstrap(&mut self, kv: &Kv) {
-        for required in self.required.values_mut().flatten().filter(|required| !self.durable[required.index].is_in(kv.base())) {
+        for required in self.required.values_mut().flatten().filter(|required| !self.durable[required.index].is_in(kv.table())) {
             required.missed_in.insert(kv.id());
         }
     }
@@ -219,11 +219,11 @@ impl KvModel {
     /// Checks that a replica which reports being synced is complete (K1). It must have each write that all synced replicas had
     /// when it started and that all of `others` have now. A replica that restarted meanwhile only has the data from before it
     /// stopped.
-    pub(super) fn check_synced(&self, host: u32, kv: &Kv, others: &[&Base]) -> CheckResult {
+    pub(super) fn check_synced(&self, host: u32, kv: &Kv, others: &[&Table]) -> CheckResult {
         let required = self.required.get(&host).into_iter().flatten().filter(|required| !required.missed_in.contains(&kv.id()));
         match required
             .map(|required| &self.durable[required.index])
-            .find(|write| !write.is_in(kv.base()) && others.iter().all(|other| write.is_in(other)))
+            .find(|write| !write.is_in(kv.table()) && others.iter().all(|other| write.is_in(other)))
         {
             None => Ok(()),
             Some(write) => {
@@ -244,8 +244,8 @@ impl KvModel {
 }
 
 impl TrackedWrite {
-    fn is_in(&self, base: &Base) -> bool {
-        let version = |key: &String| Version::new(Name::of(key), self.stamp.at).by(self.stamp.by);
+    fn is_in(&self, base: &Table) -> bool {
+        let version = |key: &String| Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by);
         self.keys.iter().all(|key| base.has(version(key)))
     }
 
@@ -255,7 +255,7 @@ impl TrackedWrite {
             if self.disks.len() >= count {
                 break;
             }
-            if self.is_in(disk(host).base()) {
+            if self.is_in(disk(host).table()) {
                 self.disks.insert(host);
             }
         }

@@ -56,7 +56,7 @@ fn aggregate_counters(full: &Full) -> Counters {
 }
 
 fn sent_by_protocol(full: &Full, protocol: &str) -> u64 {
-    full.core().carrier().filter(|carrier| carrier.way() == protocol).map_or(0, |carrier| carrier.sent())
+    full.core().carrier().filter(|carrier| carrier.protocol_name() == protocol).map_or(0, |carrier| carrier.sent())
 }
 
 /// Returns the names of all marks.

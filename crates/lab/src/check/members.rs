@@ -100,14 +100,14 @@ impl View {
             self.since = now;
         }
         let key = |m: &Member| (m.id(), m.incarnation, m.status, m.record.session());
-        let is_settled = |m: &Member| m.status != Status::Suspect && !m.is_recalled();
+        let is_settled = |m: &Member| m.status != Status::Suspect && !m.is_restored();
         if swim.members().all(is_settled) && swim.members().map(key).eq(self.table.iter().copied()) {
             return Ok(());
         }
         self.table = swim.members().map(key).collect();
         self.checks += 1;
         // Skip members that were restored from disk and are not confirmed yet.
-        for member in swim.members().filter(|m| !m.is_recalled()) {
+        for member in swim.members().filter(|m| !m.is_restored()) {
             if member.status == Status::Suspect {
                 check_independent(member.id(), swim.accusers(member.id()))?;
             }
@@ -207,7 +207,7 @@ impl ExpectedMembership {
                     ));
                 }
                 None if member.is_live() => return Err(format!("{id:?} is gone but listed as {status:?}")),
-                None if self.left.contains(&id) && status != Status::Left && !member.is_recalled() => {
+                None if self.left.contains(&id) && status != Status::Left && !member.is_restored() => {
                     return Err(format!("{id:?} left but is listed as {status:?}"));
                 }
                 _ => {}

@@ -20,7 +20,7 @@ use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
 use bruit_sim::{Links, Traffic, World};
-use bruit_stacks::history::What;
+use bruit_stacks::history::Operation;
 use bruit_stacks::{CoreConfig, Full, Membership};
 use bruit_swim as swim;
 use clients::KvClients;
@@ -288,20 +288,20 @@ impl<'a> Run<'a> {
             }
             // A node rejects the command if it has only just started or if its disk lags far behind.
             Act::Ask { node } if self.can_act(*node) => {
-                let action = What::ForceLeave;
+                let action = Operation::ForceLeave;
                 let _ = self.world.command(*node, |full, cx| full.append(cx, action, "somebody", "an operator"));
             }
             Act::Sum { node, keep: false } if self.can_act(*node) => {
                 // The node rejects the query if too many are in flight.
                 let _ = self.world.command(*node, |full, cx| {
-                    full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, sums::query(), sums::QUERY_TIMEOUT))
+                    full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, sums::query(), sums::QUERY_TIMEOUT))
                 });
             }
             Act::Sum { node, keep: true } if self.can_act(*node) => {
                 self.has_standing_query |= self.is_fault_free;
                 let _ = self
                     .world
-                    .command(*node, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, sums::query())));
+                    .command(*node, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, sums::query())));
             }
             Act::Tag { node, value } if self.can_act(*node) => {
                 let tags: Tags = [("value", value.to_string())].into_iter().collect();
@@ -433,7 +433,7 @@ impl<'a> Run<'a> {
     }
 
     fn process(&self, node: u32) -> Process {
-        (node, self.world.life(node))
+        (node, self.world.start_count(node))
     }
 
     /// Records the own member entry of each running process, as the ground truth for other views.

@@ -1,6 +1,6 @@
 //! The invariants of aggregation: A1 and A2.
 
-use bruit_aggregate::{Answer, Event, Question, Totals};
+use bruit_aggregate::{Answer, Event, Query, Totals};
 use bruit_proto::PeerId;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -16,8 +16,8 @@ pub(super) fn gauge_value(id: PeerId) -> f64 {
 }
 
 /// Returns the query for the gauge.
-pub(super) fn query() -> Question {
-    Question::of(GAUGE).expect("the gauge name is valid")
+pub(super) fn query() -> Query {
+    Query::of(GAUGE).expect("the gauge name is valid")
 }
 
 /// Collects the aggregation events of all hosts.

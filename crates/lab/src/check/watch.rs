@@ -2,7 +2,7 @@
 
 use super::kv_model::KvModel;
 use super::violation::Invariant;
-use bruit_kv::{Base, Change, Place, Row, Stamp};
+use bruit_kv::{Change, Cursor, Row, Table, Version};
 use std::collections::BTreeMap;
 
 /// The number of changes per read. It is small so that watchers sometimes fall behind.
@@ -13,10 +13,10 @@ const BATCH_SIZE: usize = 7;
 pub(super) struct Watcher {
     /// The generation of the watched process on its host.
     generation: u32,
-    cursor: Place,
+    cursor: Cursor,
     rows: BTreeMap<String, Row>,
     /// The latest version of each key, and whether that version was a deletion or an expiry.
-    last: BTreeMap<String, (Stamp, bool)>,
+    last: BTreeMap<String, (Version, bool)>,
     is_behind: bool,
 }
 
@@ -30,7 +30,7 @@ impl Watcher {
 
     /// Reads the next batch of changes, if any were reported, and checks them. `clock_changed` indicates that the clock of the
     /// host was changed, in which case a value with a TTL may have expired early.
-    pub(super) fn read(&mut self, generation: u32, base: &Base, model: &KvModel, clock_changed: bool) -> CheckResult {
+    pub(super) fn read(&mut self, generation: u32, base: &Table, model: &KvModel, clock_changed: bool) -> CheckResult {
         let is_new = std::mem::replace(&mut self.generation, generation) != generation;
         if !self.is_behind && !is_new {
             return Ok(());
@@ -49,7 +49,7 @@ impl Watcher {
         }
         for change in batch.changes {
             let (key, now) = match &change {
-                Change::Put(row) => (row.key().to_owned(), (row.stamp(), false)),
+                Change::Put(row) => (row.key().to_owned(), (row.version(), false)),
                 Change::Gone(key, stamp) => (key.to_string(), (*stamp, true)),
             };
             let before = self.last.insert(key.clone(), now);
@@ -68,8 +68,8 @@ impl Watcher {
     }
 
     /// Checks that the mirror matches the replica, unless there are unread changes (K3).
-    pub(super) fn check_matches(&self, base: &Base) -> CheckResult {
-        let same = |(mirrored, stored): (&Row, &Row)| (mirrored.stamp(), mirrored.key()) == (stored.stamp(), stored.key());
+    pub(super) fn check_matches(&self, base: &Table) -> CheckResult {
+        let same = |(mirrored, stored): (&Row, &Row)| (mirrored.version(), mirrored.key()) == (stored.version(), stored.key());
         if self.is_behind || (self.rows.len() == base.len() && self.rows.values().zip(base.scan("", None)).all(same)) {
             return Ok(());
         }

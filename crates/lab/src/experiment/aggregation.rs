@@ -1,6 +1,6 @@
 use super::averaging::{accuracy, value};
 use super::{Estimate, Experiment, Setup, State, Subject};
-use bruit_aggregate::{Aggregate, Config, Question};
+use bruit_aggregate::{Aggregate, Config, Query};
 use bruit_proto::{Context, PeerId, Record, Tags, Time};
 use bruit_sim::cycles::Complete;
 use std::sync::Arc;
@@ -45,12 +45,12 @@ impl Subject for TreeAggregation {
         Complete(experiment.slots())
     }
     fn node(&self, me: PeerId) -> Aggregate {
-        let mut node = Aggregate::at(me, self.record.clone(), self.config.clone()).expect("the settings were validated");
+        let mut node = Aggregate::with_id(me, self.record.clone(), self.config.clone()).expect("the settings were validated");
         node.set(Time::ZERO, GAUGE, value(self.seed, me)).expect("the value is in range");
         node
     }
     fn begin(&self, node: &mut Aggregate, cx: &mut Context<'_, Aggregate>) {
-        node.keep(cx, Question::of(GAUGE).expect("the gauge name is valid")).expect("there is no other standing query");
+        node.subscribe(cx, Query::of(GAUGE).expect("the gauge name is valid")).expect("there is no other standing query");
     }
     fn state(&self, _: &Aggregate) -> State {
         State::Infective
@@ -58,7 +58,7 @@ impl Subject for TreeAggregation {
     /// Until a node receives a result, its estimate is its own value.
     fn estimate(&self, node: &Aggregate) -> Option<Estimate> {
         let own = value(self.seed, node.me());
-        let average = node.found().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);
+        let average = node.standing_results().next().and_then(|(_, totals, _)| totals.average()).unwrap_or(own);
         Some(Estimate { value: own, average, within: self.within })
     }
     fn copies_sent(&self, node: &Aggregate) -> u64 {

@@ -65,6 +65,6 @@ impl<M: Method> Subject for GossipAveraging<M> {
         Some(Estimate { value: node.value(), average: node.estimate(), within: self.within })
     }
     fn copies_sent(&self, node: &Averaging<M>) -> u64 {
-        node.told()
+        node.messages_sent()
     }
 }

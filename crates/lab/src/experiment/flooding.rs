@@ -1,7 +1,7 @@
 use super::{Experiment, Setup, State, Subject};
 use crate::overlay::{Broadcast, Cyclon, Flood, Node};
 use bruit_proto::{Context, PeerId, Rng};
-use bruit_sim::cycles::Alone;
+use bruit_sim::cycles::Isolated;
 
 /// Flooding over Cyclon partial views. Each node forwards the item once, to `fan-out` of its neighbours. A hop takes one cycle.
 #[derive(Clone, Debug)]
@@ -28,11 +28,11 @@ impl Flooding {
 
 impl Subject for Flooding {
     type Protocol = Node<Cyclon, Flood>;
-    type Overlay = Alone;
+    type Overlay = Isolated;
     const HOP_BY_HOP: bool = true;
 
-    fn overlay(&self, experiment: &Experiment) -> Alone {
-        Alone(experiment.slots())
+    fn overlay(&self, experiment: &Experiment) -> Isolated {
+        Isolated(experiment.slots())
     }
     /// Creates a node with random neighbours, as if Cyclon's shuffles had converged.
     fn node(&self, me: PeerId) -> Self::Protocol {

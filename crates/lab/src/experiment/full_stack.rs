@@ -178,7 +178,7 @@ impl<'a> Run<'a> {
         let observed = Observed { record: Recorder::new(slots), messages: 0, copies: 0, from: vec![None; slots as usize] };
         let observed = Rc::new(RefCell::new(observed));
         let (flights, zero) = (observed.clone(), start.as_micros() as u64);
-        world.flights(move |left, arrives, from, to| {
+        world.tap_sends(move |left, arrives, from, to| {
             let packet = Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
         });
@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
                 false => observed.record.crash(at_us, node),
             }
         }
-        self.world.told();
+        self.world.take_events();
     }
 
     fn cut(&mut self, cycle: u64) {

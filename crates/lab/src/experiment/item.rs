@@ -1,6 +1,6 @@
 use super::State;
 use crate::cluster::id;
-use bruit_events::{self as events, EventId, Filter, Standing};
+use bruit_events::{self as events, EventId, Filter, InfectionState};
 use bruit_proto::{PeerId, Peers, Protocol, Tags};
 use bruit_sim::World;
 use bruit_stacks::beside::Message;
@@ -60,14 +60,14 @@ impl Injected {
                 let swim = full.swim();
                 match swim.member(peer).is_some_and(|member| member.incarnation >= incarnation) {
                     false => State::Susceptible,
-                    true if swim.tells(peer) => State::Infective,
+                    true if swim.is_broadcasting(peer) => State::Infective,
                     true => State::Removed,
                 }
             }
-            Injected::Event(event) => match full.events().standing(event, full.swim().len()) {
+            Injected::Event(event) => match full.events().infection_state(event, full.swim().len()) {
                 None => State::Susceptible,
-                Some(Standing::Infective { .. }) => State::Infective,
-                Some(Standing::Removed) => State::Removed,
+                Some(InfectionState::Infective { .. }) => State::Infective,
+                Some(InfectionState::Removed) => State::Removed,
             },
             Injected::Value(peer) => match full.state().and_then(|state| state.get(peer, KEY)) {
                 None => State::Susceptible,

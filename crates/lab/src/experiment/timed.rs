@@ -14,7 +14,7 @@ use super::true_average::TrueAverage;
 use super::{Experiment, Outcome, Round, Subject, TrafficTotals};
 use bruit_proto::{PeerId, Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
-use bruit_sim::{CrashMidSend, Solo, Witness};
+use bruit_sim::{CrashMidSend, Observer, Solo};
 
 /// The state code of a slot whose node has crashed or left.
 pub const CRASHED: u8 = 3;
@@ -72,7 +72,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
     let mut watcher = Watcher { subject, true_average: TrueAverage::default(), record: Recorder::new(n), wasted: 0 };
     let node = |i: u32| subject.node(PeerId(u64::from(i) + 1));
     let mid_send = experiment.mid_send(subject, &overlay);
-    let mut solo = Solo::over(experiment.seed, links, overlay, 1, node);
+    let mut solo = Solo::with_overlay(experiment.seed, links, overlay, 1, node);
     let mut population = Population::new(experiment);
     for slot in population.departed() {
         solo.set_up(slot, false);
@@ -81,7 +81,7 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
     if let Some(mid_send) = mid_send {
         solo.arm(mid_send);
     }
-    solo.command_before(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
+    solo.command_observed(&mut watcher, experiment.origin(), |protocol, cx| subject.begin(protocol, cx));
     let (mut outcome, mut received, mut totals) = (Outcome::default(), 0, TrafficTotals::default());
     for cycle in 0.. {
         for node in population.crashed(cycle) {
@@ -107,11 +107,11 @@ pub(super) fn watch<S: Subject>(subject: &S, experiment: &Experiment, on_cycle: 
             break;
         }
         solo.split(experiment.is_cut(cycle + 1).then_some(n / 2));
-        solo.run_before(&mut watcher, CYCLE);
+        solo.run_observed(&mut watcher, CYCLE);
     }
     watcher.record.delays.write_to(&mut outcome);
     solo.protocols().for_each(|protocol| totals.add(subject, protocol));
-    totals.close(&mut outcome, experiment, [received, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::unsaid));
+    totals.close(&mut outcome, experiment, [received, watcher.wasted], solo.mid_send().map_or(0, CrashMidSend::suppressed));
     outcome
 }
 
@@ -139,7 +139,7 @@ impl<S: Subject> Watcher<'_, S> {
     }
 }
 
-impl<S: Subject> Witness<S::Protocol> for Watcher<'_, S> {
+impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
     fn heard(&mut self, _: u32, _: u32, _: &<S::Protocol as Protocol>::Message) {
         self.record.received += 1;
     }

@@ -18,7 +18,7 @@ pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
     let config = Config { exchange, stop, minimize: true, ..Config::default() };
     let mut epidemic = Epidemic::new(&config, Complete(n), seed).expect("valid config");
     let origin = (seed % u64::from(n)) as u32;
-    epidemic.cycles().lose(loss_ppm);
+    epidemic.cycles().set_loss(loss_ppm);
     epidemic.step();
     let mut rng = Rng::named(seed, PeerId::NONE, "crashes");
     let down: Vec<bool> = (0..n).map(|i| crash_ppm > 0 && (i == origin || rng.chance(crash_ppm))).collect();
@@ -34,7 +34,7 @@ pub fn gossip(n: u32, loss_ppm: u32, crash_ppm: u32, seed: u64) -> Outcome {
         (cycles, remaining) = (cycles + 1, missed(&mut epidemic));
     }
     let sent: Vec<u64> = epidemic.cycles().protocols().map(|rumor| rumor.counters().told).collect();
-    let (items, received) = (sent.iter().sum::<u64>() as f64, epidemic.cycles().heard() as f64);
+    let (items, received) = (sent.iter().sum::<u64>() as f64, epidemic.cycles().delivered() as f64);
     Outcome {
         missed: remaining,
         last: CYCLE * cycles,

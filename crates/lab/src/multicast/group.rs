@@ -1,4 +1,4 @@
-use bruit_proto::{Except, PeerId, Peers, Rng, Sorted, Upto};
+use bruit_proto::{PeerId, PeerRange, PeerRangeExcept, Peers, Rng, Sorted};
 use bruit_sim::cycles::Overlay;
 
 /// An overlay of `n` nodes in which each node's peers are all nodes that are not down. One node may have a partial view.
@@ -42,7 +42,7 @@ impl Group {
 #[derive(Clone, Copy, Debug)]
 pub enum View<'a> {
     /// All nodes that are not down.
-    All(Except<'a>),
+    All(PeerRangeExcept<'a>),
     /// A partial view.
     Some(Sorted<'a>),
 }
@@ -83,7 +83,7 @@ impl Overlay for Group {
     fn view(&self, i: u32) -> View<'_> {
         match &self.partial {
             Some((partial, known)) if *partial == i => View::Some(Sorted(known)),
-            _ => View::All(Except { all: Upto { n: self.n, me: PeerId(u64::from(i) + 1) }, gone: &self.down }),
+            _ => View::All(PeerRangeExcept { all: PeerRange { n: self.n, me: PeerId(u64::from(i) + 1) }, gone: &self.down }),
         }
     }
 }

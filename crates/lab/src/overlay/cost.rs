@@ -71,7 +71,7 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
     });
     let mut rng = Rng::named(seed, PeerId::NONE, "senders");
     let mut measure = |loss_ppm| {
-        solo.lose(loss_ppm);
+        solo.set_loss(loss_ppm);
         let (mut slowest, mut missed) = (Duration::ZERO, 0);
         for i in 0..WARMUP_ITEMS + TIMED_ITEMS {
             let (item, start) = (progress.get().0 + 1, solo.now());

@@ -95,7 +95,7 @@ impl<V: View, S: Broadcast> Node<V, S> {
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(output) = self.wiring.next_said() {
+        while let Some(output) = self.wiring.next_event() {
             match output {
                 Said::Links(event) => {
                     if let Some((peer, change)) = V::change(event) {

@@ -1,6 +1,6 @@
 use super::*;
 use bruit_proto::Peers;
-use bruit_proto::laws::Subject;
+use bruit_proto::laws::ConformanceTest;
 
 fn hyparview(record: &Arc<Record>) -> HyParView {
     HyParView::new(Arc::default(), record.clone()).expect("default config is valid")
@@ -10,12 +10,12 @@ fn hyparview(record: &Arc<Record>) -> HyParView {
 fn thousand_simultaneous_joins_through_one_contact_form_a_connected_overlay() {
     let records = records(1_000);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
-    let mut solo = Solo::of(1, Links::default(), roster.clone(), records.iter().map(hyparview).collect());
+    let mut solo = Solo::with_roster(1, Links::default(), roster.clone(), records.iter().map(hyparview).collect());
     (1..1_000).for_each(|i| solo.command(i, |node, cx| node.join(cx, &[PeerId::contact(1)])));
     solo.run(Duration::from_secs(30));
     let neighbours = |i: u32| {
         let node = solo.protocol(i);
-        (0..node.len()).filter_map(|k| roster.place(node.get(k))).map(|place| place as u32).collect::<Vec<u32>>()
+        (0..node.len()).filter_map(|k| roster.index_of(node.get(k))).map(|place| place as u32).collect::<Vec<u32>>()
     };
     assert_eq!(largest_component(&(0..1_000).collect::<Vec<u32>>(), neighbours), 1_000);
     assert!((0..1_000).map(|i| neighbours(i).len()).sum::<usize>() > 4_700);
@@ -27,7 +27,7 @@ fn thousand_simultaneous_joins_through_one_contact_form_a_connected_overlay() {
 fn node_passes_composition_conformance_tests() {
     let records = records(5);
     let ids: Vec<PeerId> = records.iter().map(|record| record.id()).collect();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: ids.clone(),
         make: &|site| {
             let i = site as usize - 1;

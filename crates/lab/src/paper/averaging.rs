@@ -71,7 +71,7 @@ impl Pairs {
         match self {
             Pairs::Distributed => track_variance(Complete(n), seed, deviation, |nodes, _| {
                 nodes.shuffle();
-                nodes.in_turn();
+                nodes.sequential();
                 nodes.step();
             }),
             Pairs::Random => {
@@ -177,9 +177,9 @@ pub(crate) struct LossState {
 /// If `in_turn` is set, exchanges run sequentially. Otherwise all nodes send at once.
 pub(crate) fn run_with_loss<M: Method>(n: u32, cycles: u32, in_turn: bool, mass: fn(&Averaging<M>) -> f64) -> Vec<LossState> {
     let (mut nodes, average) = nodes(Complete(n), 1);
-    nodes.lose(LOSS_PPM);
+    nodes.set_loss(LOSS_PPM);
     if in_turn {
-        nodes.in_turn();
+        nodes.sequential();
     }
     let after = |_| {
         nodes.step();

@@ -74,13 +74,13 @@ fn measure(row: &Row, n: u32, probes: u32) -> Measured {
     let (mut sent, mut failed) = (0, 0);
     for seed in 0..groups {
         let mut solo = solo(n, seed.into(), probe_only_config(row.helpers()));
-        solo.lose((row.loss * 1e6 + 0.5) as u32);
+        solo.set_loss((row.loss * 1e6 + 0.5) as u32);
         solo.run(2 * PERIOD);
-        solo.weigh();
+        solo.measure_bytes();
         let mistakes = |solo: &Solo<Swim>| solo.protocols().map(|swim| swim.counters().probes_failed).sum::<u64>();
         let before = mistakes(&solo);
         solo.run(periods * PERIOD);
-        sent += solo.weight().packets;
+        sent += solo.sent_traffic().packets;
         failed += mistakes(&solo) - before;
     }
     let member_periods = f64::from(groups) * f64::from(n) * f64::from(periods);

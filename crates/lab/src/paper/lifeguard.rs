@@ -148,7 +148,7 @@ fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     let healthy: BTreeSet<PeerId> = solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
     let (nodes, from, noticed) = (slowness.members, Time::ZERO + WARMUP, detector.detects_pauses);
     solo.stall(Stalls { nodes, from, block: slowness.block, open: slowness.open, noticed });
-    solo.weigh();
+    solo.measure_bytes();
     let tally = Rc::new(RefCell::new(Tally::default()));
     let sink = tally.clone();
     solo.listen(move |_, by, event| {
@@ -161,7 +161,7 @@ fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
         }
     });
     solo.run(WARMUP + SLOW_PHASE);
-    let packets = solo.weight().packets;
+    let packets = solo.sent_traffic().packets;
     Tally { packets, ..*tally.borrow() }
 }
 

@@ -44,7 +44,7 @@ fn run(seed: u64) -> Log {
     (SURVIVORS..NODES).for_each(|i| world.unplug(i));
     world.run(END_AT - FAIL_AT);
     let mut log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
-    for entry in world.told() {
+    for entry in world.take_events() {
         let FullEvent::Core(event) = entry.event else { continue };
         let (peer, dead) = match event {
             Event::Suspected { peer, .. } => (peer, false),

@@ -7,7 +7,7 @@ mod trace;
 
 use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
-use bruit_kit::Arrivals;
+use bruit_kit::ArrivalWindow;
 use bruit_proto::Duration;
 use silence::Silence;
 use stats::Stats;
@@ -47,7 +47,7 @@ const WARMUP: Duration = Duration::from_secs(600);
 pub fn paper() -> Paper {
     let silence = Silence::measure(WARMUP);
     let trace = Trace::published();
-    let measured = Stats::of(&trace, Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
+    let measured = Stats::of(&trace, ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
     let mut verdicts = silence.verdicts().to_vec();
     verdicts.extend(measured.trace_verdicts());
     verdicts.extend(mistakes(&measured));
@@ -142,7 +142,7 @@ mod tests {
     /// The synthetic week also matches the published mistake rates at the thresholds that it was not fitted to.
     #[test]
     fn trace_has_published_moments_and_predicts_mistakes_at_8_and_12() {
-        let stats = Stats::of(&Trace::published(), Arrivals::WINDOW, &MISTAKES.map(|row| row.0));
+        let stats = Stats::of(&Trace::published(), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
         let all = stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
         let missed: Vec<String> = all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
         assert!(missed.is_empty(), "{missed:#?} {stats:?}");

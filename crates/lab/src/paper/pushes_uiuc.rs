@@ -27,7 +27,7 @@ fn uninformed(contacts: u32, loss_ppm: u32, seed: u64) -> Vec<u64> {
     let stop = Stop::Counter { feedback: true, k: 1000 };
     let config = Config { exchange: Exchange::Push, stop, contacts, ..Config::default() };
     let mut epidemic = Epidemic::new(&config, Complete(NODES), seed).expect("valid config");
-    epidemic.cycles().lose(loss_ppm);
+    epidemic.cycles().set_loss(loss_ppm);
     let mut uninformed = vec![u64::from(NODES) - 1];
     while epidemic.informed() < u64::from(NODES) {
         epidemic.step();

@@ -43,7 +43,7 @@ pub(super) fn probe_only_config(helpers: u32) -> Config {
 /// Returns the number of failed probes and the number of distinct members convicted per period, both summed over one run.
 fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
     let mut solo = solo(MEMBERS, seed, probe_only_config(k));
-    solo.lose(((1.0 - q) * 1e6 + 0.5) as u32);
+    solo.set_loss(((1.0 - q) * 1e6 + 0.5) as u32);
     solo.run(2 * PERIOD);
     let (mut failed, mut convicted) = (0, 0);
     for _ in 0..PERIODS {

@@ -2,8 +2,8 @@
 
 use crate::world::*;
 use bruit_node::{Node, Settings};
-use bruit_proto::{Class, Nobody, Reader, Wall};
-use bruit_wire::{KeyRing, Mode, Seal, take_message};
+use bruit_proto::{Class, NoPeers, Reader, Wall};
+use bruit_wire::{EncryptionConfig, KeyRing, Mode, take_message};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,7 +12,7 @@ static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
 fn sealed(i: usize, mode: Mode, session: u64) -> Settings {
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    settings(i).seal(Seal { mode, keys: KeyRing::generate([7; 32]), session, fresh })
+    settings(i).seal(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
 }
 
 /// Returns encrypting nodes `1..=n`. If `with_records`, they have each other's records.
@@ -20,13 +20,13 @@ fn world(n: usize, mode: Mode, with_records: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
         // The default test records all have session 1, so the records below are built with each node's real session.
-        w.nodes.insert(i, Node::new(sealed(i, mode, 100 + i as u64), TestProtocol::default(), Box::new(Nobody)));
+        w.nodes.insert(i, Node::new(sealed(i, mode, 100 + i as u64), TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);
         for j in (1..=n).filter(|j| *j != i && with_records) {
             let record = bruit_proto::Record::new(&format!("node-{j}"), 100 + j as u64, vec![at(j)], Default::default());
             let record = Arc::new(record.unwrap());
-            w.turn(i, |_, cx| cx.know(id(j), Some(&record)));
+            w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
     }
     w
@@ -66,7 +66,7 @@ fn replayed_packets_are_ignored_even_after_a_restart() {
     let mut w = world(3, Mode::Require, true);
     (0..5).for_each(|_| [(1, 2), (2, 3), (3, 1)].iter().for_each(|(i, j)| ping(&mut w, *i, *j)));
     let recorded = w.sent.clone();
-    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(Nobody)));
+    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)));
     let log_lengths = |w: &World| [1, 2, 3].map(|i| w.log(i).len());
     let before = log_lengths(&w);
     for (from, _, bytes) in &recorded {
@@ -120,7 +120,7 @@ fn replayed_streams_are_rejected_even_after_a_restart() {
     let mut w = world(3, Mode::Require, true);
     fetch(&mut w, 3, Class::Ask);
     let recorded: Vec<u8> = w.written.iter().filter(|x| x.1 == 0).flat_map(|x| x.2.clone()).collect();
-    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(Nobody)));
+    w.nodes.insert(2, Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)));
     let log_lengths = [1, 2, 3].map(|i| w.log(i).len());
     for j in 1..=3 {
         let now = w.clock();
@@ -184,7 +184,7 @@ fn encryption_can_be_enabled_and_disabled_at_runtime() {
     let mut w = World::new(2);
     let seal = |mode, session| {
         let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-        Some(Seal { mode, keys: KeyRing::generate([7; 32]), session, fresh })
+        Some(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
     };
     let mut items = 0;
     let mut exchange = |w: &mut World, sealed: bool| {
@@ -250,8 +250,8 @@ fn permissive_mode_works_with_encrypting_and_plaintext_peers() {
         w.sent[before..].iter().all(|x| x.2[0] & 0x80 != 0) && w.sent.len() == before + 2,
         "packets are encrypted once both nodes have exchanged one"
     );
-    w.nodes.insert(2, Node::new(settings(2), TestProtocol::default(), Box::new(Nobody)));
-    w.turn(2, |_, cx| cx.know(id(1), Some(&record(1))));
+    w.nodes.insert(2, Node::new(settings(2), TestProtocol::default(), Box::new(NoPeers)));
+    w.turn(2, |_, cx| cx.set_peer_record(id(1), Some(&record(1))));
     ping(&mut w, 2, 1);
     assert_eq!(pongs(&w, 1), 2, "node 2 has no key yet");
 }

@@ -1,8 +1,8 @@
 //! IP multicast: a node accepts group packets only from members, only once, and only with messages allowed in a group.
 
 use crate::world::*;
-use bruit_node::{KeyRing, Mode, Node, Seal, Settings};
-use bruit_proto::Nobody;
+use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
+use bruit_proto::NoPeers;
 use bruit_wire::{Envelope, put_message};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ const GROUP: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Add
 
 static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
-fn session(i: usize) -> Seal {
+fn session(i: usize) -> EncryptionConfig {
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    Seal { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 100 + i as u64, fresh }
+    EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: 100 + i as u64, fresh }
 }
 
 /// Returns nodes `1..=n` in a multicast group. All but the last have each other's records.
@@ -22,13 +22,13 @@ fn world(n: usize, encrypted: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
         let settings = Settings { seal: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
-        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(Nobody)));
+        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);
         for j in (1..n).filter(|j| *j != i && i < n) {
             let record = bruit_proto::Record::new(&format!("node-{j}"), 100 + j as u64, vec![at(j)], Default::default());
             let record = Arc::new(record.unwrap());
-            w.turn(i, |_, cx| cx.know(id(j), Some(&record)));
+            w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
     }
     w
@@ -81,13 +81,13 @@ fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
     for encrypted in [false, true] {
         let mut w = world(3, encrypted);
         let mut envelope = match encrypted {
-            true => Envelope::sealed("test", id(1), session(1)),
-            false => Envelope::clear("test", id(1)),
+            true => Envelope::encrypted("test", id(1), session(1)),
+            false => Envelope::plaintext("test", id(1)),
         };
         let mut draft = Vec::new();
         envelope.begin(&mut draft);
         [TestMessage::Gossip(1), TestMessage::Ping(1)].iter().for_each(|message| put_message(&mut draft, message));
-        let bytes = envelope.close_group(draft);
+        let bytes = envelope.finish_group(draft);
         deliver(&mut w, 2, 1, &bytes);
         assert_eq!((w.log(2).len(), refused(&mut w, 2)), (1, vec![("not for a group", 1)]));
         let message = multicast(&mut w, 1);

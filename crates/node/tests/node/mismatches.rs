@@ -1,8 +1,8 @@
 //! Mismatch reports: incompatible nodes each report the reason and the other's address. Compatible or absent peers cause none.
 
 use crate::world::*;
-use bruit_node::{KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Node, Now, Output, Seal, Settings};
-use bruit_proto::{Class, Nobody, Time, Wall};
+use bruit_node::{EncryptionConfig, KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Node, Now, Output, Settings};
+use bruit_proto::{Class, NoPeers, Time, Wall};
 use bruit_wire::Envelope;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,12 @@ static FRESH: AtomicU64 = AtomicU64::new(1_000);
 fn node(i: usize, label: &str, key: Option<u8>) -> Settings {
     let open = settings(i).label(label);
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    let seal = key.map(|key| Seal { mode: Mode::Require, keys: KeyRing::generate([key; 32]), session: 100 + i as u64, fresh });
+    let seal = key.map(|key| EncryptionConfig {
+        mode: Mode::Require,
+        keys: KeyRing::generate([key; 32]),
+        session: 100 + i as u64,
+        fresh,
+    });
     Settings { seal, ..open }
 }
 
@@ -38,7 +43,7 @@ fn connect(one: Settings, two: Settings) -> [Vec<Mismatch>; 2] {
 fn connect_with_delay(one: Settings, two: Settings, extra_delay: Duration) -> [Vec<Mismatch>; 2] {
     let mut w = World::new(0);
     for (i, settings) in [(1, one), (2, two)] {
-        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(Nobody)));
+        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);
     }
@@ -101,10 +106,10 @@ fn duplicate_name_is_reported_on_both_sides() {
 #[test]
 fn input_from_a_duplicate_name_is_not_buffered() {
     let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
-    let mut node = Node::new(node(1, "a", None), TestProtocol::default(), Box::new(Nobody));
+    let mut node = Node::new(node(1, "a", None), TestProtocol::default(), Box::new(NoPeers));
     let stream = node.stream_accepted(now, at(2)).unwrap();
     let mut hello = Vec::new();
-    Envelope::clear("a", id(1)).hello(id(1), &mut hello);
+    Envelope::plaintext("a", id(1)).hello(id(1), &mut hello);
     node.stream_receive(now, stream, &hello);
     // Send more than the limit for all streams together.
     (0..=MAX_PARTIAL_BYTES >> 20).for_each(|_| node.stream_receive(now, stream, &vec![1; 1 << 20]));
@@ -118,7 +123,7 @@ fn input_from_a_duplicate_name_is_not_buffered() {
 fn connection_to_self_is_detected() {
     for key in [None, Some(7)] {
         let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
-        let mut node = Node::new(node(1, "a", key), TestProtocol::default(), Box::new(Nobody));
+        let mut node = Node::new(node(1, "a", key), TestProtocol::default(), Box::new(NoPeers));
         let contact = node.contact(at(1));
         let outbound = node.command(now, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
         let inbound = node.stream_accepted(now, at(1)).unwrap();
@@ -140,7 +145,7 @@ fn connection_to_self_is_detected() {
 fn mismatch_is_cleared_when_the_peer_is_gone() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
-        w.nodes.insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(Nobody)));
+        w.nodes.insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
     }
     let contact = w.node(1).contact(at(2));
     w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));

@@ -60,7 +60,7 @@ fn oversized_and_unroutable_messages_are_dropped_and_counted() {
 #[test]
 fn a_contact_is_reached_by_address_alone() {
     let mut w = World::new(2);
-    w.turn(1, |_, cx| cx.know(id(2), None));
+    w.turn(1, |_, cx| cx.set_peer_record(id(2), None));
     let contact = w.node(1).contact(at(2));
     assert_eq!(w.node(1).contact(at(2)), contact);
     w.turn(1, |_, cx| cx.send(contact, TestMessage::Ping(7)));

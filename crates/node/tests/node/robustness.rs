@@ -3,7 +3,7 @@
 
 use crate::world::*;
 use bruit_node::{INBOUND_IDLE_TIMEOUT, MAX_INBOUND, MAX_PARTIAL_BYTES, MAX_REASONS, Node, Now, Output};
-use bruit_proto::{Class, Nobody, PeerId, StreamId, Time, Wall, Why};
+use bruit_proto::{Class, CloseReason, NoPeers, PeerId, StreamId, Time, Wall};
 use bruit_wire::{Envelope, put_message};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ fn now(micros: u64) -> Now {
 }
 
 fn started_node() -> Node<TestProtocol> {
-    let mut node = Node::new(settings(1), TestProtocol::default(), Box::new(Nobody));
+    let mut node = Node::new(settings(1), TestProtocol::default(), Box::new(NoPeers));
     node.start(now(0));
     node
 }
@@ -24,7 +24,7 @@ fn drain(node: &mut Node<TestProtocol>) -> Vec<Output<String>> {
 }
 
 fn envelope(me: PeerId) -> Envelope {
-    Envelope::clear("test", me)
+    Envelope::plaintext("test", me)
 }
 
 /// Returns a packet for node 1 with a valid envelope around any `body`.
@@ -32,7 +32,7 @@ fn packet(body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     envelope(id(2)).begin(&mut bytes);
     bytes.extend_from_slice(body);
-    envelope(id(2)).seal(id(1), &mut bytes);
+    envelope(id(2)).finish_plaintext(id(1), &mut bytes);
     bytes
 }
 
@@ -67,11 +67,11 @@ fn a_flood_of_garbage_changes_nothing_but_counters() {
 fn misaddressed_packets_are_rejected_with_a_reason() {
     let mut node = started_node();
     let mut send = |label: &str, from: PeerId, to: PeerId| {
-        let envelope = Envelope::clear(label, from);
+        let envelope = Envelope::plaintext(label, from);
         let mut bytes = Vec::new();
         envelope.begin(&mut bytes);
         put_message(&mut bytes, &TestMessage::Ping(1));
-        envelope.seal(to, &mut bytes);
+        envelope.finish_plaintext(to, &mut bytes);
         node.receive(now(1), at(2), &bytes);
     };
     send("other", id(2), id(1));
@@ -315,7 +315,7 @@ impl Checker {
             }
             Action::Sent(s, n) => node.stream_sent(now, StreamId(*s), *n),
             Action::Ended(s) => node.stream_ended(now, StreamId(*s)),
-            Action::Failed(s) => node.stream_failed(now, StreamId(*s), Why::Reset),
+            Action::Failed(s) => node.stream_failed(now, StreamId(*s), CloseReason::Reset),
             Action::Wait(micros) => self.t += u64::from(*micros),
             Action::Packet(body) => node.receive(now, at(2), &packet(body)),
         }

@@ -120,7 +120,7 @@ fn stream_to_another_node_at_the_same_address_is_reset() {
     let mut w = World::new(2);
     w.turn(1, |p, cx| {
         let old = bruit_proto::Record::new("old", 1, vec![at(2)], Default::default()).unwrap();
-        cx.know(old.id(), Some(&std::sync::Arc::new(old.clone())));
+        cx.set_peer_record(old.id(), Some(&std::sync::Arc::new(old.clone())));
         p.fetch(cx, old.id(), 3, Class::Ask)
     });
     w.run(second());

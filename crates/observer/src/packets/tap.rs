@@ -54,7 +54,7 @@ async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
 /// Returns the names of those peers that are members.
 async fn names(node: &Node, peers: Vec<PeerId>) -> Option<BTreeMap<PeerId, String>> {
     let name = |full: &Full, id: PeerId| Some((id, full.swim().member(id)?.record.name().to_owned()));
-    node.handle().look(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
+    node.handle().inspect(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect()).await.ok()
 }
 
 /// Returns the node's most recent sampled packets as JSON, with their messages decoded.

@@ -4,7 +4,7 @@ use crate::at::At;
 use axum::Json;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use bruit::{Filter, Share, Waited};
+use bruit::{Coverage, DeliveryReport, Filter};
 use bruit_http::{Body, JsonResult, Problem, body_json};
 use serde::Deserialize;
 use serde_json::json;
@@ -48,13 +48,13 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult {
         let id = node.event_to(group, &request.name, payload).await?;
         return Ok(Json(json!({ "name": request.name, "id": id.to_string() })));
     };
-    let share: Share = share.parse().map_err(|e| Problem::bad_request(format!("wait: {e}")))?;
+    let share: Coverage = share.parse().map_err(|e| Problem::bad_request(format!("wait: {e}")))?;
     let timeout = request.timeout_ms.unwrap_or(DEFAULT_WAIT_MS);
     if timeout > MAX_WAIT_MS {
         return Err(Problem::bad_request(format!("`timeout_ms` is {timeout}, but must be at most {MAX_WAIT_MS} ms")));
     }
     let waited = node.event_wait(group, &request.name, payload, share, Duration::from_millis(timeout)).await?;
-    let Waited { id, addressed, covered, missing, took, met } = waited;
+    let DeliveryReport { id, addressed, covered, missing, took, met } = waited;
     Ok(Json(json!({
         "name": request.name,
         "id": id.to_string(),

@@ -3,7 +3,7 @@
 use crate::at::At;
 use crate::zone;
 use axum::Json;
-use bruit::ring::{Move, SLOTS, Sharer};
+use bruit::ring::{Move, RingMember, SLOTS};
 use bruit::{PeerId, Stopped};
 use bruit_http::{JsonResult, Problem, Query};
 use serde::Deserialize;
@@ -22,10 +22,10 @@ pub(crate) struct Compare {
 /// Lists the ring members. With `?compare=true`, also queries each member for its ring version.
 pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>) -> JsonResult {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
-    let snapshot = node.ring().shares()?;
-    let owned = snapshot.ring().map(|ring| ring.shares()).unwrap_or_default();
+    let snapshot = node.ring().snapshot()?;
+    let owned = snapshot.ring().map(|ring| ring.slot_counts()).unwrap_or_default();
     let hex = |hash: u64| (hash != 0).then(|| format!("{hash:016x}"));
-    let member = |ring_member: &Sharer| {
+    let member = |ring_member: &RingMember| {
         let report = reports.get(&ring_member.record.id());
         let own = (ring_member.record.name() == node.name()).then(|| snapshot.version());
         let differs = report.and_then(|report| report.differs);
@@ -41,7 +41,7 @@ pub(crate) async fn all(At(node): At, Query(Compare { compare }): Query<Compare>
             "differs": differs,
         })
     };
-    let mut members: Vec<Value> = snapshot.sharers().iter().map(member).collect();
+    let mut members: Vec<Value> = snapshot.members().iter().map(member).collect();
     members.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
     Ok(Json(json!({ "slots": SLOTS, "version": hex(snapshot.version()), "members": members })))
 }
@@ -59,11 +59,11 @@ pub(crate) async fn plan(At(node): At, Query(Plan { n, list }): Query<Plan>) -> 
     if !(1..=MAX_OWNERS).contains(&owners) {
         return Err(Problem::bad_request(format!("`n`, the number of owners per slot, must be between 1 and {MAX_OWNERS}")));
     }
-    let (snapshot, members) = (node.ring().shares()?, node.members().await?);
+    let (snapshot, members) = (node.ring().snapshot()?, node.members().await?);
     // With many owners per slot, the computation would block the runtime for longer than a probe timeout.
     let plan = tokio::task::spawn_blocking(move || {
         let records =
-            members.iter().map(|member| &member.record).chain(snapshot.sharers().iter().map(|ring_member| &ring_member.record));
+            members.iter().map(|member| &member.record).chain(snapshot.members().iter().map(|ring_member| &ring_member.record));
         let names = records.map(|record| (record.id(), record.name())).collect();
         json!({ "moves": grouped(snapshot.moves(owners), &names, list), "moved": grouped(snapshot.moved(owners), &names, list) })
     });

@@ -92,6 +92,6 @@ pub(crate) async fn last_exchange(node: &Node) -> Result<Value, Problem> {
 
 /// Converts an exchange to JSON: its three messages and their sizes in bytes.
 fn exchange_json(exchange: &Exchange, names: &Names) -> Value {
-    let [syn, ack, ack2] = exchange.cards(&|id| names.name(id));
+    let [syn, ack, ack2] = exchange.items(&|id| names.name(id));
     json!({ "with": names.name(exchange.with), "syn": syn, "ack": ack, "ack2": ack2, "bytes": exchange.sizes() })
 }

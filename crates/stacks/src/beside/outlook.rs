@@ -40,7 +40,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             }
             match member.status {
                 Status::Left => {}
-                Status::Dead if is_among_partial && member.is_recalled() => {}
+                Status::Dead if is_among_partial && member.is_restored() => {}
                 Status::Dead => outlook.failed_members = true,
                 Status::Alive if !is_known && now.since(member.since) >= ANNOUNCEMENT_TIMEOUT => {}
                 _ => outlook.unknown_members = true,

@@ -2,12 +2,12 @@
 
 use super::Beside;
 use bruit_proto::{Context, Protocol};
-use bruit_unicast::{Event, Letter};
+use bruit_unicast::{DirectMessage, Event};
 
 /// Carries out the decisions of ring control in the stack `W`.
 pub(crate) trait RingHost<W: Protocol>: Send {
     /// Returns whether a direct message is accepted, or `None` if it is not addressed to the ring.
-    fn on_direct_message(&mut self, stack: &mut W, cx: &mut Context<'_, W>, letter: &Letter) -> Option<bool>;
+    fn on_direct_message(&mut self, stack: &mut W, cx: &mut Context<'_, W>, letter: &DirectMessage) -> Option<bool>;
     /// Carries out pending decisions. Returns `false` if endpoint state refused one.
     fn advance(&mut self, stack: &mut W, cx: &mut Context<'_, W>) -> bool;
 }

@@ -2,7 +2,7 @@
 //! shared keys go to the store, and the store's changes are applied to endpoint state.
 
 use super::Beside;
-use bruit_kv::{Change, Done, Kv, Place, SHARED, Stage};
+use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX, Stage};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
 /// How long some member must lack the store before shared keys are also published in endpoint state. The delay gives a joining
@@ -20,7 +20,7 @@ const MAX_RELOAD_KEYS: usize = 1 << 16;
 /// The progress of endpoint state in following the key-value store.
 #[derive(Debug, Default)]
 pub(crate) struct SharedKeySync {
-    cursor: Place,
+    cursor: Cursor,
     /// The store's count of changes to shared keys when endpoint state last caught up. `None` forces a full reload.
     change_count: Option<u64>,
     last_report: Option<Time>,
@@ -31,9 +31,9 @@ pub(crate) struct SharedKeySync {
 /// The operations on shared keys in endpoint state. They are function pointers because the stack is generic over `R`.
 pub(crate) struct SharedKeyHooks<R: Protocol> {
     /// Takes the writes to shared keys since the last call, and whether endpoint state requests a full reload.
-    pub(crate) take_writes: fn(&mut R) -> (Vec<Done>, bool),
+    pub(crate) take_writes: fn(&mut R) -> (Vec<LastWrite>, bool),
     /// Applies changes from the store. The flag marks a full reload, in which keys that are not listed have been deleted.
-    pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<Done>, bool),
+    pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<LastWrite>, bool),
     /// Reports the members that lack the store, whether the store is full, and whether it is synced, persisted and stable.
     pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
 }
@@ -67,7 +67,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     ) {
         self.shared.last_report = Some(cx.now);
         let (Some(kv), members) = (&self.kv, self.core.swim()) else { return };
-        let is_replica = |peer: &PeerId| kv.friends().binary_search(peer).is_ok();
+        let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
         let mut without: Vec<PeerId> = (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
         without.sort_unstable();
         let stable_for = self.shared.track_coverage(!without.is_empty(), cx.now);
@@ -75,7 +75,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             without.clear();
         }
         let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
-        let is_full = kv.base().bytes() >= kv.max();
+        let is_full = kv.table().bytes() >= kv.max();
         self.lend_also(cx, |also, cx| set_store_status(also, cx, without, is_full, settled));
     }
 }
@@ -90,25 +90,30 @@ impl SharedKeySync {
     }
 
     /// Returns the changes to shared keys since the last call, or all shared keys. The flag is `true` in the second case.
-    fn next_changes(&mut self, kv: &Kv) -> Option<(Vec<Done>, bool)> {
-        let (base, changes) = (kv.base(), Some(kv.base().shared().1));
+    fn next_changes(&mut self, kv: &Kv) -> Option<(Vec<LastWrite>, bool)> {
+        let (base, changes) = (kv.table(), Some(kv.table().shared().1));
         if self.change_count == changes {
-            self.cursor = base.place();
+            self.cursor = base.cursor();
             return None;
         }
-        let to_write = |row: &bruit_kv::Row| Done { key: row.key().into(), stamp: row.stamp(), value: Some(row.value().into()) };
-        let page = kv.changes(self.cursor, SHARED, MAX_CHANGES_PER_TURN);
+        let to_write =
+            |row: &bruit_kv::Row| LastWrite { key: row.key().into(), stamp: row.version(), value: Some(row.value().into()) };
+        let page = kv.changes(self.cursor, SHARED_PREFIX, MAX_CHANGES_PER_TURN);
         let is_reload = page.gap || self.change_count.is_none();
         if is_reload || !page.more {
             self.change_count = changes;
         }
-        self.cursor = if is_reload { base.place() } else { page.next };
+        self.cursor = if is_reload { base.cursor() } else { page.next };
         let writes = page.changes.into_iter().map(|change| match change {
             Change::Put(row) => to_write(&row),
-            Change::Gone(key, stamp) => Done { key: key.into(), stamp, value: None },
+            Change::Gone(key, stamp) => LastWrite { key: key.into(), stamp, value: None },
         });
         Some((
-            if is_reload { base.scan(SHARED, None).take(MAX_RELOAD_KEYS).map(to_write).collect() } else { writes.collect() },
+            if is_reload {
+                base.scan(SHARED_PREFIX, None).take(MAX_RELOAD_KEYS).map(to_write).collect()
+            } else {
+                writes.collect()
+            },
             is_reload,
         ))
     }
@@ -117,15 +122,15 @@ impl SharedKeySync {
 /// Conversions between shared keys and the keys of the key-value store.
 #[cfg(feature = "state")]
 pub(crate) mod path {
-    use super::{Done, SHARED};
-    use bruit_kv::Stamp;
+    use super::{LastWrite, SHARED_PREFIX};
+    use bruit_kv::Version;
     use bruit_state::{Key, SharedWrite};
     use std::fmt::Write;
 
     /// Returns the store key `state/NAMESPACE/NAME`. Percent signs, control characters and slashes in the namespace are
     /// percent-encoded.
     pub(crate) fn encode(key: &Key) -> String {
-        let mut path = String::from(SHARED);
+        let mut path = String::from(SHARED_PREFIX);
         for (text, slash) in [(&key.namespace, '/'), (&key.name, '%')] {
             for c in text.chars() {
                 if c == '%' || c == slash || c.is_control() {
@@ -143,7 +148,7 @@ pub(crate) mod path {
 
     /// Parses a store key. Returns `None` if it does not denote a shared key.
     pub(crate) fn decode(path: &str) -> Option<Key> {
-        let (namespace, name) = path.strip_prefix(SHARED)?.split_once('/')?;
+        let (namespace, name) = path.strip_prefix(SHARED_PREFIX)?.split_once('/')?;
         let key = Key::shared(&unescape(namespace)?, &unescape(name)?);
         let fits = |text: &str| (1..=Key::MAX).contains(&text.len());
         (fits(&key.namespace) && fits(&key.name)).then_some(key)
@@ -164,13 +169,13 @@ pub(crate) mod path {
         String::from_utf8(bytes).ok()
     }
 
-    pub(crate) fn to_store((key, write): (Key, SharedWrite)) -> Done {
+    pub(crate) fn to_store((key, write): (Key, SharedWrite)) -> LastWrite {
         let value = write.value.map(|text| text.as_bytes().to_vec());
-        Done { key: encode(&key), stamp: Stamp { at: write.stamp, by: write.writer }, value }
+        LastWrite { key: encode(&key), stamp: Version { at: write.stamp, by: write.writer }, value }
     }
 
     /// Converts a write of the store. Returns `None` if its key is not a shared key or its value is not UTF-8.
-    pub(crate) fn from_store(write: Done) -> Option<(Key, SharedWrite)> {
+    pub(crate) fn from_store(write: LastWrite) -> Option<(Key, SharedWrite)> {
         let value = write.value.map(|value| String::from_utf8(value).map(Into::into)).transpose().ok()?;
         Some((decode(&write.key)?, SharedWrite { stamp: write.stamp.at, writer: write.stamp.by, value }))
     }

@@ -7,7 +7,7 @@ use bruit_proto::{Context, Duration, PeerId, Peers, Restored};
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
-use bruit_unicast::Letter;
+use bruit_unicast::DirectMessage;
 use std::sync::Arc;
 
 /// The port of direct messages that drain their receiver. The payload is the duration in milliseconds, in 64 bits.
@@ -28,7 +28,7 @@ struct Host {
 }
 
 impl RingHost<Full> for Host {
-    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &Letter) -> Option<bool> {
+    fn on_direct_message(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, letter: &DirectMessage) -> Option<bool> {
         (letter.port == DRAIN_PORT).then(|| {
             let Ok(millis) = letter.payload[..].try_into() else { return false };
             let within = Duration::from_millis(u64::from_be_bytes(millis));
@@ -46,7 +46,7 @@ impl RingHost<Full> for Host {
             full.control_mut().observe(cx.now, discovery);
         }
         let mut is_accepted = true;
-        if let Some(status) = full.control_mut().next_standing() {
+        if let Some(status) = full.control_mut().next_status() {
             is_accepted = full.publish_ring_status(cx, status, &self.config).is_ok();
             full.control_mut().on_published(is_accepted.then_some(status));
         }

@@ -1,7 +1,7 @@
 //! Tests of `Beside`: Core and a custom protocol in one node, sharing a peer table.
 
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Protocol, Reader, Record, Rng, Tags, Wire};
 use bruit_stacks::beside::{Beside, Event, Message};
 use bruit_stacks::events::Filter;
@@ -107,7 +107,7 @@ fn samples() -> Vec<Message<Hello, Never>> {
 #[test]
 fn passes_conformance_tests() {
     let samples = samples();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(|i| record(i, 1).id()).collect(),
         make: &stack,
         greet: &|site, stack: &mut Beside<Greet>, cx| {

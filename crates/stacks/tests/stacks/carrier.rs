@@ -2,9 +2,9 @@
 
 use bruit_kit::Invalid;
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Duration, PeerId, Reader, Record, Rng, Tags, Wire};
-use bruit_stacks::events::{Filter, Infection, Parcel, Stamp, Standing, UserEvent, Wait};
+use bruit_stacks::events::{CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait};
 use bruit_stacks::multicast::tree::Key;
 use bruit_stacks::multicast::{mail, tree};
 use bruit_stacks::{Core, CoreConfig, Event, Message, Never, Spread, beside, carrier, rumor};
@@ -67,13 +67,13 @@ fn event_is_delivered_once_and_dissemination_stops() {
     for (spread, loss) in protocols().into_iter().flat_map(|spread| [(spread.clone(), 0), (spread, 10)]) {
         let mut net = joined(loss, |_| spread.clone());
         broadcast(&mut net, 7, "deploy");
-        assert!(matches!(newest(&net, 7).standing, Standing::Infective { left: None }), "{spread:?}");
+        assert!(matches!(newest(&net, 7).standing, InfectionState::Infective { left: None }), "{spread:?}");
         net.run(Duration::from_secs(8));
         for i in 1..=N {
             let events = net.events(i);
             assert_eq!(delivered(&events), ["deploy"], "node {i}, {loss} %, {spread:?}");
             let quiet = events.iter().filter(|event| matches!(event, Event::Quiet(_))).count();
-            assert_eq!((quiet, newest(&net, i).standing), (1, Standing::Removed), "node {i}, {loss} %, {spread:?}");
+            assert_eq!((quiet, newest(&net, i).standing), (1, InfectionState::Removed), "node {i}, {loss} %, {spread:?}");
         }
     }
 }
@@ -121,7 +121,7 @@ fn dissemination_stops_when_no_peer_runs_the_same_protocol() {
         broadcast(&mut net, 1, "deploy");
         net.run(Duration::from_secs(8));
         (1..=N).for_each(|i| assert_eq!(delivered(&net.events(i)), ["deploy"], "node {i}, {spread:?}"));
-        assert_eq!(newest(&net, 1).standing, Standing::Removed, "{spread:?}");
+        assert_eq!(newest(&net, 1).standing, InfectionState::Removed, "{spread:?}");
     }
 }
 
@@ -150,7 +150,7 @@ fn samples() -> Vec<Message> {
     let id = bruit_stacks::events::EventId { origin: record(2, 1).id(), serial: 9 };
     let stamp = Stamp { ltime: 3, id };
     let event = UserEvent { stamp, filter: Filter::all(), wait: Wait::No, name: "e".into(), payload: [1][..].into() };
-    let parcel = Parcel { event: Arc::new(event), age: Duration::from_millis(7) };
+    let parcel = CarriedEvent { event: Arc::new(event), age: Duration::from_millis(7) };
     let key = Key { origin: id.origin, life: 5 };
     let rumors = [rumor::Message::Tell(parcel.clone(), 1), rumor::Message::Heard(stamp, true), rumor::Message::Ask];
     let mail = [mail::Message::Item(parcel.clone(), true), mail::Message::Got(stamp)];
@@ -176,7 +176,7 @@ fn messages_are_decoded_by_tag() {
 fn passes_conformance_tests() {
     for spread in protocols() {
         let samples = samples();
-        let subject = Subject {
+        let subject = ConformanceTest {
             ids: (1..=5).map(|i| record(i, 1).id()).collect(),
             make: &|site| core(site, spread.clone()),
             greet: &|site, core: &mut Core, cx| {

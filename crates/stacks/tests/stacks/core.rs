@@ -1,7 +1,7 @@
 //! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its packets.
 
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, Duration, PeerId, Reader, Record, Rng, Tags, Wire};
 use bruit_stacks::events::{self, Filter};
 use bruit_stacks::{Core, CoreConfig, Event, Message, swim};
@@ -137,7 +137,7 @@ fn samples() -> Vec<Message> {
 #[test]
 fn passes_conformance_tests() {
     let samples = samples();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(|i| record(i, 1, "").id()).collect(),
         make: &|site| core(site, u64::from(site)),
         greet: &|site, core: &mut Core, cx| {

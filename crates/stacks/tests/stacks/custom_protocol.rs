@@ -1,8 +1,8 @@
 //! Tests of a custom protocol that runs next to the full stack.
 
-use bruit_proto::guest::Guest;
+use bruit_proto::guest::CustomProtocol;
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
 use bruit_stacks::beside::Message;
 use bruit_stacks::{CoreConfig, Full, history, swim};
@@ -66,7 +66,7 @@ impl Protocol for Oldest {
             cx.send(peer, Version(self.version));
         }
     }
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, _: bruit_proto::Receipt, outcome: Result<(), bruit_proto::Lost>) {
+    fn on_stored(&mut self, _: &mut Context<'_, Self>, _: bruit_proto::Receipt, outcome: Result<(), bruit_proto::PersistError>) {
         self.stored += u32::from(outcome.is_ok());
     }
 }
@@ -78,7 +78,7 @@ fn record(site: u32) -> Arc<Record> {
     Arc::new(Record::new(&format!("n{site}"), site.into(), vec![at], Tags::default()).unwrap())
 }
 
-fn node(site: u32, guest: Option<Guest>) -> Full {
+fn node(site: u32, guest: Option<CustomProtocol>) -> Full {
     let restored = Restored::new(BTreeMap::new());
     let full = Full::full(site.into(), CoreConfig::default(), history::Config::default(), record(site), &restored);
     #[cfg(feature = "state")]
@@ -89,8 +89,8 @@ fn node(site: u32, guest: Option<Guest>) -> Full {
     }
 }
 
-fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> Guest {
-    Guest::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
+fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> CustomProtocol {
+    CustomProtocol::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
@@ -149,7 +149,7 @@ fn passes_conformance_tests() {
     let custom = Message::decode(&mut Reader::new(&bytes)).expect("the tag is in the range for custom protocols");
     assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
     let samples: Vec<<Full as Protocol>::Message> = vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=N).map(|i| record(i).id()).collect(),
         make: &|site| node(site, Some(oldest(site, |_| {}))),
         greet: &|site, full: &mut Full, cx| {

@@ -1,11 +1,11 @@
 //! Tests of `Full`: membership, events and history share one disk and survive a restart.
 
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Duration, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
 use bruit_stacks::beside::{Event, Message};
 use bruit_stacks::events::Filter;
-use bruit_stacks::history::{self, What};
+use bruit_stacks::history::{self, Operation};
 use bruit_stacks::{CoreConfig, Full, FullEvent, swim};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,13 +36,13 @@ fn joined() -> Harness<Full> {
 }
 
 fn entries(net: &Harness<Full>, i: u32) -> Vec<String> {
-    net.site(i).history().book().iter().map(|entry| format!("{entry:?}")).collect()
+    net.site(i).history().log().iter().map(|entry| format!("{entry:?}")).collect()
 }
 
 #[test]
 fn cluster_recovers_from_full_restart_without_seeds() {
     let mut net = joined();
-    net.turn(2, |full, cx| full.append(cx, What::Join, "n2", "ops")).expect("the entry is accepted");
+    net.turn(2, |full, cx| full.append(cx, Operation::Join, "n2", "ops")).expect("the entry is accepted");
     net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all())).expect("the event is accepted");
     net.run(Duration::from_secs(8));
     let before = entries(&net, 1);
@@ -65,7 +65,7 @@ fn cluster_recovers_from_full_restart_without_seeds() {
 #[test]
 fn each_protocol_persists_under_its_own_prefix() {
     let mut net = joined();
-    net.turn(1, |full, cx| full.append(cx, What::ForceLeave, "n9", "ops")).expect("the entry is accepted");
+    net.turn(1, |full, cx| full.append(cx, Operation::ForceLeave, "n9", "ops")).expect("the entry is accepted");
     net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all())).expect("the event is accepted");
     net.run(Duration::from_secs(5));
     let prefixes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
@@ -96,18 +96,18 @@ fn messages_are_decoded_by_tag() {
 #[test]
 fn passes_conformance_tests() {
     let samples = samples();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=N).map(|i| record(i, 1).id()).collect(),
         make: &|site| full(site, site.into(), &BTreeMap::new()),
         greet: &|site, full: &mut Full, cx| {
-            full.append(cx, What::Join, "n", "ops").expect("a node without peers accepts entries");
+            full.append(cx, Operation::Join, "n", "ops").expect("a node without peers accepts entries");
             if site > 1 {
                 full.join(cx, &[PeerId::contact(1)]);
             }
         },
         arbitrary: &|rng: &mut Rng| corrupted(&samples, rng),
         timers: 19,
-        holds: &|full| full.swim().members().count() + full.events().store().len() + full.history().book().len(),
+        holds: &|full| full.swim().members().count() + full.events().store().len() + full.history().log().len(),
         most: 6_000,
     };
     subject.check();
@@ -122,7 +122,7 @@ fn history_digest_is_always_piggybacked() {
     let before: Vec<u64> = (1..=N).map(|i| net.site(i).history().counters().compared).collect();
     net.record();
     net.run(Duration::from_secs(60));
-    let trace = net.story();
+    let trace = net.take_trace_lines();
     let packets = trace.iter().filter(|line| line.contains("Own(Digest("));
     let alone: Vec<_> = packets.filter(|line| !line.contains("Swim(")).collect();
     assert!(alone.is_empty(), "{alone:?}");

@@ -2,7 +2,7 @@
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Record, Restored, Tags, Time};
-use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Question, Totals};
+use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Query, Totals};
 use bruit_stacks::events::Filter;
 use bruit_stacks::swim::Profile;
 use bruit_stacks::{CoreConfig, Full, Membership, history};
@@ -56,10 +56,10 @@ impl Cluster {
         self.events.remove(&site).unwrap_or_default()
     }
 
-    fn query(&mut self, site: u32, query: Question) -> Answer {
+    fn query(&mut self, site: u32, query: Query) -> Answer {
         self.events(site);
         let wait = Duration::from_secs(2);
-        self.net.turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, query, wait))).unwrap().unwrap();
+        self.net.turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, query, wait))).unwrap().unwrap();
         for _ in 0..2100 {
             self.net.run(Duration::from_millis(1));
             if let Some(Event::Answered(answer)) = self.events(site).into_iter().next() {
@@ -76,13 +76,13 @@ impl Cluster {
     }
 
     fn coordinators(&self, n: u32) -> Vec<u32> {
-        let coordinates = |i: &u32| self.net.is_up(*i) && self.net.site(*i).aggregate().is_some_and(Aggregate::is_keeping);
+        let coordinates = |i: &u32| self.net.is_up(*i) && self.net.site(*i).aggregate().is_some_and(Aggregate::is_coordinator);
         (1..=n).filter(coordinates).collect()
     }
 }
 
-fn load() -> Question {
-    Question::of("load").unwrap()
+fn load() -> Query {
+    Query::of("load").unwrap()
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn filtered_and_name_queries_work() {
     let web = Filter::tags([("role", "web")]).unwrap();
     let totals = cluster.query(9, load().within(web)).totals;
     assert_eq!((totals.answered, totals.outside, totals.sum), (10, 20, 165.0));
-    assert_eq!(cluster.query(9, Question::names()).totals.names["load"], 30);
+    assert_eq!(cluster.query(9, Query::names()).totals.names["load"], 30);
 }
 
 /// As with full membership, a silent node is awaited until the deadline, but not once its failure is known.
@@ -141,7 +141,7 @@ fn standing_query_has_one_coordinator() {
     let n = 50;
     let mut cluster = Cluster::new(n, 7, 0);
     for i in 1..=n {
-        cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load()))).unwrap().unwrap();
+        cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load()))).unwrap().unwrap();
     }
     let mut sum = 1275.0;
     for _ in 0..3 {
@@ -167,7 +167,11 @@ fn a_standing_query_covers_all_nodes_over_slow_links() {
         let links = Links { delay: (delay, delay + Duration::from_millis(10)), ..Links::default() };
         let mut cluster = Cluster::with(n, seed, links, Config { again: delay, ..Config::default() }, Profile::Wan);
         for i in 1..=n {
-            cluster.net.turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.keep(cx, load()))).unwrap().unwrap();
+            cluster
+                .net
+                .turn(i, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())))
+                .unwrap()
+                .unwrap();
         }
         cluster.net.run(Duration::from_secs(15));
         cluster.events(1);
@@ -184,7 +188,7 @@ fn burst(cluster: &mut Cluster, n: u32) -> Vec<(u32, Totals)> {
     for site in (0..30).flat_map(|_| 1..=n) {
         cluster
             .net
-            .turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.ask(cx, load(), wait)))
+            .turn(site, |full, cx| full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, load(), wait)))
             .unwrap()
             .unwrap();
     }

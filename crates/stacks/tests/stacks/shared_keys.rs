@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     fn put(&mut self, i: u32, key: &str, value: &str) -> Result<kv::Accepted, kv::Refused> {
-        let mutation = kv::Order { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
+        let mutation = kv::Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
         self.0.turn(i, |full, cx| full.write(cx, &[mutation], None)).unwrap()
     }
 
@@ -130,7 +130,7 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     assert!(!cluster.0.events(1).iter().any(is_shared_change), "rewriting the same value is not a change");
     assert_eq!((1..=N).map(|i| cluster.published_count(i)).sum::<usize>(), 0);
     let row = cluster.0.site(1).kv().unwrap().get("state/bucket/n_val").unwrap().cloned();
-    assert_eq!(row.map(|row| (row.value().to_vec(), row.stamp().by)), Some((b"5".to_vec(), id(3))));
+    assert_eq!(row.map(|row| (row.value().to_vec(), row.version().by)), Some((b"5".to_vec(), id(3))));
     cluster.0.turn(3, Full::leave);
     cluster.run(2);
     cluster.0.kill(3);
@@ -277,7 +277,7 @@ fn independently_created_databases_agree_on_shared_keys() {
     cluster.0.heal();
     cluster.0.turn(4, |full, cx| full.join(cx, &[PeerId::contact(1)]));
     cluster.run(15);
-    assert_eq!(cluster.0.site(4).kv().unwrap().apart().count(), 3);
+    assert_eq!(cluster.0.site(4).kv().unwrap().conflicting_peers().count(), 3);
     assert_eq!(cluster.values("n_val"), one("9"));
     cluster.set(1, "n_val", "8").unwrap();
     cluster.run(10);
@@ -353,5 +353,5 @@ fn a_replica_without_endpoint_state_shares_the_database() {
     cluster.put(1, "a", "1").unwrap();
     cluster.put(N, "b", "1").unwrap();
     cluster.run(1);
-    assert!((1..=N).all(|i| cluster.0.site(i).kv().unwrap().base().len() == 2));
+    assert!((1..=N).all(|i| cluster.0.site(i).kv().unwrap().table().len() == 2));
 }

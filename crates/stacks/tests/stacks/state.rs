@@ -2,7 +2,7 @@
 #![cfg(feature = "state")]
 
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Context, Duration, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
 use bruit_stacks::beside::{Event, Message};
 use bruit_stacks::state::{self, Sums, Syn};
@@ -92,12 +92,12 @@ fn values_replicate_and_shared_keys_survive_restart() {
 fn enabling_state_does_not_move_other_stored_rows() {
     let mut net = joined(fresh);
     net.turn(1, |full, cx| share(full, cx, "3")).expect("state is enabled");
-    net.turn(1, |full, cx| full.append(cx, history::What::Join, "n1", "ops")).expect("the entry is accepted");
+    net.turn(1, |full, cx| full.append(cx, history::Operation::Join, "n1", "ops")).expect("the entry is accepted");
     net.run(Duration::from_secs(5));
     let rows = |prefix: u8| net.disk(1).keys().filter(|key| key[0] == prefix).count();
     assert_eq!((rows(1), rows(2)), (1, 2), "history: one entry; state: the generation and one shared key");
     let disk = net.disk(1).clone();
-    assert_eq!(stateless(1, 9, &disk).history().book().len(), 1, "a process without state still reads the history");
+    assert_eq!(stateless(1, 9, &disk).history().log().len(), 1, "a process without state still reads the history");
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn state_checksum_is_always_piggybacked() {
     net.run(Duration::from_secs(20));
     net.record();
     net.run(Duration::from_secs(60));
-    let trace = net.story();
+    let trace = net.take_trace_lines();
     assert!(trace.iter().any(|line| line.contains("Also(Sum(")));
     let (timers, packets): (Vec<_>, Vec<_>) =
         trace.iter().filter(|line| line.contains("Also(") && !line.contains("Swim(")).partition(|line| line.contains("timer"));
@@ -156,7 +156,7 @@ fn messages_are_decoded_by_tag() {
 #[test]
 fn passes_conformance_tests() {
     let samples = samples();
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=N).map(|i| record(i, 1).id()).collect(),
         make: &fresh,
         greet: &|site, full: &mut Full, cx| {
@@ -169,7 +169,7 @@ fn passes_conformance_tests() {
         timers: 22,
         holds: &|full| {
             let state = full.state().map_or(0, state::State::tracked_entries);
-            full.swim().members().count() + full.events().store().len() + full.history().book().len() + state
+            full.swim().members().count() + full.events().store().len() + full.history().log().len() + state
         },
         most: 8_000,
     };

@@ -3,7 +3,7 @@
 use crate::common::stack::{self, Node};
 use bruit_kit::Hlc;
 use bruit_proto::harness::Pulse;
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, PeerId, Protocol, Rng};
 use bruit_state::{Ack, Ack2, Config, Delta, Digest, HeartBeat, Key, Message, State, Status, Sums, Syn, Value};
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn passes_conformance_tests_with_heartbeats() {
         state.set_seeds(&[PeerId(1)]);
         state
     };
-    Subject {
+    ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &make,
         greet: &|_, state, cx| drop(state.set(cx, "hello", "world")),
@@ -71,7 +71,7 @@ fn passes_conformance_tests_in_a_stack() {
     let arbitrary = |rng: &mut Rng| {
         if rng.chance(50_000) { stack::Message::Beat(Pulse::Ping) } else { stack::Message::State(corrupted(&samples, rng)) }
     };
-    let subject = Subject {
+    let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| Node::new(PeerId(site.into()), 1, config.clone(), None),
         greet: &|_, node: &mut Node, cx| {

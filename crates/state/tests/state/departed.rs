@@ -10,7 +10,7 @@ macro_rules! traffic {
     ($cluster:expr) => {{
         $cluster.net.record();
         $cluster.run(10);
-        $cluster.net.story().iter().map(String::len).sum::<usize>()
+        $cluster.net.take_trace_lines().iter().map(String::len).sum::<usize>()
     }};
 }
 

@@ -26,10 +26,10 @@ impl Trace {
 
     /// Runs `begin` and then the cluster for `millis`, and appends the messages and each node's events to the trace.
     fn record_step(&mut self, heading: &str, millis: u64, begin: impl FnOnce(&mut Cluster)) {
-        self.cluster.net.record_in(Notation::note);
+        self.cluster.net.record_with_notation(Notation::note);
         begin(&mut self.cluster);
         self.cluster.net.run(Duration::from_millis(millis));
-        let messages = self.cluster.net.story();
+        let messages = self.cluster.net.take_trace_lines();
         self.text += &format!("{}{heading}\n{}\n", if self.text.is_empty() { "" } else { "\n" }, messages.join("\n"));
         for i in 1..=3 {
             let events: Vec<String> = self.cluster.events(i).iter().map(|event| format!("{event:?}")).collect();
@@ -102,11 +102,11 @@ fn back_from_quarantine() {
 fn a_change_among_members() {
     let mut members = common::stack::Members::with(4, 1, 0, Config { detector: Detector::Swim, ..Config::default() });
     members.run(3);
-    members.net.record_in(|message, name| match message {
+    members.net.record_with_notation(|message, name| match message {
         Message::Beat(_) => "beat".into(),
         Message::State(message) => message.note(name),
     });
     members.set(2, "load", "0.5");
     members.run(2);
-    story::check("a_change_among_members", &(members.net.story().join("\n") + "\n"));
+    story::check("a_change_among_members", &(members.net.take_trace_lines().join("\n") + "\n"));
 }

@@ -1,6 +1,6 @@
 //! Runs the protocol conformance tests on SWIM.
 
-use bruit_proto::laws::{Subject, corrupted};
+use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{PeerId, Record, Tags};
 use bruit_swim::{Config, Message, Profile, Swim, Update};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ fn samples() -> Vec<Message> {
 fn swim_passes_the_conformance_tests() {
     let config = Arc::new(Config::of(Profile::Lan));
     let samples = samples();
-    Subject {
+    ConformanceTest {
         ids: (1..=5).map(|i| record(i).id()).collect(),
         make: &|site| Swim::new(config.clone(), record(site)),
         greet: &|site, swim, cx| {

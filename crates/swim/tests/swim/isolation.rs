@@ -12,7 +12,7 @@ fn tags() -> Tags {
 fn timer_counts(c: &mut Cluster) -> Vec<(usize, String)> {
     c.h.record();
     c.h.run(secs(60));
-    let mut kinds: Vec<String> = c.h.story().iter().filter_map(|l| Some(l.split_once(" timer ")?.1.into())).collect();
+    let mut kinds: Vec<String> = c.h.take_trace_lines().iter().filter_map(|l| Some(l.split_once(" timer ")?.1.into())).collect();
     kinds.sort_unstable();
     let mut counted: Vec<_> = kinds.chunk_by(|a, b| a == b).map(|same| (same.len(), same[0].clone())).collect();
     counted.sort_unstable_by(|a, b| b.cmp(a));

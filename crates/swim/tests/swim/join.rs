@@ -1,7 +1,7 @@
 //! Joining a cluster. Every explicit join gets a result, regardless of other activity.
 
 use crate::common::{Cluster, secs};
-use bruit_proto::{Duration, PeerId, Why};
+use bruit_proto::{CloseReason, Duration, PeerId};
 use bruit_swim::{Event, Status};
 
 fn contacts(sites: impl IntoIterator<Item = u64>) -> Vec<PeerId> {
@@ -9,7 +9,7 @@ fn contacts(sites: impl IntoIterator<Item = u64>) -> Vec<PeerId> {
 }
 
 /// Returns the join results of site `i` since the last call: the successful contacts and the failed ones.
-fn join_results(c: &mut Cluster, i: u32) -> (Vec<PeerId>, Vec<(PeerId, Why)>) {
+fn join_results(c: &mut Cluster, i: u32) -> (Vec<PeerId>, Vec<(PeerId, CloseReason)>) {
     let (mut joined, mut failed) = (Vec::new(), Vec::new());
     for event in c.h.events(i) {
         match event {
@@ -43,7 +43,7 @@ fn unresponsive_contacts_time_out_concurrently() {
     c.h.run(secs(6));
     let mut failed = join_results(&mut c, 1).1;
     failed.sort_unstable_by_key(|x| x.0);
-    assert_eq!(failed, contacts(2..=9).into_iter().map(|contact| (contact, Why::Late)).collect::<Vec<_>>());
+    assert_eq!(failed, contacts(2..=9).into_iter().map(|contact| (contact, CloseReason::Late)).collect::<Vec<_>>());
 }
 
 /// A connection attempt whose SYN is lost hangs for a second or more. A second attempt succeeds sooner.
@@ -135,5 +135,5 @@ fn join_fails_on_a_leaving_node() {
     let mut c = Cluster::joined(2, 7);
     c.h.turn(2, |s, cx| s.leave(cx));
     c.h.turn(2, |s, cx| s.join(cx, &contacts([1])));
-    assert_eq!(join_results(&mut c, 2).1, [(PeerId::contact(1), Why::Refused)]);
+    assert_eq!(join_results(&mut c, 2).1, [(PeerId::contact(1), CloseReason::Refused)]);
 }

@@ -43,7 +43,7 @@ fn swim_3_1_crashed_member_is_probed_within_a_period() {
         let crash = c.h.now().0 / 1000;
         c.h.record();
         c.h.run(secs(8));
-        let trace = c.h.story();
+        let trace = c.h.take_trace_lines();
         let pings = (1..=32).filter(|i| *i != 9).flat_map(|i| send_times(&trace, i, 9, "Ping {"));
         let first = pings.min().expect("the crashed member is probed") - crash;
         (total, worst) = (total + first, worst.max(first));
@@ -61,7 +61,7 @@ fn swim_4_1_retransmissions_are_bounded() {
     let tags = [("a", "b")].into_iter().collect();
     c.h.turn(1, |s, cx| s.set_tags(cx, tags)).unwrap();
     c.h.run(secs(30));
-    let trace = c.h.story();
+    let trace = c.h.take_trace_lines();
     for from in 1..=16 {
         let sent = (1..=16).map(|to| send_times(&trace, from, to, "a=b").len()).sum::<usize>();
         assert!(sent <= 8, "{from} sent the update {sent} times; 4 x ceil(log10 17) is 8");
@@ -90,7 +90,7 @@ fn swim_4_3_every_member_is_probed_within_2n_minus_1_periods() {
     c.h.run(secs(3));
     c.h.record();
     c.h.run(secs(200));
-    let trace = c.h.story();
+    let trace = c.h.take_trace_lines();
     for from in 1..=9 {
         for to in (1..=9).filter(|to| *to != from) {
             let pings = send_times(&trace, from, to, "Ping {");
@@ -109,7 +109,7 @@ fn lifeguard_4a_helpers_nack_at_80_percent() {
     c.h.record();
     c.until(secs(5), |c| (1..=8).any(|i| c.sees(i, 2) == Some(Status::Suspect))).unwrap();
     c.h.run(secs(1));
-    let trace = c.h.story();
+    let trace = c.h.take_trace_lines();
     let request = trace.iter().position(|l| l.contains("PingReq")).unwrap();
     let at = |l: &str| l.split('s').next().unwrap().parse::<f64>().unwrap();
     let nack = trace[request..].iter().find(|l| l.contains("Nack")).unwrap();
@@ -161,7 +161,7 @@ fn lifeguard_4c_ping_carries_the_suspicion() {
     c.until(secs(5), |c| c.sees(1, 2) == Some(Status::Suspect)).unwrap();
     c.h.run(secs(1));
     let buddy = |l: &String| l.contains("> 2 [Ping") && l.contains("Suspect");
-    assert!(c.h.story().iter().any(buddy), "no ping to {accused:?} carried the suspicion");
+    assert!(c.h.take_trace_lines().iter().any(buddy), "no ping to {accused:?} carried the suspicion");
 }
 
 /// Extension: a nack counts as an accusation and updates carry their accusers, so even the first suspicion of a crash is short.
@@ -180,7 +180,7 @@ fn suspect_is_pinged_before_the_suspicion_expires() {
     c.h.record();
     c.h.kill(2);
     c.until(secs(8), |c| c.all_see(2, Status::Dead)).unwrap();
-    let calls = c.h.story().iter().filter(|l| l.contains("2 [Ping") && l.contains("Suspect")).count();
+    let calls = c.h.take_trace_lines().iter().filter(|l| l.contains("2 [Ping") && l.contains("Suspect")).count();
     assert!(calls >= 2, "{calls}");
 }
 

@@ -6,7 +6,7 @@ use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use bruit::Node;
 use bruit::ring::forward::{Forward, KEY_HEADER};
-use bruit::ring::{Config, Standing};
+use bruit::ring::{Config, RingStatus};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ async fn client_of(router: Router) -> Result<SendRequest<Body>> {
 pub(super) async fn medians() -> Result<[f64; 2]> {
     let upstream = serve(Router::new().fallback(async || RESPONSE_BODY)).await?;
     let owner = Node::bind("127.0.0.1:0").ring(Config { serves: Some(upstream), ..Config::default() }).start().await?;
-    owner.ring().stand(Standing::Ready).await?;
+    owner.ring().set_status(RingStatus::Ready).await?;
     let node = Node::bind("127.0.0.1:0").seeds([owner.local_addr().to_string()]).ring(Config::default()).start().await?;
     let (forward, target) = (Forward::new(&node)?, upstream.to_string());
     let by_ring = Router::new().layer(forward.clone());

@@ -26,7 +26,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
 
 /// Returns the node's current result for the average load.
 async fn average(node: &Node) -> Result<Option<f64>> {
-    let kept = node.aggregate().kept().await?;
-    let load = kept.iter().find(|known| known.question.number().is_some_and(|name| **name == *LOAD));
+    let kept = node.aggregate().standing_results().await?;
+    let load = kept.iter().find(|known| known.question.gauge().is_some_and(|name| **name == *LOAD));
     Ok(load.and_then(|known| known.summary.average))
 }

@@ -19,7 +19,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }
     let Some(exchange) = completed else { return Ok(Outcome::new(false, "no exchange completed all three steps")) };
-    let (cards, sizes) = (exchange.cards(&name), exchange.sizes());
+    let (cards, sizes) = (exchange.items(&name), exchange.sizes());
     for ((step, card), bytes) in ["SYN ", "ACK ", "ACK2"].iter().zip(&cards).zip(sizes) {
         let rest = card.len().saturating_sub(MAX_ENTRIES);
         let more = if rest > 0 { format!("  and {rest} more") } else { String::new() };

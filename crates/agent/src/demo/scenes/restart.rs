@@ -8,14 +8,14 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let id = PeerId::named(stage.name(victim));
     let observer = stage.cluster.node(0)?.clone();
     let name = stage.name(victim).to_owned();
-    let before = observer.state().of(&name).await?.map_or(0, |endpoint| endpoint.heart_beat.generation);
+    let before = observer.state().endpoint(&name).await?.map_or(0, |endpoint| endpoint.heart_beat.generation);
     stage.cluster.restart(victim).await?;
     let mut outcome = stage.until(|stage, views| stage.all_alive(views)).await;
     let nodes: Vec<_> = stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
     while stage.has_time_left() {
         let mut generations = Vec::new();
         for node in &nodes {
-            generations.push(node.handle().look(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation)).await?);
+            generations.push(node.handle().inspect(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation)).await?);
         }
         let (min, max) = (generations.iter().flatten().min(), generations.iter().flatten().max());
         let known = generations.iter().filter(|g| g.is_some_and(|g| g > before)).count();

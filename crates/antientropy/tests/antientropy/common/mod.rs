@@ -52,7 +52,7 @@ pub(crate) fn write(net: &mut Harness<Node>, site: u32, items: impl IntoIterator
 }
 
 /// Returns the checksum of all items at a site.
-pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_kit::Sum {
+pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_kit::Checksum {
     net.site(site).ledger().sum(Order::Place, Span::ALL)
 }
 

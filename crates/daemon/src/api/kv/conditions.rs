@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderName, header};
 use bruit::CallError;
-use bruit::kv::{Refused, Stamp, Versions, Write};
+use bruit::kv::{Refused, Version, Versions, Write};
 use bruit_http::Problem;
 
 /// The preconditions of a request.
@@ -21,7 +21,7 @@ enum Comparison {
 }
 
 /// The `ETag` header for a version.
-pub(super) fn etag(version: Stamp) -> (HeaderName, String) {
+pub(super) fn etag(version: Version) -> (HeaderName, String) {
     (header::ETAG, format!("\"{version}\""))
 }
 
@@ -54,7 +54,7 @@ impl Conditions {
     }
 
     /// Returns whether a read of this version gets a 304 response. `If-Match` is evaluated first, and fails with 412.
-    pub(super) fn is_not_modified(&self, key: &str, version: Stamp) -> Result<bool, Problem> {
+    pub(super) fn is_not_modified(&self, key: &str, version: Version) -> Result<bool, Problem> {
         if self.if_match.as_ref().is_some_and(|versions| !versions.contains(version)) {
             return Err(CallError::from(Refused::Changed(key.into(), Some(version))).into());
         }
@@ -94,7 +94,7 @@ fn versions(headers: &HeaderMap, name: &HeaderName, comparison: Comparison) -> R
     if !elements.is_empty() && elements.iter().all(|element| *element == b"*") {
         return Ok(Some(Versions::Any));
     }
-    let stamp = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<Stamp>().ok();
+    let stamp = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<Version>().ok();
     let mut versions = Vec::new();
     for element in elements {
         let (weak, tag) = element.strip_prefix(b"W/").map_or((false, element), |tag| (true, tag));

@@ -41,7 +41,7 @@ fn ack_of(nodes: Option<u32>, wait: Option<Duration>) -> Result<Option<Ack>, Pro
 
 async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written, CallError> {
     let write = match ack {
-        Some(Ack { nodes, within }) => write.at(nodes, within),
+        Some(Ack { nodes, within }) => write.wait_for_acks(nodes, within),
         None => write,
     };
     agent.node.kv().write(write).await
@@ -83,7 +83,7 @@ pub(in crate::api) async fn put(
     let mut write = Conditions::of_write(&headers)?.attach(Write::new().put(&key, value.to_vec()));
     drop(body);
     if let Some(ttl) = duration("ttl", query.ttl)? {
-        write = write.for_only(ttl);
+        write = write.ttl(ttl);
     }
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
     Ok(respond(submit(&agent, write, ack).await?, json!({ "key": key })))

@@ -91,7 +91,7 @@ async fn start(Loaded { settings, .. }: &Loaded) -> anyhow::Result<()> {
     let node = crate::bind(settings, forward.as_ref().map(|at| at.local_addr().unwrap())).await?.start().await?;
     let socket = crate::socket_path::socket("/run/user/1000/bruit".as_ref(), node.name());
     anyhow::ensure!(socket.as_os_str().len() <= crate::socket_path::MAX_PATH, "{socket:?} is too long");
-    node.aggregate().ask(bruit::Question::names(), Duration::ZERO).await?;
+    node.aggregate().query(bruit::Query::names(), Duration::ZERO).await?;
     node.stop().await;
     Ok(())
 }

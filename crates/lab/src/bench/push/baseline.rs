@@ -1,6 +1,6 @@
 use super::{CYCLE_INTERVAL, K, Run, links};
 use bruit_proto::{Rng, mix};
-use bruit_sim::{Medium, Uplink};
+use bruit_sim::{LinkModel, Uplink};
 use std::time::Duration;
 
 /// The time span of a bucket in microseconds, equal to the minimum latency.
@@ -42,7 +42,7 @@ pub struct Baseline {
     buckets: Vec<Vec<Event>>,
     /// Empty buckets whose allocations can be reused.
     spare: Vec<Vec<Event>>,
-    medium: Medium,
+    medium: LinkModel,
     now: u64,
     events: u64,
 }
@@ -50,7 +50,7 @@ pub struct Baseline {
 impl Baseline {
     /// Creates `nodes` nodes and starts a rumor at the first.
     pub fn new(nodes: u32, seed: u64) -> Baseline {
-        let (medium, nodes) = (Medium::new(links()), vec![Node::default(); nodes as usize]);
+        let (medium, nodes) = (LinkModel::new(links()), vec![Node::default(); nodes as usize]);
         let mut run =
             Baseline { seed: mix(seed), nodes, buckets: vec![Vec::new(); BUCKETS], spare: Vec::new(), medium, now: 0, events: 0 };
         run.infect(0, 0);
@@ -81,7 +81,7 @@ impl Baseline {
     }
 
     fn send(&mut self, now: u64, from: u32, to: u32, kind: Kind, mut rng: Rng) {
-        if let Some((at, _)) = self.medium.carry((from, to), now, 30, &mut Uplink::default(), &mut rng) {
+        if let Some((at, _)) = self.medium.transmit((from, to), now, 30, &mut Uplink::default(), &mut rng) {
             self.push(Event { at, to, from, kind });
         }
     }

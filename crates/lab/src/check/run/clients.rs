@@ -8,7 +8,7 @@ use crate::check::watch::Watcher;
 use crate::cluster::{id, restore_replica};
 use bruit_kit::Order::Place;
 use bruit_kit::{Ledger, Span, Version};
-use bruit_kv::{Ack, Event, Expected, Kv, Name, Order, Row, Stage, SyncState};
+use bruit_kv::{Ack, Event, Expected, KeyHash, Kv, Mutation, Row, Stage, SyncState};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -88,12 +88,12 @@ impl Run<'_> {
             let last = self.clients.model.last(&name).map_or(Expected::Nothing, Expected::Version);
             let value = bytes.map(|bytes| (0..bytes).map(|i| (self.next_action as u32 + key + i) as u8).collect());
             let ttl = (*ttl_ms > 0 && value.is_some()).then(|| Duration::from_millis(*ttl_ms));
-            Order { key: name, value, ttl, only_if: if_last.then_some(last) }
+            Mutation { key: name, value, ttl, only_if: if_last.then_some(last) }
         };
-        let mut mutations: Vec<Order> = (*key..key + keys).map(mutation).collect();
+        let mut mutations: Vec<Mutation> = (*key..key + keys).map(mutation).collect();
         // A batch delete includes only the keys that exist at this node.
-        mutations.retain(|mutation| mutation.value.is_some() || *keys == 1 || kv.base().row(&mutation.key).is_some());
-        let before = mutations.iter().filter_map(|mutation| kv.base().row(&mutation.key)).map(Row::stamp).max();
+        mutations.retain(|mutation| mutation.value.is_some() || *keys == 1 || kv.table().row(&mutation.key).is_some());
+        let before = mutations.iter().filter_map(|mutation| kv.table().row(&mutation.key)).map(Row::version).max();
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
         let receipt = self.world.command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
         if let Some(Ok(receipt)) = receipt {
@@ -136,7 +136,7 @@ impl Run<'_> {
     pub(super) fn on_replica_start(&mut self, node: u32) {
         let up = |other: &u32| *other != node && self.world.is_up(*other);
         let others = (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
-        let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::base).collect();
+        let others: Vec<_> = others.filter(|other| other.stage() == Stage::Whole).map(Kv::table).collect();
         self.clients.model.on_replica_start(node, &others);
         self.clients.accepted.remove(&node);
         if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
@@ -186,7 +186,7 @@ impl Run<'_> {
             witnesses.extend(seeds.map(|(_, kv)| kv));
         }
         let (Some(kv), false) = (self.kv(node), witnesses.is_empty()) else { return Ok(()) };
-        let result = self.clients.model.check_synced(node, kv, &witnesses.into_iter().map(Kv::base).collect::<Vec<_>>());
+        let result = self.clients.model.check_synced(node, kv, &witnesses.into_iter().map(Kv::table).collect::<Vec<_>>());
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
@@ -194,7 +194,7 @@ impl Run<'_> {
     fn is_orphaned(&self, node: u32) -> bool {
         let Some(kv) = self.kv(node).filter(|kv| !kv.state().is_readable()) else { return false };
         let mut readable = (0..self.case.nodes).filter_map(|other| self.kv(other)).filter(|kv| kv.state().is_readable());
-        let has_data = |kv: &Kv| !kv.base().is_empty() || kv.base().gone() > 0;
+        let has_data = |kv: &Kv| !kv.table().is_empty() || kv.table().tombstones() > 0;
         match kv.state() {
             SyncState::Discovering => readable.next().is_none() && (kv.is_awaiting_seeds() || kv.outlook().failed_members),
             _ => !readable.any(|other| (kv.id() == 0 || other.id() == kv.id()) && has_data(other)),
@@ -210,20 +210,21 @@ impl Run<'_> {
 
     /// Lets the watcher on `node` read pending changes, which checks K3, K4 and K5.
     pub(super) fn poll_watcher(&mut self, node: u32) -> Result<(), Violation> {
-        let generation = self.world.life(node);
+        let generation = self.world.start_count(node);
         let Some(kv) = self.world.protocol(node).kv() else { return Ok(()) };
         let KvClients { watchers, model, clock_changed, .. } = &mut self.clients;
-        let result = watchers[node as usize].read(generation, kv.base(), model, clock_changed.contains(&node));
+        let result = watchers[node as usize].read(generation, kv.table(), model, clock_changed.contains(&node));
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))
     }
 
     /// Checks that the replica has not changed without notifying its watcher (K3), and that its size is bounded (K6).
     pub(super) fn check_replica_size(&self, node: u32) -> Result<(), Violation> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
-        let result = self.clients.watchers[node as usize].check_matches(kv.base());
+        let result = self.clients.watchers[node as usize].check_matches(kv.table());
         result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
-        let (base, keys, waiting) = (kv.base(), self.clients.model.keys(), self.clients.model.waiting());
-        let (stored, tracked, limit) = (base.len() + base.gone(), kv.holds(), 2 * self.case.nodes as usize + waiting);
+        let (base, keys, waiting) = (kv.table(), self.clients.model.keys(), self.clients.model.waiting());
+        let (stored, tracked, limit) =
+            (base.len() + base.tombstones(), kv.tracked_entries(), 2 * self.case.nodes as usize + waiting);
         if stored <= keys && tracked <= limit {
             return Ok(());
         }
@@ -237,7 +238,7 @@ impl Run<'_> {
         if !self.is_fault_free || turn(before) == turn(self.world.now()) {
             return;
         }
-        let has_conflict = |kv: &Kv| kv.state().is_readable() && kv.apart().next().is_some();
+        let has_conflict = |kv: &Kv| kv.state().is_readable() && kv.conflicting_peers().next().is_some();
         let needs_merge = |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
         let orphan = (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
@@ -255,7 +256,7 @@ impl Run<'_> {
         let replicas: Vec<(u32, &Kv)> = members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
         let Some((first, reference)) = replicas.first() else { return Ok(()) };
         let permanent_rows = |kv: &'_ Kv| -> Vec<Row> {
-            let rows = kv.base().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
+            let rows = kv.table().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
             rows.cloned().collect()
         };
         let (rows, ttl_keys) = (permanent_rows(reference), self.clients.model.ttl_keys());
@@ -273,19 +274,19 @@ impl Run<'_> {
             };
             return Err(self.violation(Invariant::K1, Some(*node), message));
         }
-        let bases: Vec<_> = replicas.iter().map(|(node, kv)| (*node, kv.base())).collect();
+        let bases: Vec<_> = replicas.iter().map(|(node, kv)| (*node, kv.table())).collect();
         self.clients.model.check_durable(&bases).map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
     }
 }
 
 /// Returns the keys that have different versions in the two replicas, or that only one of them has.
-fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = Name> {
-    let versions = |kv: &Kv| -> BTreeSet<Version<Name>> { kv.base().versions(Place, Span::ALL).collect() };
+fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = KeyHash> {
+    let versions = |kv: &Kv| -> BTreeSet<Version<KeyHash>> { kv.table().versions(Place, Span::ALL).collect() };
     let (reference, other) = (versions(reference), versions(other));
-    let keys: Vec<Name> = reference.symmetric_difference(&other).map(|version| version.key).collect();
+    let keys: Vec<KeyHash> = reference.symmetric_difference(&other).map(|version| version.key).collect();
     keys.into_iter()
 }
 
-fn row_contents(row: &Row) -> (&str, bruit_kv::Stamp, &[u8]) {
-    (row.key(), row.stamp(), row.value())
+fn row_contents(row: &Row) -> (&str, bruit_kv::Version, &[u8]) {
+    (row.key(), row.version(), row.value())
 }

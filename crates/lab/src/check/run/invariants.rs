@@ -9,7 +9,7 @@ use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
 use bruit_events::EventId;
 use bruit_proto::{Change, PeerId, Peers};
-use bruit_sim::Told;
+use bruit_sim::NodeEvent;
 use bruit_stacks::{Event, FullEvent};
 use bruit_swim::Status;
 use std::time::Duration;
@@ -43,7 +43,7 @@ impl Run<'_> {
     pub(super) fn collect_events(&mut self) -> Result<(), Violation> {
         self.record_self_reports();
         let mut covered = Vec::new();
-        for emitted in self.world.told() {
+        for emitted in self.world.take_events() {
             self.log_line(Some((emitted.at, emitted.node)), || format!("{:?}", emitted.event));
             self.handle_event(&emitted)?;
             if let FullEvent::Core(Event::Covered(id)) = emitted.event {
@@ -64,7 +64,7 @@ impl Run<'_> {
         self.event_log.check_report(id, &covered).map_err(|message| self.violation(Invariant::D4, Some(node), message))
     }
 
-    fn handle_event(&mut self, emitted: &Told<FullEvent>) -> Result<(), Violation> {
+    fn handle_event(&mut self, emitted: &NodeEvent<FullEvent>) -> Result<(), Violation> {
         let node = emitted.node;
         let event = match &emitted.event {
             FullEvent::Core(event) => event,
@@ -180,7 +180,7 @@ impl Run<'_> {
         if self.case.partial {
             return Ok(());
         }
-        let (now, generation) = (self.world.now(), self.world.life(i));
+        let (now, generation) = (self.world.now(), self.world.start_count(i));
         let result = self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
         self.poll_watcher(i)
@@ -324,7 +324,7 @@ impl Run<'_> {
         let all = || self.members().map(|(_, process)| process.id);
         for (i, _) in self.members().filter(|_| self.has_standing_query) {
             let aggregate = self.world.protocol(i).aggregate();
-            let result = aggregate.and_then(|aggregate| aggregate.found().next().map(|result| result.1.clone()));
+            let result = aggregate.and_then(|aggregate| aggregate.standing_results().next().map(|result| result.1.clone()));
             if !result.as_ref().is_some_and(|totals| sums::covers_all(totals, all())) {
                 let (sum, count) = (all().map(sums::gauge_value).sum::<f64>(), all().count());
                 let message = format!(

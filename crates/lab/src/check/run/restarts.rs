@@ -40,7 +40,7 @@ impl Run<'_> {
         if wiped {
             self.disks[node as usize] = DiskRecord::default();
         }
-        let key = format!("process-{}", self.world.life(node));
+        let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
             self.world
                 .command(node, |full, cx| full.in_also(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits")));

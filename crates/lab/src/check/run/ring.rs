@@ -8,7 +8,7 @@ use bruit_proto::{PeerId, Restored};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::OnCrash;
 use bruit_stacks::Full;
-use bruit_stacks::sharing::{Config, Hop, Route, Sharer, Shares, Standing};
+use bruit_stacks::sharing::{Config, Hop, RingMember, RingSnapshot, RingStatus, Route};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const HANDOVER_GRACE: Duration = Duration::from_millis(500);
 pub(super) struct Rings {
     config: Config,
     /// The latest snapshot of each host. It is cached because computing one takes milliseconds.
-    snapshots: BTreeMap<u32, Shares>,
+    snapshots: BTreeMap<u32, RingSnapshot>,
     /// The version of every ring computed so far, keyed by its owners and their zones.
     versions: BTreeMap<Vec<(PeerId, Option<String>)>, u64>,
     /// The time of the latest status command on each host.
@@ -36,7 +36,7 @@ fn config(slots: CrashPolicy) -> Config {
 /// Makes a node a member of the ring, as an agent with `ring = "joining"`.
 pub(super) fn add(full: Full, slots: CrashPolicy, restored: &Restored) -> Full {
     let full = full.with_state(Arc::default(), restored);
-    full.with_ring(Arc::new(config(slots)), Some(Standing::Joining), restored, Box::new(|_| {}))
+    full.with_ring(Arc::new(config(slots)), Some(RingStatus::Joining), restored, Box::new(|_| {}))
 }
 
 impl Rings {
@@ -47,12 +47,12 @@ impl Rings {
 
 impl Run<'_> {
     /// Returns the ring status that the process on a host publishes.
-    fn published_status(&self, node: u32) -> Option<Standing> {
-        self.world.is_up(node).then(|| self.world.protocol(node).sharer(id(node))).flatten().map(|me| me.standing)
+    fn published_status(&self, node: u32) -> Option<RingStatus> {
+        self.world.is_up(node).then(|| self.world.protocol(node).ring_member(id(node))).flatten().map(|me| me.standing)
     }
 
     /// Returns the ring status that the process on a host was last commanded to take.
-    fn commanded_status(&self, node: u32) -> Option<Standing> {
+    fn commanded_status(&self, node: u32) -> Option<RingStatus> {
         self.world.is_up(node).then(|| self.world.protocol(node).ring_control()).flatten().map(|control| control.role().wanted)
     }
 
@@ -71,10 +71,10 @@ impl Run<'_> {
         let (can_act, status) = (self.can_act(node), self.commanded_status(node));
         let Some(rings) = self.rings.as_mut().filter(|_| can_act) else { return };
         let next = match status {
-            None | Some(Standing::Left) => Standing::Joining,
-            Some(Standing::Joining) => Standing::Ready,
-            Some(Standing::Ready) => Standing::Leaving,
-            Some(Standing::Leaving) => Standing::Left,
+            None | Some(RingStatus::Left) => RingStatus::Joining,
+            Some(RingStatus::Joining) => RingStatus::Ready,
+            Some(RingStatus::Ready) => RingStatus::Leaving,
+            Some(RingStatus::Leaving) => RingStatus::Left,
         };
         rings.last_command.insert(node, self.world.now());
         // A node that is leaving the cluster refuses the command.
@@ -82,15 +82,15 @@ impl Run<'_> {
     }
 
     /// Returns the ring snapshot of a running node, and checks that equal owners always produce the same ring (R1).
-    fn snapshot(&mut self, node: u32) -> Result<Shares, Violation> {
+    fn snapshot(&mut self, node: u32) -> Result<RingSnapshot, Violation> {
         let Rings { config, snapshots, versions, .. } = self.rings.as_mut().expect("the case has a ring");
-        let snapshot = snapshots.entry(node).or_insert_with(|| Shares::of_nobody(id(node)));
-        let sharers = self.world.protocol(node).sharers(config);
-        if snapshot.sharers() != sharers {
+        let snapshot = snapshots.entry(node).or_insert_with(|| RingSnapshot::empty(id(node)));
+        let sharers = self.world.protocol(node).ring_members(config);
+        if snapshot.members() != sharers {
             *snapshot = snapshot.next(sharers, config);
         }
-        let owner = |sharer: &Sharer| (sharer.record.id(), sharer.record.tags().get(&config.zone).map(str::to_owned));
-        let owners = snapshot.sharers().iter().filter(|sharer| sharer.owns()).map(owner).collect();
+        let owner = |sharer: &RingMember| (sharer.record.id(), sharer.record.tags().get(&config.zone).map(str::to_owned));
+        let owners = snapshot.members().iter().filter(|sharer| sharer.owns()).map(owner).collect();
         if *versions.entry(owners).or_insert(snapshot.version()) == snapshot.version() {
             return Ok(snapshot.clone());
         }
@@ -104,11 +104,12 @@ impl Run<'_> {
             return Ok(());
         };
         let is_switching = |node: u32| rings.last_command.get(&node).is_some_and(|at| self.world.now() < *at + HANDOVER_GRACE);
-        let owns = |node: u32| self.published_status(node).is_some_and(Standing::owns);
+        let owns = |node: u32| self.published_status(node).is_some_and(RingStatus::owns);
         if !(0..self.case.nodes).any(|node| owns(node) && !is_switching(node)) {
             return Ok(());
         }
-        let may_serve = |node: &u32| owns(*node) || (self.published_status(*node) == Some(Standing::Left) && is_switching(*node));
+        let may_serve =
+            |node: &u32| owns(*node) || (self.published_status(*node) == Some(RingStatus::Left) && is_switching(*node));
         let servers: Vec<u32> = (0..self.case.nodes).filter(may_serve).collect();
         let mut forwarded = 0;
         // Visit the first node and follow at most two forwards.
@@ -131,7 +132,7 @@ impl Run<'_> {
         let members: Vec<u32> = self.members().map(|member| member.0).filter(|_| self.rings.is_some()).collect();
         let mut serving: Vec<PeerId> = members
             .iter()
-            .filter(|node| self.published_status(**node).is_some_and(Standing::owns))
+            .filter(|node| self.published_status(**node).is_some_and(RingStatus::owns))
             .map(|node| id(*node))
             .collect();
         serving.sort_unstable();
@@ -139,7 +140,7 @@ impl Run<'_> {
         for node in members {
             let snapshot = self.snapshot(node)?;
             let active_owners =
-                snapshot.sharers().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
+                snapshot.members().iter().filter(|sharer| sharer.owns() && !sharer.held).map(|sharer| sharer.record.id());
             if !active_owners.eq(serving.iter().copied()) {
                 return Err(self.violation(Invariant::R2, Some(node), "its ring owners differ from the running owners".into()));
             }

@@ -1,6 +1,6 @@
 use super::trace::{PUBLISHED_DELAY, PUBLISHED_DEVIATION, PUBLISHED_LOSS, PUBLISHED_MEAN, SENT, Trace};
 use crate::paper::Verdict;
-use bruit_kit::Arrivals;
+use bruit_kit::ArrivalWindow;
 use bruit_proto::{Duration, Time};
 
 /// The relative tolerance between the moments of the trace and the published ones.
@@ -28,16 +28,16 @@ impl Stats {
     /// when the window is full.
     pub(super) fn of(trace: &Trace, window: usize, thresholds: &[f64]) -> Stats {
         let (mut mistakes, mut silences, mut samples) = (vec![0u32; thresholds.len()], vec![0u64; thresholds.len()], 0u64);
-        let mut arrivals = Arrivals::new(window);
+        let mut arrivals = ArrivalWindow::new(window);
         let mut began = Time::ZERO;
         for (i, at) in trace.arrivals.iter().enumerate() {
             let now = Time((at * 1_000.0) as u64);
             let full = arrivals.is_full();
             if full {
-                let phi = arrivals.normal(now);
+                let phi = arrivals.phi_normal(now);
                 mistakes.iter_mut().zip(thresholds).for_each(|(mistakes, threshold)| *mistakes += u32::from(phi > *threshold));
             }
-            arrivals.arrive(now, Duration::from_micros(103_500), Duration::MAX);
+            arrivals.record(now, Duration::from_micros(103_500), Duration::MAX);
             if !full {
                 began = now;
             } else if i % SAMPLE_EVERY == 0 {
@@ -75,11 +75,11 @@ impl Stats {
 }
 
 /// Returns the time after `last` at which phi exceeds `threshold`, in microseconds.
-fn silence_to_convict(arrivals: &Arrivals, last: Time, threshold: f64) -> u64 {
+fn silence_to_convict(arrivals: &ArrivalWindow, last: Time, threshold: f64) -> u64 {
     let (mut low, mut high) = (0, MAX_SILENCE_US);
     while high - low > 1 {
         let middle = low + (high - low) / 2;
-        if arrivals.normal(Time(last.0 + middle)) > threshold { high = middle } else { low = middle }
+        if arrivals.phi_normal(Time(last.0 + middle)) > threshold { high = middle } else { low = middle }
     }
     high
 }

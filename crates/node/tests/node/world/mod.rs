@@ -6,7 +6,7 @@ mod test_protocol;
 pub use test_protocol::*;
 
 use bruit_node::{Node, Now, Output, Settings};
-use bruit_proto::{Context, Nobody, PeerId, Record, StreamId, Tags, Time, Wall, Why};
+use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Record, StreamId, Tags, Time, Wall};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub enum Due {
     Packet { from: SocketAddr, bytes: Vec<u8> },
     Accept { conn: usize, from: SocketAddr },
     Opened(usize),
-    Failed(usize, Why),
+    Failed(usize, CloseReason),
     Bytes(usize, Vec<u8>),
     Sent(usize, usize),
     Fin(usize),
@@ -86,11 +86,11 @@ impl World {
             order: 0,
         };
         for i in 1..=n {
-            world.nodes.insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(Nobody)));
+            world.nodes.insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(NoPeers)));
             let now = world.clock();
             world.node(i).start(now);
             for j in (1..=n).filter(|j| *j != i) {
-                world.turn(i, |_, cx| cx.know(id(j), Some(&record(j))));
+                world.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record(j))));
             }
             world.drain(i);
         }
@@ -157,7 +157,7 @@ impl World {
                     if let Some((conn, side)) = self.side(i, stream) {
                         self.conns[conn].ends[side] = None;
                         if let Some((j, _)) = self.conns[conn].ends[1 - side] {
-                            self.schedule(DELAY * 30, j, Due::Failed(conn, Why::Reset));
+                            self.schedule(DELAY * 30, j, Due::Failed(conn, CloseReason::Reset));
                         }
                     }
                 }
@@ -201,7 +201,7 @@ impl World {
         match self.index(to) {
             _ if self.silent => {}
             Some(j) => self.schedule(DELAY, j, Due::Accept { conn, from: at(i) }),
-            None => self.schedule(DELAY, i, Due::Failed(conn, Why::Refused)),
+            None => self.schedule(DELAY, i, Due::Failed(conn, CloseReason::Refused)),
         }
     }
 
@@ -214,7 +214,7 @@ impl World {
                 let Some((initiator, _)) = self.conns[conn].ends[0] else { return };
                 let accepted = self.node(i).stream_accepted(now, from).map(|stream| (i, stream));
                 self.conns[conn].ends[1] = accepted;
-                let result = if accepted.is_some() { Due::Opened(conn) } else { Due::Failed(conn, Why::Reset) };
+                let result = if accepted.is_some() { Due::Opened(conn) } else { Due::Failed(conn, CloseReason::Reset) };
                 self.schedule(DELAY, initiator, result);
             }
             Due::Stored(receipt) => self.node(i).stored(now, receipt, Ok(())),

@@ -1,6 +1,6 @@
 use bruit_proto::{
-    Class, Context, Lost, Malformed, Origin, Outlet, PeerId, Protocol, Reader, Receipt, Room, StreamId, StreamNews, Wire,
-    put_bytes, put_varint,
+    Class, Context, Malformed, Origin, Outlet, PeerId, PersistError, Protocol, Reader, Receipt, Room, StreamEvent, StreamId,
+    Wire, put_bytes, put_varint,
 };
 use std::time::Duration;
 
@@ -115,16 +115,16 @@ impl Protocol for TestProtocol {
         }
     }
 
-    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamNews) {
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         self.log.push(format!("{} {event:?}", stream.0));
-        if event == StreamNews::Opened
+        if event == StreamEvent::Opened
             && let Some(request) = self.request.take()
         {
             cx.write(stream, request).unwrap();
         }
     }
 
-    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), Lost>) {
+    fn on_stored(&mut self, _: &mut Context<'_, Self>, receipt: Receipt, outcome: Result<(), PersistError>) {
         self.log.push(format!("stored {} {outcome:?}", receipt.0));
     }
 

@@ -43,7 +43,7 @@ impl Node {
     }
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(emitted) = self.wiring.next_said() {
+        while let Some(emitted) = self.wiring.next_event() {
             if let Said::State(event) = emitted {
                 cx.notify(event);
             }
