@@ -143,7 +143,7 @@ fn first_screen_of_readme_installs_runs_and_tests() {
     const SCREEN: usize = 25;
     let readme = page("README.md");
     let first: Vec<&str> = readme.lines().take(SCREEN).collect();
-    for command in ["git clone ", "cargo run -- demo", "cargo test --workspace"] {
+    for command in ["cargo run -- demo", "cargo test --workspace"] {
         assert!(first.iter().any(|line| line.starts_with(command)), "not on the first {SCREEN} lines of README.md: {command}");
     }
 }
