@@ -2,7 +2,7 @@
 
 use super::events::Process;
 use super::violation::Invariant;
-use bruit_kit::{Set, Version};
+use bruit_kit::Set;
 use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, Row, Table, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -245,7 +245,7 @@ impl KvModel {
 
 impl TrackedWrite {
     fn is_in(&self, base: &Table) -> bool {
-        let version = |key: &String| Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by);
+        let version = |key: &String| bruit_kit::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by);
         self.keys.iter().all(|key| base.has(version(key)))
     }
 
