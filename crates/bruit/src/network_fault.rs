@@ -3,7 +3,7 @@
 use crate::error::Stopped;
 use crate::node::Node;
 use bruit_proto::{PeerId, Peers};
-use bruit_stacks::swim::Unreachable;
+use bruit_stacks::swim::{Member, Unreachable};
 use std::fmt;
 use std::net::SocketAddr;
 
@@ -103,6 +103,18 @@ impl Node {
     /// This method is cancel safe.
     pub async fn last_rejection(&self) -> Result<Option<(SocketAddr, &'static str)>, Stopped> {
         self.handle().call(|node, now| node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))).await
+    }
+
+    /// Returns the last member through which a periodic seed ping merged this node's cluster with another one. That heals a long
+    /// partition, but it also joins unrelated clusters if a seed's address has been reused.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn merged_with(&self) -> Result<Option<Member>, Stopped> {
+        self.handle().inspect(|full| full.swim().member(full.swim().merged_with()?).cloned()).await
     }
 
     /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback and `address` is not.

@@ -173,6 +173,7 @@ async fn serve(
     tokio::spawn(Arc::clone(&agent).record_events(events));
     tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
     tokio::spawn(network_health::log_faults(Arc::clone(&agent)));
+    tokio::spawn(network_health::log_merges(Arc::clone(&agent)));
     tokio::spawn(log_disk_failures(Arc::clone(&agent)));
     tokio::spawn(log_damage(Arc::clone(&agent)));
     tokio::spawn(signals.handle(Arc::clone(&agent)));

@@ -124,6 +124,22 @@ async fn remedy(agent: &Agent, seeds: &[String]) -> Result<String, Stopped> {
     })
 }
 
+/// Warns when a periodic seed ping has merged this cluster with another one.
+pub(crate) async fn log_merges(agent: Arc<Agent>) {
+    let mut logged = None;
+    while let Ok(merged_with) = agent.node.merged_with().await {
+        if let Some(member) = merged_with.filter(|member| logged.replace(member.id()) != Some(member.id())) {
+            warn!(
+                target: LOG,
+                member = member.record.name(),
+                "a seed belonged to another cluster, which has now merged with this one; unless a partition has healed, \
+                 remove that seed and give each cluster its own `label` or key"
+            );
+        }
+        tokio::time::sleep(LOG_INTERVAL).await;
+    }
+}
+
 /// Logs a network fault when it begins or changes, and when it ends.
 pub(crate) async fn log_faults(agent: Arc<Agent>) {
     let mut logged = None;
