@@ -122,10 +122,10 @@ pub enum Event {
         /// The new value.
         value: Arc<str>,
     },
-    /// A key of endpoint state was removed and no longer has a value.
+    /// A key of endpoint state no longer has a value: it was removed, or its node restarted, was pruned or has expired.
     #[cfg(feature = "state")]
     StateRemoved {
-        /// The node that removed the key.
+        /// The node that owned or wrote the key.
         node: PeerId,
         /// The removed key.
         key: bruit_stacks::state::Key,

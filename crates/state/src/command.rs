@@ -139,15 +139,16 @@ impl<S: Spread> State<S> {
             return Ok(());
         }
         let generation = entry.endpoint.heart_beat.generation;
+        let mut gone = Vec::new();
         if mutant("a removal is a drop") {
             self.table.remove(node);
         } else {
-            self.table.mark_removed(node, generation);
+            gone = self.table.mark_removed(node, generation);
             self.table.set_last_seen(node, LastSeen::from(cx.now));
         }
         self.validator.forget(node);
         self.spread.forget(node);
-        cx.notify(Event::Removed(node));
+        self.notify_node_removed(cx, node, gone);
         self.disseminate(cx, node, 0, None);
         Ok(())
     }

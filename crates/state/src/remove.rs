@@ -8,10 +8,12 @@ use crate::event::Event;
 use crate::heart_beat::HeartBeat;
 use crate::spread::Spread;
 use crate::state::{Phase, State};
+use crate::table::Table;
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
 use std::fmt;
+use std::sync::Arc;
 
 /// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that was partitioned before all of
 /// these removals could restore a key that was removed earlier.
@@ -55,6 +57,26 @@ impl fmt::Display for NotRemoved {
 }
 
 impl std::error::Error for NotRemoved {}
+
+impl Table {
+    /// Returns the values of `node` that reads return: its own keys, and the shared keys that it wrote last.
+    pub(crate) fn visible_values(&self, node: PeerId) -> Vec<(Key, Arc<str>)> {
+        let values = self.get(node).into_iter().flat_map(|entry| entry.endpoint.values());
+        let visible = values.filter_map(|(key, _)| Some((key, self.read(node, key)?)).filter(|_| self.is_visible(node, key)));
+        visible.map(|(key, value)| (key.clone(), Arc::clone(&value.value))).collect()
+    }
+
+    /// Returns the keys of `before`, an earlier result of [`visible_values`](Table::visible_values), whose value is gone.
+    pub(crate) fn vanished(&self, node: PeerId, before: Vec<(Key, Arc<str>)>) -> Vec<Key> {
+        let gone = before.into_iter().filter(|(key, old)| self.read(node, key).is_none_or(|value| value.value != *old));
+        gone.map(|(key, _)| key).collect()
+    }
+
+    /// Returns the visible value of a shared key, or the value of one of `node`'s own keys.
+    fn read(&self, node: PeerId, key: &Key) -> Option<&Value> {
+        if key.is_shared() { self.visible(key).map(|(_, value)| value) } else { self.get(node)?.endpoint.get(key) }
+    }
+}
 
 impl<S: Spread> State<S> {
     /// Removes one of this node's own keys, which frees its space immediately. Peers see the removal when they receive the node's
@@ -151,6 +173,14 @@ impl<S: Spread> State<S> {
     /// Returns whether this node removed `key` after `value` was written.
     pub(crate) fn was_removed(&self, key: &Key, value: &Value) -> bool {
         self.removed.get(key).is_some_and(|at| value.stamp <= Some(*at))
+    }
+
+    /// Emits the events for a node that was removed or has expired, and for the keys that vanished with it.
+    pub(crate) fn notify_node_removed(&self, cx: &mut Context<'_, Self>, node: PeerId, keys: Vec<Key>) {
+        cx.notify(Event::Removed(node));
+        for key in keys {
+            self.notify_key_removed(cx, node, key);
+        }
     }
 
     /// Emits the event for a key that `node` no longer publishes. For a shared key, it contains the value that is now visible.

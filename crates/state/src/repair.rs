@@ -6,7 +6,6 @@
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::endpoint::Status;
-use crate::event::Event;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Message, Syn};
 use crate::spread::Spread;
@@ -142,11 +141,11 @@ impl<S: Spread> State<S> {
         let shared: Vec<(Key, Value)> = shared.map(|(key, value)| (key.clone(), value.clone())).collect();
         self.republish_all(cx, &shared);
         self.on_member_down(cx, node);
-        self.table.mark_removed(node, generation);
+        let gone = self.table.mark_removed(node, generation);
         self.table.set_last_seen(node, LastSeen::from(cx.now));
         self.validator.forget(node);
         self.spread.forget(node);
-        cx.notify(Event::Removed(node));
+        self.notify_node_removed(cx, node, gone);
         self.disseminate(cx, node, 0, None);
     }
 }

@@ -351,6 +351,7 @@ impl<S: Spread> State<S> {
 
     /// Drops a node, and quarantines it so that peers that have not dropped it yet cannot bring it back.
     fn drop_node(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
+        let before = self.table.visible_values(node);
         let Some(entry) = self.table.remove(node) else { return };
         self.validator.forget(node);
         self.spread.forget(node);
@@ -359,7 +360,7 @@ impl<S: Spread> State<S> {
             self.quarantine.insert(node, (entry.endpoint.heart_beat.generation, until));
         }
         if entry.endpoint.status != Status::Removed {
-            cx.notify(Event::Removed(node));
+            self.notify_node_removed(cx, node, self.table.vanished(node, before));
         }
     }
 

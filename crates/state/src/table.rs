@@ -307,14 +307,17 @@ impl Table {
         let Some(entry) = self.entry(delta.node, now) else { return Effect::Refused("more nodes than there may be").into() };
         entry.last_seen = LastSeen::aged(delta.age, now);
         if removes {
-            return self.mark_removed(delta.node, delta.generation).into();
+            let gone = self.mark_removed(delta.node, delta.generation);
+            return Outcome { gone, ..Effect::Removed.into() };
         }
         let (mut lost, same_process) = (Vec::new(), later && status == Status::Running && self.is_same_process(delta, max));
+        let discarded = if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
         if later {
             lost = self.start_generation(delta.node, delta.generation, same_process);
             lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
         }
-        let (changed, gone) = self.apply_values(delta, accept);
+        let (changed, mut gone) = self.apply_values(delta, accept);
+        gone.extend(self.vanished(delta.node, discarded).into_iter().filter(|key| changed.iter().all(|new| new.0 != *key)));
         let effect = match (known, later) {
             (_, false) if delta.status == Status::Shutdown && status != Status::Shutdown => Effect::Shutdown,
             (false, _) => Effect::Joined,
@@ -434,14 +437,15 @@ impl Table {
         }
     }
 
-    /// Replaces the state of `node` with a tombstone for `generation` and all earlier ones.
-    pub(crate) fn mark_removed(&mut self, node: PeerId, generation: u64) -> Effect {
+    /// Replaces the state of `node` with a tombstone for `generation` and all earlier ones. Returns the keys that lost their value.
+    pub(crate) fn mark_removed(&mut self, node: PeerId, generation: u64) -> Vec<Key> {
+        let before = self.visible_values(node);
         self.start_generation(node, generation, false);
         self.change(node, |endpoint| endpoint.status = Status::Removed);
         if let Some(entry) = self.entries.get_mut(node) {
             entry.alive = false;
         }
-        Effect::Removed
+        self.vanished(node, before)
     }
 
     /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the keys that were removed.

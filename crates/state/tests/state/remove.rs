@@ -114,3 +114,47 @@ fn a_shared_key_is_removed_where_it_was_written() {
     remove_in(&mut members, 2, "w").expect("node 2 removes the only remaining value");
     assert!(members.until(5, |m| is_shared_absent(m, "w")).is_some_and(|took| took < secs(1)));
 }
+
+/// Ends node 3 with `end`, and checks that each other node reports the loss of its key exactly once.
+fn check_vanished_key_is_reported(end: impl Fn(&mut Members)) {
+    let mut members = Members::with(3, 35, 0, Config { expire: secs(600), ..Config::default() });
+    members.run(5);
+    members.set(3, "leader", "yes");
+    members.set_in(3, "bucket", "w", "2");
+    members.run(10);
+    for i in 1..=2 {
+        members.net.events(i);
+    }
+    end(&mut members);
+    members.until(900, |m| is_absent(m, 3, "leader")).expect("the key disappears");
+    members.run(10);
+    for i in 1..=2 {
+        let events = members.net.events(i);
+        let gone = Event::Changed { node: PeerId(3), key: Key::own("leader"), value: "".into() };
+        assert_eq!(events.iter().filter(|event| **event == gone).count(), 1, "node {i}: {events:?}");
+        let last_shared = events.iter().rev().find_map(|event| match event {
+            Event::Changed { key, value, .. } if key.is_shared() => Some(&**value),
+            _ => None,
+        });
+        let current = members.state(i).get_in("bucket", "w").map_or("", |shared| &shared.value.value);
+        assert_eq!(last_shared.unwrap_or("2"), current, "node {i}: {events:?}");
+    }
+}
+
+#[test]
+fn keys_of_a_pruned_node_are_reported_as_removed() {
+    check_vanished_key_is_reported(|members| {
+        members.kill(3);
+        members.turn(1, |state, cx| state.prune(cx, PeerId(3)));
+    });
+}
+
+#[test]
+fn keys_of_a_restarted_node_are_reported_as_removed() {
+    check_vanished_key_is_reported(|members| members.restart(3, None));
+}
+
+#[test]
+fn keys_of_an_expired_node_are_reported_as_removed() {
+    check_vanished_key_is_reported(|members| members.kill(3));
+}
