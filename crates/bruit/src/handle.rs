@@ -254,6 +254,12 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.storage.now()
     }
 
+    /// Returns whether a log or the data directory is known to have been deleted or replaced.
+    #[cfg(feature = "kv")]
+    pub(crate) fn is_storage_displaced(&self) -> bool {
+        self.0.storage.is_displaced()
+    }
+
     /// Waits until writes to the data directory are failing (if `failing` is true) or working (if it is false).
     ///
     /// # Errors

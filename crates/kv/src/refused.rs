@@ -24,7 +24,7 @@ pub enum Refused {
     Full(u64),
     /// Too many earlier writes are still waiting for the disk or for acknowledgements. Retry later.
     Busy,
-    /// The last write to disk failed. The disk may be full or faulty.
+    /// The last write to disk failed. The disk may be full or faulty, or a log may have been deleted or replaced.
     Disk,
     /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or use another node.
     NotWhole,
@@ -52,7 +52,7 @@ impl fmt::Display for Refused {
                 write!(f, "the key-value store is full at {bytes} bytes: {remedy}")
             }
             Refused::Busy => f.write_str("too many writes are waiting for the disk or for acknowledgements: retry later"),
-            Refused::Disk => f.write_str("writing to disk failed: check whether the disk is full"),
+            Refused::Disk => f.write_str("writing to disk failed: check whether the disk is full or a log was deleted"),
             Refused::NotWhole => {
                 f.write_str("this node's key-value store is not synced, or the node is leaving: retry, or use another node")
             }

@@ -65,6 +65,16 @@ impl Directory {
     }
 }
 
+/// The error for a file that was deleted, moved, replaced or overwritten while it was in use.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Displaced(String);
+
+/// Returns whether `error` reports a file that was deleted, moved, replaced or overwritten.
+pub(crate) fn is_displaced(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Displaced>())
+}
+
 /// Fails unless `path` still leads to the open `file`, and that has the expected length.
 pub(super) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> io::Result<()> {
     let open = file.metadata()?;
@@ -76,7 +86,7 @@ pub(super) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> 
         Err(error) => return Err(error),
     };
     let remedy = "move the original back, or restart the node so that its peers restore the data";
-    Err(io::Error::other(format!("{} was {change} while this node was using it; {remedy}", path.display())))
+    Err(io::Error::other(Displaced(format!("{} was {change} while this node was using it; {remedy}", path.display()))))
 }
 
 #[cfg(unix)]

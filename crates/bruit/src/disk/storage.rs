@@ -1,5 +1,7 @@
+use super::directory::is_displaced;
 use crate::error::Stopped;
 use bruit_store::Damage;
+use std::io;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -35,8 +37,20 @@ pub(crate) struct DiskState {
 pub(crate) struct LogState {
     /// The error that prevents writes to the log, if any.
     pub(crate) failing: Option<String>,
+    /// Whether that error is that the log or its directory was deleted or replaced.
+    #[cfg_attr(not(feature = "kv"), allow(dead_code))]
+    is_displaced: bool,
     /// The running operation and its start. Watchers are not woken when it changes, unless it had stalled.
     pub(crate) running: Option<(&'static str, Instant)>,
+}
+
+impl LogState {
+    /// Records the error that prevents writes, or that there is none. Returns whether that is a change.
+    pub(super) fn set_error(&mut self, error: Option<&io::Error>) -> bool {
+        self.is_displaced = error.is_some_and(is_displaced);
+        let failing = error.map(io::Error::to_string);
+        std::mem::replace(&mut self.failing, failing) != self.failing
+    }
 }
 
 impl DiskState {
@@ -64,6 +78,12 @@ pub(crate) struct StorageMonitor(pub(crate) watch::Receiver<DiskState>);
 impl StorageMonitor {
     pub(crate) fn now(&self) -> Storage {
         self.0.borrow().storage(Instant::now())
+    }
+
+    /// Returns whether a log or the data directory is known to have been deleted or replaced.
+    #[cfg(feature = "kv")]
+    pub(crate) fn is_displaced(&self) -> bool {
+        self.0.borrow().logs.iter().any(|log| log.is_displaced)
     }
 
     /// Waits until damage is found after this call.

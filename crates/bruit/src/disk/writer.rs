@@ -48,7 +48,7 @@ impl<M: Medium> Writer<M> {
             self.state.send_if_modified(|state| {
                 for error in outcome.iter().filter_map(|outcome| outcome.as_ref().err()) {
                     state.lost += 1;
-                    state.logs[self.index].failing = Some(error.to_string());
+                    state.logs[self.index].set_error(Some(error));
                 }
                 outcome.iter().any(Result::is_err)
             });
@@ -203,8 +203,7 @@ impl<M: Medium> Writer<M> {
 
     /// Publishes the outcome of a check.
     fn report(&self, outcome: io::Result<()>) {
-        let failing = outcome.err().map(|error| error.to_string());
-        self.state.send_if_modified(|state| std::mem::replace(&mut state.logs[self.index].failing, failing.clone()) != failing);
+        self.state.send_if_modified(|state| state.logs[self.index].set_error(outcome.as_ref().err()));
     }
 }
 

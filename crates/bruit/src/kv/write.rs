@@ -258,6 +258,11 @@ fn apply(
 }
 
 impl Database<'_> {
+    /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed writes to its own log.
+    fn check_storage(&self) -> Result<(), Refused> {
+        if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
+    }
+
     /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
     /// directory) and on as many other nodes as [`Write::wait_for_acks`] requires.
     ///
@@ -272,6 +277,7 @@ impl Database<'_> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         let ack = write.ack;
         let changes = write.validate()?;
+        self.check_storage()?;
         let (report, outcome) = oneshot::channel();
         let commands = self.handle.commands().clone();
         let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {

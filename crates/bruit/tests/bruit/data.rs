@@ -331,3 +331,29 @@ async fn loading_does_not_block_the_runtime() {
     drop(std::fs::File::options().write(true).open(&log).unwrap());
     assert!(matches!(started.await.unwrap(), Err(StartError::Data { .. })), "a pipe is not a log");
 }
+
+#[cfg(all(feature = "kv", unix))]
+#[tokio::test]
+async fn store_refuses_writes_while_any_log_is_missing() {
+    use bruit::CallError;
+    use bruit::kv::{Config, Refused};
+    let check = async |log: &str| {
+        let dir = Dir::new();
+        let node = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).kv(Config::default()).start().await.unwrap();
+        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.kv().put("k", "old").await.unwrap();
+        std::fs::rename(dir.of("a").join(log), dir.of("moved")).unwrap();
+        timeout(TIMEOUT, node.handle().wait_for_storage(true)).await.expect("the loss is noticed").unwrap();
+        assert!(matches!(node.kv().put("k", "new").await, Err(CallError::Kv(Refused::Disk))), "{log}");
+        assert!(matches!(node.kv().delete("k").await, Err(CallError::Kv(Refused::Disk))), "{log}");
+        std::fs::rename(dir.of("moved"), dir.of("a").join(log)).unwrap();
+        let recovered = async {
+            while node.kv().put("k", "new").await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(TIMEOUT, recovered).await.expect("writes are accepted again");
+        node.stop().await;
+    };
+    tokio::join!(check("table"), check("kv"));
+}
