@@ -68,6 +68,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
             Client::State(StateCommand::Reset { namespace, .. }) => reset::run(socket, agent, namespace, format).await,
             Client::State(StateCommand::Watch) => monitor(socket, agent, format, &["state", "state-removed", "lagged"]).await,
             Client::State(StateCommand::Rm { keys }) if keys.len() > 1 => remove(agent, keys, format).await,
+            Client::State(StateCommand::Set { .. } | StateCommand::Rm { .. }) => {
+                print_reply(command, kv::write_state(agent, &request).await?, format)
+            }
             Client::Members { name: None, .. } if format == Output::Text => {
                 let done = print_reply(command, socket.request(&request).await?, format)?;
                 if is_partial(agent).await {
@@ -215,7 +218,7 @@ async fn remove(agent: Option<&str>, keys: &[String], format: Output) -> Result<
     let mut first = None;
     for key in keys {
         let one = StateCommand::Rm { keys: vec![key.clone()] };
-        let reply = find::agent(agent).await?.request(&state_request(&one)).await?;
+        let reply = kv::write_state(agent, &state_request(&one)).await?;
         if let Err(failure) = print_reply(&Client::State(one), reply, format) {
             first.get_or_insert(failure.code);
             report_failure(failure);

@@ -297,7 +297,11 @@ impl Node {
     /// Returns a handle to [endpoint state](crate::state), which [`Builder::state`] enables.
     #[cfg(feature = "state")]
     pub fn state(&self) -> crate::state::State<'_> {
-        crate::state::State(&self.handle)
+        crate::state::State(
+            &self.handle,
+            #[cfg(feature = "kv")]
+            self.kv(),
+        )
     }
 
     /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which [`Builder::aggregate`] enables.

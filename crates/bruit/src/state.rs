@@ -45,7 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Changes are reported as [`Event::State`] and [`Event::StateRemoved`]. On a node without
 /// [`Builder::state`](crate::Builder::state), reads return nothing and writes fail with [`CallError::NoState`].
 #[derive(Clone, Copy, Debug)]
-pub struct State<'a>(pub(crate) &'a Handle<Full, Event>);
+pub struct State<'a>(pub(crate) &'a Handle<Full, Event>, #[cfg(feature = "kv")] pub(crate) crate::kv::Database<'a>);
 
 /// The latest value of a shared key, and its writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,19 +78,36 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Sets a shared key, and returns its version on this node. The write reaches the disk shortly after this returns.
+    /// Sets a shared key, and returns its version on this node. With the key-value store, this returns once the write is on this
+    /// node's disk. Without it, the write reaches the disk shortly afterwards.
     ///
     /// # Errors
-    /// Fails in the same cases as [`set`](State::set).
+    /// Fails in the same cases as [`set`](State::set). With the key-value store, it also fails like a write to the store: with
+    /// `CallError::Kv` if the store refuses it, and with `CallError::NotSafe` if it was applied but could not be written to disk.
     ///
     /// # Cancel safety
     /// The key may or may not have been set.
     pub async fn set_in(&self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
         let (key, value) = (Key::shared(namespace, key), value.to_owned());
+        let write = (key.clone(), Some(value.clone()));
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
             check_unreserved(full, &key, Some(&value))?;
             Ok(full.in_also(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, &value)).ok_or(CallError::NoState)??)
         };
+        self.write_shared(write, change).await
+    }
+
+    /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store if there is one.
+    #[cfg_attr(not(feature = "kv"), allow(unused_variables))]
+    async fn write_shared<R: Send + 'static>(
+        &self,
+        write: (Key, Option<String>),
+        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+    ) -> Result<R, CallError> {
+        #[cfg(feature = "kv")]
+        if self.1.waiters.is_some() {
+            return self.1.write_shared(write, change).await;
+        }
         self.0.command(change).await?
     }
 
@@ -111,7 +128,7 @@ impl State<'_> {
         self.0.command(change).await?
     }
 
-    /// Removes a shared key. The removal reaches the disk shortly after this returns.
+    /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and can fail like one.
     ///
     /// Without the key-value store this withdraws only this node's write, and a later value from another node remains.
     ///
@@ -123,11 +140,12 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
+        let write = (key.clone(), None);
         let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
             check_unreserved(full, &key, None)?;
             Ok(full.in_also(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
         };
-        self.0.command(change).await?
+        self.write_shared(write, change).await
     }
 
     /// Returns the value of one of the named node's own keys, from the local copy of its state.

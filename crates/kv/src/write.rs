@@ -16,6 +16,8 @@ const MAX_UNSAVED: usize = 50_000;
 /// A write that waits for acknowledgements is also sent by stream if it is larger than this. A burst of datagrams can overflow
 /// the receiver's socket buffer, and anti-entropy would take a second to repair that.
 const MAX_DATAGRAM_BURST: usize = 32 << 10;
+/// How long a write that needs no other node waits for the local disk.
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum TTL: 100 years.
 const MAX_TTL: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
@@ -72,11 +74,30 @@ impl Kv {
         accepted
     }
 
-    fn accept(&mut self, cx: Cx<'_, '_>, mutations: &[Mutation], ack: Option<Ack>) -> Result<Accepted, Refused> {
+    /// Checks whether [`write`](Kv::write) would accept the mutations now.
+    ///
+    /// # Errors
+    /// Returns the reason for which the write would be refused.
+    pub fn check_write(&self, mutations: &[Mutation]) -> Result<(), Refused> {
         self.check(mutations)?;
-        if self.writes.len() >= MAX_PENDING_WRITES {
-            return Err(Refused::Busy);
+        if self.writes.len() >= MAX_PENDING_WRITES { Err(Refused::Busy) } else { Ok(()) }
+    }
+
+    /// Requests an [`Event::Written`](crate::Event::Written) for an [adopted](Kv::adopt) write of `key`, which reports whether it
+    /// reached the local disk. Returns `None`, and no event follows, if all changes are stored already.
+    pub fn confirm_adopted(&mut self, cx: &mut Context<'_, Self>, key: &str) -> Option<Accepted> {
+        let position = self.table().unsaved.last();
+        if position <= self.saver.persisted() {
+            return None;
         }
+        let (id, stamp) = (self.request_ids.take(1), self.table().last_write(key).map(|write| write.stamp).unwrap_or_default());
+        self.writes.push(PendingWrite::new(id, position, Vec::new(), cx.now, Ack { nodes: 1, within: DISK_TIMEOUT }));
+        self.flush(cx);
+        Some(Accepted { id, stamp })
+    }
+
+    fn accept(&mut self, cx: Cx<'_, '_>, mutations: &[Mutation], ack: Option<Ack>) -> Result<Accepted, Refused> {
+        self.check_write(mutations)?;
         self.table_mut().set_sender(None);
         let replaced = mutations.iter().filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
         let replaced = replaced.map(|version| version.at).max().unwrap_or_default();
@@ -97,7 +118,7 @@ impl Kv {
         self.saver.set_unreplicated_writes(true);
         let requests: Vec<_> = versions.chunks(versions_per_request(self.config.repair.packet)).map(<[_]>::to_vec).collect();
         let id = self.request_ids.take(requests.len());
-        let ack = ack.unwrap_or(Ack { nodes: 1, within: Duration::from_secs(60) });
+        let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
         let needs_stream = burst.is_none_or(|bytes| bytes > MAX_DATAGRAM_BURST);
         self.writes.push(PendingWrite::new(id, position, requests, cx.now, ack).by_stream(needs_stream));
         Ok(Accepted { id, stamp: version })

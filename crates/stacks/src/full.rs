@@ -241,6 +241,24 @@ impl Full {
         self.in_also(cx, |state, cx| state.check_shared_write(cx, &key, value)).unwrap_or(Ok(()))
     }
 
+    /// Checks whether the key-value store, if there is one, accepts a write to a shared key now. `None` stands for a removal.
+    ///
+    /// # Errors
+    /// Returns the store's refusal. Invalid and missing keys and invalid values are left for endpoint state to report.
+    pub fn check_store_accepts(&self, key: &state::Key, value: Option<&str>) -> Result<(), kv::Refused> {
+        let mutation = kv::Mutation { key: path::encode(key), value: value.map(Into::into), ttl: None, only_if: None };
+        match self.kv().map_or(Ok(()), |kv| kv.check_write(&[mutation])) {
+            Err(kv::Refused::Key(_) | kv::Refused::TooLarge(_) | kv::Refused::Unknown(_)) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Requests the confirmation that the last write to a shared key is on disk. See
+    /// [`Kv::confirm_adopted`](kv::Kv::confirm_adopted).
+    pub fn confirm_shared_write(&mut self, cx: &mut Context<'_, Self>, key: &state::Key) -> Option<kv::Accepted> {
+        self.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &path::encode(key))).flatten()
+    }
+
     /// Returns endpoint state, if it is enabled. Use [`in_also`](Beside::in_also) to run commands on it.
     pub fn state(&self) -> Option<&State> {
         self.also()

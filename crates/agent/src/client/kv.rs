@@ -116,6 +116,12 @@ async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failu
     }
 }
 
+/// Sends a write to endpoint state. The store may refuse a shared key, which is retried and reported as for `bruit kv`.
+pub(super) async fn write_state(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
+    let reply = exchange(agent, request).await?;
+    failure_of(&reply).filter(|_| is_temporary(&reply) || reply.status == 507).map_or(Ok(reply), Err)
+}
+
 fn is_temporary(reply: &Reply) -> bool {
     reply.value["code"] == NOT_WHOLE || reply.status == 429
 }

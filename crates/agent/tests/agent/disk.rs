@@ -29,7 +29,9 @@ fn write_failure_and_recovery_are_reported() {
     assert_exit(&machine.bruit(&["state", "set", "shared/answer", "42"]), 0);
     assert_eq!(machine.until(&["health"], |health| health["ok"] == true)["disk"], Value::Null);
     assert!(set_file_size_limit(&agent, "0"));
-    assert_exit(&machine.bruit(&["state", "set", "shared/other", "1"]), 0);
+    assert_exit(&machine.bruit(&["state", "set", "shared/other", "1"]), 5);
+    assert_exit(&machine.bruit(&["state", "set", "shared/third", "1"]), 7);
+    assert_exit(&machine.bruit(&["state", "rm", "shared/answer"]), 5);
     // `bruit health` exits 1 when the agent is unhealthy.
     let deadline = Deadline::new();
     let health = loop {

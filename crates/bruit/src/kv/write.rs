@@ -6,6 +6,7 @@ use crate::release::ReleaseOnDrop;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
 use bruit_stacks::kv::{Accepted, MAX_CHANGES, Mutation, Row};
+use bruit_stacks::state::Key;
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -261,6 +262,31 @@ impl Database<'_> {
     /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed writes to its own log.
     fn check_storage(&self) -> Result<(), Refused> {
         if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
+    }
+
+    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would refuse that write. Returns
+    /// once the write is on disk.
+    pub(crate) async fn write_shared<R: Send + 'static>(
+        &self,
+        (key, value): (Key, Option<String>),
+        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+    ) -> Result<R, CallError> {
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        self.check_storage()?;
+        let (report, outcome) = oneshot::channel();
+        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            full.check_store_accepts(&key, value.as_deref())?;
+            let result = change(full, cx)?;
+            let pending = full.confirm_shared_write(cx, &key);
+            if let Some(accepted) = pending {
+                waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
+            }
+            Ok::<_, CallError>((result, pending))
+        };
+        let (result, pending) = self.handle.command(submit).await??;
+        let Some(accepted) = pending else { return Ok(result) };
+        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        if done { Ok(result) } else { Err(CallError::NotSafe { written: Written { version: accepted.stamp, safe }, wanted: 1 }) }
     }
 
     /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data

@@ -357,3 +357,36 @@ async fn store_refuses_writes_while_any_log_is_missing() {
     };
     tokio::join!(check("table"), check("kv"));
 }
+
+#[cfg(all(feature = "kv", unix))]
+#[tokio::test]
+async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
+    use bruit::CallError;
+    use bruit::kv::{Config, Refused};
+    let dir = Dir::new();
+    let builder = Node::bind("127.0.0.1:0").name("a").data_dir(dir.of("a")).state(bruit::StateConfig::default());
+    let node = builder.kv(Config::default()).start().await.unwrap();
+    assert!(node.kv().ready(TIMEOUT).await.unwrap());
+    node.state().set_in("ns", "k", "stored-value").await.unwrap();
+    let log = std::fs::read(dir.of("a").join("kv")).unwrap();
+    assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
+    std::fs::remove_file(dir.of("a").join("kv")).unwrap();
+    let removal = node.state().remove_in("ns", "k").await;
+    assert!(matches!(removal, Err(CallError::NotSafe { .. } | CallError::Kv(Refused::Disk))), "{removal:?}");
+    assert!(matches!(node.state().set_in("ns", "other", "1").await, Err(CallError::Kv(Refused::Disk))));
+    assert_eq!(node.state().get_in("ns", "other").await.unwrap(), None);
+    node.stop().await;
+}
+
+#[cfg(feature = "kv")]
+#[tokio::test]
+async fn shared_key_is_refused_by_a_store_that_has_handed_over() {
+    use bruit::CallError;
+    use bruit::kv::{Config, Refused};
+    let node = Node::bind("127.0.0.1:0").state(bruit::StateConfig::default()).kv(Config::default()).start().await.unwrap();
+    assert!(node.kv().ready(TIMEOUT).await.unwrap());
+    node.state().set_in("ns", "k", "1").await.unwrap();
+    node.kv().hand_over(TIMEOUT).await.unwrap();
+    assert!(matches!(node.state().set_in("ns", "k", "2").await, Err(CallError::Kv(Refused::NotWhole))));
+    assert!(matches!(node.state().remove_in("ns", "k").await, Err(CallError::Kv(Refused::NotWhole))));
+}
