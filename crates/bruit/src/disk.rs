@@ -9,17 +9,19 @@ mod writer;
 
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
 use bruit_store::{Damage, Medium, Options, Table};
-pub(crate) use directory::Directory;
 use directory::unsupported_version;
+pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, verify_identity};
 use files::Files;
+pub(crate) use files::LOG_INTERVAL;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 pub use storage::Storage;
-pub(crate) use storage::{DiskState, StorageMonitor};
+pub(crate) use storage::{DiskState, LogReporter, StorageMonitor};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use writer::Writer;
+pub(crate) use writer::{VERIFY_INTERVAL, receive};
 
 /// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64 history entries, and one batch
 /// for each other protocol. The [separate log](Opened::open) has a few batches of up to 1 MiB. A batch that does not fit is
@@ -178,6 +180,12 @@ impl Disk {
             Disk::None => watch::channel(DiskState::default()).1,
             Disk::Threads { state, .. } => state.subscribe(),
         })
+    }
+
+    /// Returns the reporter for the state of the write-ahead file, or `None` without a data directory.
+    pub(crate) fn write_ahead_reporter(&self) -> Option<LogReporter> {
+        let Disk::Threads { state, .. } = self else { return None };
+        Some(LogReporter { state: Arc::clone(state), index: 2 })
     }
 
     /// Ready when damage was found and a marker row was added. The caller must inform the protocol before it passes on any

@@ -336,7 +336,7 @@ impl Bound {
         (map_event, map_mismatch, on_damage): (MapEvent<P, E>, MapMismatch<E>, OnDamage<P>),
         inspect: Inspect<P, E>,
     ) -> Result<Handle<P, E>, StartError> {
-        let Bound { driver, sockets, mut local, settings, .. } = self;
+        let Bound { driver, dir, sockets, mut local, settings } = self;
         local.restored = found.restored;
         let (at, record) = (sockets.local(), Arc::clone(&local.record));
         let faults = InjectedFaults::none(local.seed, record.id());
@@ -351,7 +351,8 @@ impl Bound {
             Some(opened) => opened.run(end).map_err(|source| driver.data_error(source))?,
             None => Disk::None,
         };
-        let write_ahead = WriteAhead::start(driver.data_dir.as_deref()).map_err(|source| driver.data_error(source))?;
+        let write_ahead = WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()))
+            .map_err(|source| driver.data_error(source))?;
         let storage = disk.watch();
         let publishing = (map_event, map_mismatch, Arc::clone(&subscribers));
         let task =

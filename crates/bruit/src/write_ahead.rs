@@ -10,7 +10,10 @@
 //! ```
 //!
 //! Each write ends with an empty slot, which marks where the next process continues.
+//!
+//! A file that was deleted or replaced is created again. A failed write is logged, and reported like a failure of a log.
 
+use crate::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL, is_displaced, receive, verify_identity};
 use bruit_proto::mix;
 use std::collections::VecDeque;
 use std::fs::File;
@@ -22,7 +25,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use tracing::warn;
 
+const LOG_TARGET: &str = "bruit::disk";
 const FILE_NAME: &str = "write-ahead";
 /// A divisor of the sector size, so that a slot is never torn.
 const SLOT_SIZE: usize = 32;
@@ -69,21 +74,74 @@ pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
     read_slots(&dir.join(FILE_NAME)).iter().filter_map(decode).map(<[u8]>::to_vec).collect()
 }
 
+/// Returns whether a recurring problem is due to be logged again, and if so records the time in `last`.
+fn is_log_due(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
 /// The file, which is created by the first write.
 struct RingFile {
     path: PathBuf,
+    /// The data directory's lock file and its path, by which a replaced directory is recognised. This handle holds no lock.
+    lock: (File, PathBuf),
     file: Option<File>,
     next_slot: usize,
+    is_failing: bool,
+    last_logged: Option<Instant>,
 }
 
 impl RingFile {
-    fn open(path: PathBuf) -> RingFile {
-        let next_slot = read_slots(&path).iter().take_while(|slot| decode(slot).is_some()).count() % SLOTS;
-        RingFile { path, file: None, next_slot }
+    fn open(dir: &Path) -> io::Result<RingFile> {
+        let (path, lock) = (dir.join(FILE_NAME), dir.join(LOCK_FILE));
+        Ok(RingFile { path, lock: (File::open(&lock)?, lock), file: None, next_slot: 0, is_failing: false, last_logged: None })
+    }
+
+    /// Continues after the keys of the previous process. Blocks.
+    fn find_end(&mut self) {
+        self.next_slot = read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count() % SLOTS;
+    }
+
+    /// Appends the slots and logs a failure. Without slots, checks that the file is in place, or can be written again.
+    fn store(&mut self, slots: &[Slot]) -> io::Result<()> {
+        let outcome = self.append(slots).and_then(|()| self.restore_if_displaced());
+        self.is_failing = outcome.is_err();
+        outcome.inspect_err(|error| {
+            if is_log_due(&mut self.last_logged) {
+                warn!(target: LOG_TARGET, operation = "write ahead", file = %self.path.display(), %error, "a disk operation failed");
+            }
+        })
+    }
+
+    /// Copies the open file back to its path if it was deleted or replaced. Writes to such a file succeed, so this follows them.
+    fn restore_if_displaced(&mut self) -> io::Result<()> {
+        let Some(mut old) = self.file.as_ref() else { return Ok(()) };
+        match verify_identity(old, &self.path, None) {
+            Err(error) if is_displaced(&error) => {}
+            outcome => return outcome,
+        }
+        let mut new = self.open_for_writing()?;
+        old.rewind()?;
+        let length = io::copy(&mut old, &mut new)?;
+        new.set_len(length)?;
+        self.file = Some(new);
+        warn!(target: LOG_TARGET, file = %self.path.display(), "the file was deleted or replaced, and has been created again");
+        Ok(())
     }
 
     fn append(&mut self, mut slots: &[Slot]) -> io::Result<()> {
+        if slots.is_empty() && !self.is_failing {
+            return Ok(());
+        }
         let mut file = self.file.take().map_or_else(|| self.open_for_writing(), Ok)?;
+        if slots.is_empty() {
+            // Writing the end marker again shows whether the disk has recovered.
+            file.seek(SeekFrom::Start((self.next_slot * SLOT_SIZE) as u64))?;
+            file.write_all(&[0; SLOT_SIZE])?;
+        }
         while !slots.is_empty() {
             let (fitting, rest) = slots.split_at(slots.len().min(SLOTS - self.next_slot));
             let end = self.next_slot + fitting.len();
@@ -100,8 +158,10 @@ impl RingFile {
     }
 
     fn open_for_writing(&self) -> io::Result<File> {
+        // A directory that has replaced this node's may belong to another process.
+        verify_identity(&self.lock.0, &self.lock.1, None)?;
         let mut options = File::options();
-        options.create(true).truncate(false).write(true);
+        options.create(true).truncate(false).read(true).write(true);
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         options.open(&self.path)
@@ -117,6 +177,7 @@ pub(crate) struct WriteAhead<E> {
     /// Notifications in order, each with the number of keys that precede it and the time until which it waits.
     held: VecDeque<(u64, Instant, E)>,
     is_stalled: bool,
+    stall_logged: Option<Instant>,
 }
 
 struct Writer {
@@ -133,7 +194,8 @@ impl Writer {
         let counter = Arc::clone(&completed);
         std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
             let (mut write, mut batch) = (make_write(), Vec::new());
-            while queue.blocking_recv_many(&mut batch, CAPACITY) > 0 {
+            // After a timeout the batch is empty, which only checks the file.
+            while receive(&mut queue, &mut batch, CAPACITY, VERIFY_INTERVAL) != Some(0) {
                 write(&batch);
                 counter.fetch_add(batch.len() as u64, Ordering::Release);
                 batch.clear();
@@ -147,19 +209,21 @@ impl Writer {
 
 impl<E> WriteAhead<E> {
     /// Starts the writer for a data directory. Without one, keys are dropped and notifications never wait.
-    pub(crate) fn start(dir: Option<&Path>) -> io::Result<WriteAhead<E>> {
-        let spawn = |path: PathBuf| {
-            Writer::spawn(move || {
-                let mut ring = RingFile::open(path);
-                // The protocol persists the same keys in the table, which reports a failing disk.
-                move |slots: &[Slot]| _ = ring.append(slots)
-            })
-        };
-        dir.map(|dir| spawn(dir.join(FILE_NAME))).transpose().map(WriteAhead::with)
+    pub(crate) fn start(dir: Option<(&Path, LogReporter)>) -> io::Result<WriteAhead<E>> {
+        let Some((dir, reporter)) = dir else { return Ok(WriteAhead::with(None)) };
+        let mut ring = RingFile::open(dir)?;
+        let writer = Writer::spawn(move || {
+            ring.find_end();
+            move |slots: &[Slot]| {
+                let outcome = reporter.watched("a write to the write-ahead file", || ring.store(slots));
+                reporter.report(outcome.err().as_ref());
+            }
+        })?;
+        Ok(WriteAhead::with(Some(writer)))
     }
 
     fn with(writer: Option<Writer>) -> WriteAhead<E> {
-        WriteAhead { writer, submitted: 0, held: VecDeque::new(), is_stalled: false }
+        WriteAhead { writer, submitted: 0, held: VecDeque::new(), is_stalled: false, stall_logged: None }
     }
 
     /// Queues a key. The queue is full only if the disk has stalled, in which case the key is dropped.
@@ -195,6 +259,9 @@ impl<E> WriteAhead<E> {
             if !self.is_stalled {
                 return None;
             }
+            if is_log_due(&mut self.stall_logged) {
+                warn!(target: LOG_TARGET, "a write to the write-ahead file has stalled: a crash now may deliver events again");
+            }
         }
         self.held.pop_front().map(|(.., notification)| notification)
     }
@@ -223,13 +290,49 @@ mod tests {
         numbers.map(|number| encode(&number.to_be_bytes()).unwrap()).collect()
     }
 
+    fn data_dir(test: &str) -> PathBuf {
+        let dir = std::env::temp_dir().join(format!("bruit-write-ahead-{test}-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        File::create(dir.join(LOCK_FILE)).unwrap();
+        dir
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_deleted_or_replaced_file_is_created_again_or_fails() {
+        let dir = data_dir("displaced");
+        let (mut ring, path) = (RingFile::open(&dir).unwrap(), dir.join(FILE_NAME));
+        ring.store(&slots(0..2)).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        ring.store(&slots(2..3)).unwrap();
+        assert_eq!(recover(&dir).len(), 3);
+
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(&path, slots(10..20).concat()).unwrap();
+        ring.store(&[]).unwrap();
+        assert_eq!(recover(&dir).len(), 3, "an idle writer restores the file as well");
+
+        std::fs::remove_file(&path).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        assert!(ring.store(&slots(3..4)).is_err() && ring.store(&[]).is_err() && ring.last_logged.is_some());
+        std::fs::remove_dir(&path).unwrap();
+        ring.store(&[]).unwrap();
+        assert_eq!(recover(&dir).len(), 4);
+
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(data_dir("displaced"), dir);
+        assert!(ring.store(&slots(4..5)).is_err() && !path.exists(), "another directory is left alone");
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
     #[test]
     fn the_ring_keeps_the_latest_keys_across_restarts() {
-        let dir = std::env::temp_dir().join(format!("bruit-write-ahead-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).unwrap();
+        let dir = data_dir("restarts");
         let mut written = 0;
         for count in [3, CAPACITY - 3, 1, 5, CAPACITY, 7] {
-            RingFile::open(dir.join(FILE_NAME)).append(&slots(written..written + count)).unwrap();
+            let mut ring = RingFile::open(&dir).unwrap();
+            ring.find_end();
+            ring.store(&slots(written..written + count)).unwrap();
             written += count;
             let keys = recover(&dir);
             let mut numbers: Vec<usize> = keys.iter().map(|key| usize::from_be_bytes(key[..].try_into().unwrap())).collect();
@@ -275,6 +378,7 @@ mod tests {
         assert_eq!(log.admit(1), None);
         log.held[0].1 = Instant::now();
         assert_eq!(log.release(), Some(1));
+        assert!(log.stall_logged.is_some());
         log.write(b"second");
         assert_eq!(log.admit(2), Some(2));
     }

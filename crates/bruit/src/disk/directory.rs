@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
 /// The file that excludes a second process. The operating system releases its lock however the process exits.
-const LOCK_FILE: &str = "lock";
+pub(crate) const LOCK_FILE: &str = "lock";
 /// The number of leading bytes that identify a file's format.
 const HEADER_SIZE: u64 = 64;
 
@@ -76,7 +76,7 @@ pub(crate) fn is_displaced(error: &io::Error) -> bool {
 }
 
 /// Fails unless `path` still leads to the open `file`, and that has the expected length.
-pub(super) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> io::Result<()> {
+pub(crate) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> io::Result<()> {
     let open = file.metadata()?;
     let change = match fs::metadata(path) {
         Ok(named) if !is_same_file(&open, &named) => "replaced",

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The bytes of a replaced log that are freed per step. 4 MiB takes 2 ms; freeing 1.2 GB in one call blocks the disk for 570 ms.
 const RELEASE_STEP: u64 = 4 << 20;
 /// An operation that keeps failing in the same way is logged once in this interval.
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The files of one log: `NAME`; `NAME.new`, its replacement during compaction; `NAME.damaged`, the last log that had damaged
 /// records; and `NAME.reserve`.

@@ -2,6 +2,7 @@ use super::directory::is_displaced;
 use crate::error::Stopped;
 use bruit_store::Damage;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -28,8 +29,8 @@ pub(crate) struct DiskState {
     pub(crate) markers: u64,
     /// The latest damage that was found since the start, with the value of `lost` that identifies it.
     pub(crate) damage: Option<(u64, Damage)>,
-    /// One for each possible log.
-    pub(crate) logs: [LogState; 2],
+    /// The main log, the separate log and the write-ahead file.
+    pub(crate) logs: [LogState; 3],
 }
 
 /// The state of one log's thread.
@@ -68,6 +69,35 @@ impl DiskState {
     fn next_stall(&self, now: Instant) -> Instant {
         let running = self.logs.iter().filter_map(|log| Some(log.running?.1 + STALL_TIMEOUT));
         running.filter(|stall| *stall > now).min().unwrap_or(now + STALL_TIMEOUT)
+    }
+}
+
+/// Publishes the state of one file from the thread that writes it.
+pub(crate) struct LogReporter {
+    pub(super) state: Arc<watch::Sender<DiskState>>,
+    /// The index of the file in [`DiskState::logs`].
+    pub(super) index: usize,
+}
+
+impl LogReporter {
+    /// Runs an operation on the disk so that watchers notice if it stalls.
+    pub(crate) fn watched<T>(&self, operation: &'static str, run: impl FnOnce() -> T) -> T {
+        let since = Instant::now();
+        self.state.send_if_modified(|state| {
+            state.logs[self.index].running = Some((operation, since));
+            false
+        });
+        let outcome = run();
+        self.state.send_if_modified(|state| {
+            state.logs[self.index].running = None;
+            since.elapsed() >= STALL_TIMEOUT
+        });
+        outcome
+    }
+
+    /// Publishes the error that prevents writes, or that there is none.
+    pub(crate) fn report(&self, error: Option<&io::Error>) {
+        self.state.send_if_modified(|state| state.logs[self.index].set_error(error));
     }
 }
 

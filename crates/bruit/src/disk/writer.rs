@@ -1,4 +1,4 @@
-use super::storage::STALL_TIMEOUT;
+use super::storage::LogReporter;
 use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
 use bruit_proto::{Batch, PersistError};
 use bruit_store::{Medium, Table};
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between checks whether an idle log has been deleted or replaced.
-const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long compaction runs before queued batches are written: about as long as a small batch takes. Under constant load,
 /// compaction thus gets half of the time.
@@ -67,7 +67,7 @@ impl<M: Medium> Writer<M> {
             let is_compacting = self.watched("compaction", Writer::step);
             let failing = self.state.borrow().logs[self.index].failing.is_some();
             if !is_compacting && !failing {
-                if let Some(count) = self.receive(taken, VERIFY_INTERVAL) {
+                if let Some(count) = receive(&mut self.queue, taken, QUEUE_CAPACITY, VERIFY_INTERVAL) {
                     return count > 0;
                 }
                 let verified = self.watched("a check of the log", |writer| writer.table.medium_mut().verify());
@@ -88,17 +88,6 @@ impl<M: Medium> Writer<M> {
                 }
                 Err(TryRecvError::Empty) => {}
             }
-        }
-    }
-
-    /// Moves the queued batches to `taken`. Returns their number, which is 0 if the queue is closed, or `None` after the timeout.
-    fn receive(&mut self, taken: &mut Vec<Queued>, timeout: Duration) -> Option<usize> {
-        let (waker, deadline) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now() + timeout);
-        loop {
-            if let Poll::Ready(count) = self.queue.poll_recv_many(&mut Context::from_waker(&waker), taken, QUEUE_CAPACITY) {
-                return Some(count);
-            }
-            thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
         }
     }
 
@@ -188,22 +177,24 @@ impl<M: Medium> Writer<M> {
 
     /// Runs an operation on the disk so that watchers notice if it stalls.
     fn watched<T>(&mut self, operation: &'static str, run: impl FnOnce(&mut Self) -> T) -> T {
-        let since = Instant::now();
-        self.state.send_if_modified(|state| {
-            state.logs[self.index].running = Some((operation, since));
-            false
-        });
-        let outcome = run(self);
-        self.state.send_if_modified(|state| {
-            state.logs[self.index].running = None;
-            since.elapsed() >= STALL_TIMEOUT
-        });
-        outcome
+        LogReporter { state: Arc::clone(&self.state), index: self.index }.watched(operation, || run(self))
     }
 
     /// Publishes the outcome of a check.
     fn report(&self, outcome: io::Result<()>) {
         self.state.send_if_modified(|state| state.logs[self.index].set_error(outcome.as_ref().err()));
+    }
+}
+
+/// Moves up to `limit` queued items to `taken`. Returns their number, which is 0 if the queue is closed, or `None` after the
+/// timeout. Blocks.
+pub(crate) fn receive<T>(queue: &mut mpsc::Receiver<T>, taken: &mut Vec<T>, limit: usize, timeout: Duration) -> Option<usize> {
+    let (waker, deadline) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now() + timeout);
+    loop {
+        if let Poll::Ready(count) = queue.poll_recv_many(&mut Context::from_waker(&waker), taken, limit) {
+            return Some(count);
+        }
+        thread::park_timeout(deadline.checked_duration_since(Instant::now())?);
     }
 }
 
