@@ -156,6 +156,7 @@ impl From<io::Result<Vec<SocketAddr>>> for Lookup {
 ///
 /// # Errors
 /// Returns [`ErrorKind::NotFound`] if the name does not exist or has no addresses, and another kind if the lookup failed.
+/// Without the feature `srv`, this relies on the C library, which can report a partly failed lookup as a missing name.
 ///
 /// # Cancel safety
 /// This method is cancel safe.
@@ -170,7 +171,14 @@ fn lookup(seed: String, deadline: Instant) -> Pin<Box<dyn Future<Output = Lookup
         if crate::srv::is_service(&seed) {
             return crate::srv::lookup(&seed, deadline).await;
         }
-        Lookup::before(deadline, sockets::resolve(&seed)).await.into()
+        let found = Lookup::before(deadline, sockets::resolve(&seed)).await;
+        #[cfg(feature = "srv")]
+        if found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound)
+            && let Err(failure) = Lookup::before(deadline, crate::srv::confirm_missing(&seed)).await
+        {
+            return Err(failure).into();
+        }
+        found.into()
     })
 }
 

@@ -43,6 +43,24 @@ pub(crate) async fn lookup(service: &str, deadline: Instant) -> Lookup {
     }
 }
 
+/// Confirms with the name servers that the host of a `host:port` seed has no address. glibc also reports a missing name if the
+/// query for one address family failed and the answer for the other was empty.
+pub(crate) async fn confirm_missing(seed: &str) -> Result<()> {
+    let resolver = tokio::task::spawn_blocking(Resolver::system).await.map_err(Error::other)??;
+    confirm_missing_with(&resolver, seed.rsplit_once(':').map_or(seed, |(host, _)| host)).await
+}
+
+async fn confirm_missing_with(resolver: &Resolver, host: &str) -> Result<()> {
+    let (v4, v6) = tokio::join!(resolver.search(host, RecordType::A), resolver.search(host, RecordType::AAAA));
+    [v4, v6].into_iter().try_for_each(|answer| match answer {
+        Ok(records) if records.iter().any(|record| record.ip_addr().is_some()) => {
+            Err(Error::other(format!("{host} has an address in DNS, but the system's resolver did not find it")))
+        }
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    })
+}
+
 async fn lookup_with(resolver: Arc<Resolver>, service: &str, deadline: Instant) -> Lookup {
     let targets = match Lookup::before(deadline, targets(&resolver, service)).await {
         Ok(targets) => targets,

@@ -16,6 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 enum Entry {
     Record(RData),
     ServFail,
+    /// SERVFAIL for one record type, and an empty answer for the others.
+    ServFailFor(RecordType),
     Silent,
 }
 
@@ -41,7 +43,8 @@ fn answer(zone: &Zone, query: &Message) -> Option<Message> {
             Entry::Record(data) if data.record_type() == question.query_type() => {
                 answer.add_answer(Record::from_rdata(question.name().clone(), 60, data.clone()));
             }
-            Entry::Record(_) => {}
+            Entry::ServFailFor(kind) if *kind == question.query_type() => answer.metadata.response_code = ResponseCode::ServFail,
+            Entry::Record(_) | Entry::ServFailFor(_) => {}
             Entry::ServFail => answer.metadata.response_code = ResponseCode::ServFail,
             Entry::Silent => return None,
         }
@@ -232,5 +235,23 @@ async fn a_reachable_priority_excludes_the_later_ones() {
         let port = listener.local_addr().unwrap().port();
         let zone = vec![srv(SERVICE, 20, 1, "b."), srv(SERVICE, 10, port, "a."), host("a.", last), host("b.", 1)];
         assert_eq!(ports(&find_in(zone).await), [port, 1][..count]);
+    }
+}
+
+#[tokio::test]
+async fn a_host_is_missing_only_if_both_address_families_were_answered() {
+    let failing = |name: &str, kind| (name.to_owned(), Entry::ServFailFor(kind));
+    let zone = vec![
+        failing("v4.corp.", RecordType::A),
+        failing("v6.corp.", RecordType::AAAA),
+        failing("empty.corp.", RecordType::TXT),
+        host("present.corp.", 1),
+    ];
+    let resolver = resolver("search corp", &[server(zone, 0).await]);
+    for missing in ["empty.corp.", "unknown.corp.", "unknown"] {
+        confirm_missing_with(&resolver, missing).await.unwrap();
+    }
+    for unproven in ["v4.corp.", "v6.corp.", "v4", "present.corp."] {
+        assert_eq!(confirm_missing_with(&resolver, unproven).await.unwrap_err().kind(), ErrorKind::Other, "{unproven}");
     }
 }
