@@ -78,8 +78,7 @@ impl NetworkHealth {
         let seeds = &agent.loaded().settings.join;
         let is_alone = contact.live == 0;
         let has_no_seed = is_alone && agent.seed_lookup.others(&agent.node, seeds).await == Some(false);
-        // If all other members are dead, the agent counts as disconnected unless its seed names resolve to no other node.
-        let is_lost = if is_alone { contact.dead > 0 && (!has_no_seed || seeds.is_empty()) } else { contact.is_isolated };
+        let is_lost = if is_alone { contact.dead > 0 } else { contact.is_isolated };
         // If only one peer is unresponsive, that peer is as likely to be at fault as this agent. Neighbours in a partial view
         // are not probed over TCP, so that evidence is missing and the threshold is one higher.
         let tolerated = if contact.is_partial { 2 } else { 1 };

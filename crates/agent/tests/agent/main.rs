@@ -29,6 +29,7 @@ mod machine;
 mod metrics;
 mod namespaces;
 mod network_faults;
+mod outages;
 mod pages;
 mod partial;
 mod partition;
