@@ -20,9 +20,22 @@ pub(super) struct Health {
     pub(super) database: Option<String>,
 }
 
+/// Whether a check waits for the seed lookup or upstream probe that it starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// The check waits briefly for the new result.
+    Wait,
+    /// The check uses the previous result.
+    Cached,
+}
+
 impl Health {
     pub(super) async fn of(agent: &Agent) -> Result<Health, Stopped> {
-        let (network, kv) = (NetworkHealth::of(agent).await?, KvHealth::of(&agent.node).await?);
+        Health::with(agent, Freshness::Wait).await
+    }
+
+    pub(super) async fn with(agent: &Agent, freshness: Freshness) -> Result<Health, Stopped> {
+        let (network, kv) = (NetworkHealth::of(agent, freshness).await?, KvHealth::of(&agent.node).await?);
         let running = *agent.phase.borrow() == Phase::Running && !kv.is_leaving;
         let disk = agent.node.handle().storage().failing;
         let database =
@@ -40,7 +53,7 @@ impl Health {
             ("whole", kv.sync),
         ]);
         if let Some(upstream) = &agent.upstream {
-            let problem = upstream.problem().await;
+            let problem = upstream.problem(freshness).await;
             ready &= problem.is_none();
             checks.insert("upstream", problem);
         }

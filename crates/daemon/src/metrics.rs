@@ -6,6 +6,7 @@ mod ring;
 mod state;
 
 use crate::agent::Agent;
+use crate::health::{Freshness, Health};
 use crate::process;
 use bruit_http::Problem;
 use bruit_observer::{census, unix_ms};
@@ -84,7 +85,7 @@ fn outputs(page: &mut Exposition, agent: &Agent) {
 }
 
 async fn health(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let health = crate::health::Health::of(agent).await?;
+    let health = Health::with(agent, Freshness::Cached).await?;
     page.gauge("ready", "1 if /readyz passes.", u8::from(health.ready));
     let checks = health.results().map(|(check, passes)| (format!("check=\"{check}\""), u8::from(passes)));
     page.family(

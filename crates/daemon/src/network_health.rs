@@ -2,6 +2,7 @@
 
 use crate::LOG;
 use crate::agent::Agent;
+use crate::health::Freshness;
 use bruit::{Full, NetworkFault, Status, Stopped};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -72,12 +73,12 @@ impl Contact {
 }
 
 impl NetworkHealth {
-    pub(crate) async fn of(agent: &Agent) -> Result<NetworkHealth, Stopped> {
-        let contact = agent.node.handle().inspect(Contact::read).await?;
+    pub(crate) async fn of(agent: &Agent, freshness: Freshness) -> Result<NetworkHealth, Stopped> {
+        let contact = agent.node.handle().look(Contact::read).await?;
         let has_met = agent.has_met_peers.fetch_or(contact.has_met, Ordering::Relaxed) || contact.has_met;
         let seeds = &agent.loaded().settings.join;
         let is_alone = contact.live == 0;
-        let has_no_seed = is_alone && agent.seed_lookup.others(&agent.node, seeds).await == Some(false);
+        let has_no_seed = is_alone && agent.seed_lookup.others(&agent.node, seeds, freshness).await == Some(false);
         let is_lost = if is_alone { contact.dead > 0 } else { contact.is_isolated };
         // If only one peer is unresponsive, that peer is as likely to be at fault as this agent. Neighbours in a partial view
         // are not probed over TCP, so that evidence is missing and the threshold is one higher.

@@ -1,5 +1,6 @@
 //! Determines whether the seeds resolve to another node. They are resolved on demand, and the result is cached briefly.
 
+use crate::health::Freshness;
 use bruit::Node;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,7 @@ struct Cached {
 impl SeedLookup {
     /// Returns whether the seeds may resolve to another node, or `None` until the first lookup ends. A nonexistent name, such as
     /// a headless Kubernetes service with no ready pod, resolves to no node. A failed lookup is inconclusive.
-    pub(super) async fn others(self: &Arc<SeedLookup>, node: &Node, seeds: &[String]) -> Option<bool> {
+    pub(super) async fn others(self: &Arc<SeedLookup>, node: &Node, seeds: &[String], freshness: Freshness) -> Option<bool> {
         if seeds.is_empty() {
             return Some(false);
         }
@@ -42,7 +43,24 @@ impl SeedLookup {
             });
         }
         let mut cached = self.0.subscribe();
-        let _ = timeout(LOOKUP_WAIT, cached.wait_for(|cached| !cached.in_progress)).await;
+        if freshness == Freshness::Wait {
+            let _ = timeout(LOOKUP_WAIT, cached.wait_for(|cached| !cached.in_progress)).await;
+        }
         cached.borrow().others
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The runtime has one thread, so the lookup can run only while the caller waits.
+    #[tokio::test]
+    async fn cached_answer_starts_a_lookup_without_waiting_for_it() {
+        let node = Node::bind("127.0.0.1:0").start().await.unwrap();
+        let (lookup, seeds) = (Arc::<SeedLookup>::default(), [node.local_addr().to_string()]);
+        assert_eq!(lookup.others(&node, &seeds, Freshness::Cached).await, None);
+        lookup.0.subscribe().wait_for(|cached| !cached.in_progress).await.unwrap();
+        assert_eq!(lookup.others(&node, &seeds, Freshness::Cached).await, Some(false));
     }
 }

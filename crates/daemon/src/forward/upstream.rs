@@ -1,6 +1,7 @@
 //! Checks whether the program at `--upstream` accepts connections.
 
 use crate::LOG;
+use crate::health::Freshness;
 use bruit::ring::forward::Forward;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,10 +36,12 @@ impl Upstream {
     }
 
     /// Triggers a probe, and returns the problem if the program is down.
-    pub(crate) async fn problem(&self) -> Option<String> {
+    pub(crate) async fn problem(&self, freshness: Freshness) -> Option<String> {
         let mut problem = self.problem.subscribe();
         self.requested.notify_one();
-        _ = timeout(CHECK_TIMEOUT, problem.changed()).await;
+        if freshness == Freshness::Wait {
+            _ = timeout(CHECK_TIMEOUT, problem.changed()).await;
+        }
         problem.borrow().clone()
     }
 

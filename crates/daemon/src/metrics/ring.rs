@@ -2,6 +2,7 @@
 
 use super::{Exposition, Problem};
 use crate::agent::Agent;
+use crate::health::Freshness;
 use bruit::PeerId;
 use bruit::ring::{Health, RingStatus};
 
@@ -42,7 +43,7 @@ pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Pr
     }
     if let Some(upstream) = &agent.upstream {
         let help = "1 if the program at `upstream` accepts connections. If not, start it or correct the setting.";
-        page.gauge("upstream_up", help, u8::from(upstream.problem().await.is_none()));
+        page.gauge("upstream_up", help, u8::from(upstream.problem(Freshness::Cached).await.is_none()));
     }
     if let Some(forward) = &agent.forward {
         page.counters("forwards_total", "Requests received on the forwarding port, by outcome.", "what", forward.counts());
