@@ -217,6 +217,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.subscribers.add()
     }
 
+    /// Subscribes like [`events`](Handle::events), but buffers up to `capacity` events. Memory is allocated as the buffer fills.
+    ///
+    /// # Panics
+    /// Panics if `capacity` is zero.
+    pub fn events_with_capacity(&self, capacity: usize) -> Events<E> {
+        self.0.subscribers.add_with(capacity)
+    }
+
     /// Returns the address that the node is bound to.
     pub fn local_addr(&self) -> SocketAddr {
         self.0.local

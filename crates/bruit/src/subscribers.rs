@@ -100,7 +100,7 @@ impl<E: Clone + From<Lagged>> Subscribers<E> {
         self.add_with(EVENT_QUEUE_CAPACITY)
     }
 
-    fn add_with(&self, capacity: usize) -> Events<E> {
+    pub(crate) fn add_with(&self, capacity: usize) -> Events<E> {
         let (queue, receiver) = channel(capacity);
         let lost = Arc::default();
         if let Some(all) = self.all().as_mut() {

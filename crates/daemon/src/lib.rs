@@ -149,7 +149,7 @@ async fn serve(
     tags: tags::Restored,
 ) -> Result<ExitCode> {
     // Subscribe before the first `await`, at which the node starts delivering events.
-    let events = node.events();
+    let events = bruit_observer::Observer::source(&node);
     register_gauges(&node).await?;
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));

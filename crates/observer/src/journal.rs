@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The maximum number of entries. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 6 MiB in total.
-pub(crate) const MAX_ENTRIES: usize = 4096;
+/// The maximum number of entries: a window of 4,096 events, and the `infection` entry of each, which follow in one burst after a
+/// partition. One takes about 300 bytes as JSON, or 1.4 kB with the largest payload: at most 12 MiB in total.
+pub(crate) const MAX_ENTRIES: usize = 8192;
 
 /// The entry kinds that report a member's status change, each with the new status.
 const TRANSITIONS: [(&str, &str); 4] = [("up", "alive"), ("suspect", "suspect"), ("dead", "dead"), ("left", "left")];
@@ -190,5 +191,25 @@ mod tests {
         journal.close();
         assert!(matches!(journal.next(0).await, ReadResult::Entry(_)));
         assert!(matches!(journal.next(1).await, ReadResult::End));
+    }
+
+    /// The observer runs only after the whole burst has been queued, and the reader only after the observer.
+    #[tokio::test]
+    async fn a_window_of_events_and_their_infection_entries_fit() {
+        let node = bruit::Node::bind("127.0.0.1:0").start().await.unwrap();
+        let (mut source, journal) = (crate::Observer::source(&node), Journal::new(1));
+        let burst = node.handle().command(|full, cx| {
+            let id = full.event(cx, "e", b"", bruit::Filter::default()).unwrap();
+            for _ in 0..2 * bruit::EVENT_QUEUE_CAPACITY {
+                cx.notify(bruit::stacks::FullEvent::Core(bruit::stacks::Event::Quiet(id)));
+            }
+        });
+        burst.await.unwrap();
+        while journal.newest() < 2 * bruit::EVENT_QUEUE_CAPACITY as u64 {
+            let event = source.next().await.expect("the node runs");
+            assert!(!matches!(event, bruit::Event::Lagged(_)), "{event:?}");
+            journal.add("infection", &Value::Null);
+        }
+        assert!(matches!(journal.next(0).await, ReadResult::Entry(entry) if entry.number == 1));
     }
 }

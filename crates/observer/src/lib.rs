@@ -103,6 +103,12 @@ impl Observer {
         bruit_http::router(routes(), self.clone())
     }
 
+    /// Returns a subscription for [`follow`](Observer::follow) that holds a catch-up after a partition.
+    pub fn source(node: &Node) -> Events<Event> {
+        // A window of 4,096 deliveries, one `Quiet` for each, and as much again for state and membership.
+        node.handle().events_with_capacity(4 * bruit::EVENT_QUEUE_CAPACITY)
+    }
+
     /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
     pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
         while let Some(event) = source.next().await {

@@ -103,7 +103,7 @@ impl Cluster {
         let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
         // Every node holds the standing query until it stops, so that it continues on both sides of a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });
-        let (observer, watched, source) = (self.observer.clone(), node.clone(), node.events());
+        let (observer, watched, source) = (self.observer.clone(), node.clone(), bruit_observer::Observer::source(&node));
         self.observer.watch(Watched::running(&node));
         tokio::spawn(async move { observer.follow(&watched, source, |_| {}).await });
         slot.process = Some(Process { events: node.events(), node, paused: None });
