@@ -16,13 +16,13 @@ fn block(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> Vec<Strin
 }
 
 /// Returns the next event of this kind, or of any kind if `kind` is empty. Skips blocks that carry only an id.
-fn event(lines: &mut impl Iterator<Item = std::io::Result<String>>, kind: &str) -> Vec<String> {
+pub(crate) fn event(lines: &mut impl Iterator<Item = std::io::Result<String>>, kind: &str) -> Vec<String> {
     let kind = format!("event: {kind}");
     std::iter::repeat_with(|| block(lines)).find(|block| block.iter().any(|l| l.starts_with(&kind))).expect("an event")
 }
 
 /// Opens a stream on agent `a` with these headers, and consumes the response head.
-fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStream>> {
+pub(crate) fn open(machine: &Machine, headers: &str) -> Lines<BufReader<UnixStream>> {
     let mut stream = connect(machine, "a");
     write!(stream, "GET /v1/stream HTTP/1.1\r\nHost: x\r\n{headers}\r\n").expect("sent");
     let mut lines = BufReader::new(stream).lines();
