@@ -28,6 +28,7 @@ use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
 use bruit_http::Problem;
 use infections::Infections;
+use names::Departed;
 use packets::Packets;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -111,10 +112,17 @@ impl Observer {
 
     /// Records the events of `node` until it stops. Calls `on_event` with each event before recording it.
     pub async fn follow(&self, node: &Node, mut source: Events<Event>, mut on_event: impl FnMut(&Event)) {
+        let mut departed = Departed::default();
         while let Some(event) = source.next().await {
             on_event(&event);
-            if let Some((kind, data)) = json::describe(node, &event).await {
+            if let Some((kind, mut data)) = json::describe(node, &event).await {
                 match event {
+                    Event::Down(member) | Event::Left(member) => departed.insert(member.record.name()),
+                    Event::StateRemoved { node: owner, .. } => {
+                        if let Some(name) = departed.name(owner) {
+                            data["node"] = name.into();
+                        }
+                    }
                     Event::Delivered(_) => lock(&self.infections).delivered(node.name(), &data),
                     Event::Quiet(_) => lock(&self.infections).stopped_forwarding(node.name(), &data),
                     _ => {}

@@ -1,6 +1,6 @@
 use bruit::{Node, PeerId};
 use bruit_http::Problem;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// A map from peer ids to member names.
 pub struct Names(BTreeMap<PeerId, String>);
@@ -35,5 +35,26 @@ impl Names {
     /// Returns the name of `id`, or the formatted id if the name is unknown.
     pub fn name(&self, id: PeerId) -> String {
         self.0.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"))
+    }
+}
+
+/// The maximum number of names in [`Departed`], which take less than 1 MB. Endpoint state tracks no more nodes.
+const MAX_DEPARTED: usize = 10_000;
+
+/// The names of the members that most recently died or left. The keys of a pruned or expired member are reported as removed
+/// when it is no longer in the member list.
+#[derive(Default)]
+pub(crate) struct Departed(VecDeque<(PeerId, String)>);
+
+impl Departed {
+    pub(crate) fn insert(&mut self, name: &str) {
+        if self.0.len() == MAX_DEPARTED {
+            self.0.pop_front();
+        }
+        self.0.push_back((PeerId::named(name), name.to_owned()));
+    }
+
+    pub(crate) fn name(&self, id: PeerId) -> Option<&str> {
+        self.0.iter().rev().find(|(departed, _)| *departed == id).map(|(_, name)| name.as_str())
     }
 }
