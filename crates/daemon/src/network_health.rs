@@ -74,7 +74,7 @@ impl Contact {
 
 impl NetworkHealth {
     pub(crate) async fn of(agent: &Agent, freshness: Freshness) -> Result<NetworkHealth, Stopped> {
-        let contact = agent.node.handle().look(Contact::read).await?;
+        let contact = agent.node.handle().inspect(Contact::read).await?;
         let has_met = agent.has_met_peers.fetch_or(contact.has_met, Ordering::Relaxed) || contact.has_met;
         let seeds = &agent.loaded().settings.join;
         let is_alone = contact.live == 0;

@@ -2,7 +2,7 @@
 
 use bruit_events::Filter;
 use bruit_lab::cluster::{cluster, full, join, name, seal};
-use bruit_lab::{Birth, Links, World};
+use bruit_lab::{Links, ProcessStart, World};
 use bruit_node::Mode;
 use bruit_proto::{Change, Peers};
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
@@ -38,7 +38,7 @@ fn send_event(world: &mut World<Full>, i: u32) {
 }
 
 fn delivered(world: &mut World<Full>) -> usize {
-    world.told().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count()
+    world.take_events().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count()
 }
 
 /// Asserts that no two packets have the same session and counter, which make up the nonce.
@@ -62,7 +62,7 @@ fn replayed_packets_have_no_effect_on_running_restarted_or_new_nodes() {
     let recorded = capture.borrow().clone();
     replay(&mut world, &recorded, 0);
     world.run(seconds(5));
-    assert_eq!(world.told(), [], "a replayed event was delivered again");
+    assert_eq!(world.take_events(), [], "a replayed event was delivered again");
     // Stop all nodes, so that the wiped node and the new node receive only the recording.
     (0..5).for_each(|i| world.kill(i));
     world.wipe(3);
@@ -70,7 +70,11 @@ fn replayed_packets_have_no_effect_on_running_restarted_or_new_nodes() {
         world.start(i);
         replay(&mut world, &recorded, i);
         world.run(seconds(5));
-        assert_eq!((world.told(), world.protocol(i).swim().len()), (vec![], 0), "the replay produced an event or a member");
+        assert_eq!(
+            (world.take_events(), world.protocol(i).swim().len()),
+            (vec![], 0),
+            "the replay produced an event or a member"
+        );
         let counters = world.node(i).counters();
         assert!(counters.rejections() >= recorded.len() as u64 / 2, "{counters:?}");
     }
@@ -86,7 +90,8 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 #[test]
 fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
-    let make = move |birth: Birth<'_>| full(&birth, &config, &name(birth.node.min(3)), Some(seal(birth.seed, Mode::Require)));
+    let make =
+        move |birth: ProcessStart<'_>| full(&birth, &config, &name(birth.node.min(3)), Some(seal(birth.seed, Mode::Require)));
     let mut world = World::new(5, 2, Links::default(), make);
     let capture = start_capture(&mut world);
     form(&mut world, 4);
@@ -94,7 +99,7 @@ fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     join(&mut world, 4, &[0]);
     world.run(seconds(10));
     let taken: Vec<u32> =
-        world.told().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken))).map(|t| t.node).collect();
+        world.take_events().iter().filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken))).map(|t| t.node).collect();
     assert_eq!(taken, [4]);
     assert_nonces_are_unique(&capture);
 }
@@ -109,7 +114,7 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     for mode in [Mode::Permissive, Mode::Require] {
         for i in 0..N {
             let seal = seal(world.protocol(i).swim().me().record.session(), mode);
-            world.entry(i, |node, _| node.reseal("", Some(seal)));
+            world.entry(i, |node, _| node.set_encryption("", Some(seal)));
             for from in 0..N {
                 send_event(&mut world, from);
                 sent += 1;
@@ -119,7 +124,7 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
         world.run(seconds(2));
     }
     world.run(seconds(10));
-    let emitted = world.told();
+    let emitted = world.take_events();
     let down = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. }))).count();
     let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
     assert_eq!((down, delivered), (0, sent * N as usize));
@@ -135,7 +140,7 @@ fn flood_of_corrupted_packets_only_increments_counters() {
     let mut world = cluster(4, 4, Links::default(), CoreConfig::default(), Some(Mode::Require));
     let capture = start_capture(&mut world);
     form(&mut world, 4);
-    world.told();
+    world.take_events();
     let (recorded, from) = (capture.borrow().clone(), world.address(1));
     let before = world.node(0).counters().clone();
     let mut rng = bruit_proto::Rng::seeded(1);
@@ -154,7 +159,7 @@ fn flood_of_corrupted_packets_only_increments_counters() {
     world.run(seconds(10));
     send_event(&mut world, 0);
     world.run(seconds(5));
-    let emitted = world.told();
+    let emitted = world.take_events();
     let delivered = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
     let quiet = emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
     assert_eq!((delivered, quiet), (4, emitted.len() - 4), "{emitted:?}");

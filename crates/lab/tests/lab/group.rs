@@ -18,7 +18,7 @@ fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
     let formed = world.run_until(Duration::from_secs(30), |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1));
     assert!(formed.is_some(), "cluster did not form");
     world.run(Duration::from_secs(5));
-    world.told();
+    world.take_events();
     world
 }
 
@@ -29,7 +29,7 @@ fn send_event(world: &mut World<Full>, i: u32) {
 /// Runs for `after` and returns the event deliveries, each with the node at which it occurred.
 fn delivered(world: &mut World<Full>, after: Duration) -> Vec<(u32, Delivered)> {
     world.run(after);
-    let entries = world.told().into_iter();
+    let entries = world.take_events().into_iter();
     let delivery = |event| if let FullEvent::Core(Event::Delivered(delivered)) = event { Some(delivered) } else { None };
     entries.filter_map(|entry| Some((entry.node, delivery(entry.event)?))).collect()
 }

@@ -39,11 +39,11 @@ fn formed(seed: u64) -> World<Full> {
 
 /// Runs for `span`. Returns the offered load in kbit/s, and how often a node reported a member dead.
 fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
-    world.told();
+    world.take_events();
     let before = world.offered_bytes();
     world.run(span);
     let is_death = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }));
-    let deaths = world.told().iter().filter(|emitted| is_death(&emitted.event)).count();
+    let deaths = world.take_events().iter().filter(|emitted| is_death(&emitted.event)).count();
     ((world.offered_bytes() - before) * 8 / span.as_millis() as u64, deaths)
 }
 

@@ -13,7 +13,7 @@ fn epidemic(links: &Links, shards: u32) -> Solo<Rumor<One>, Complete> {
     let stop = Stop::Counter { feedback: true, k: 4 };
     let config = Arc::new(Config { exchange: Exchange::PushPull, stop, ..Config::default() });
     let node = |_| Rumor::new(Arc::clone(&config), One::default()).expect("valid settings");
-    let mut solo = Solo::over(7, links.clone(), Complete(NODES), shards, node);
+    let mut solo = Solo::with_overlay(7, links.clone(), Complete(NODES), shards, node);
     solo.command(0, |rumor, cx| rumor.start(cx, ()));
     solo
 }
