@@ -307,8 +307,7 @@ impl Table {
         let Some(entry) = self.entry(delta.node, now) else { return Effect::Refused("more nodes than there may be").into() };
         entry.last_seen = LastSeen::aged(delta.age, now);
         if removes {
-            let gone = self.mark_removed(delta.node, delta.generation);
-            return Outcome { gone, ..Effect::Removed.into() };
+            return Outcome { gone: self.mark_removed(delta.node, delta.generation), ..Effect::Removed.into() };
         }
         let (mut lost, same_process) = (Vec::new(), later && status == Status::Running && self.is_same_process(delta, max));
         let discarded = if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
