@@ -30,10 +30,19 @@ function isFault(message) {
   return ["error", "warning"].includes(message.type()) && !HARMLESS.test(message.text()) && !isCrossedPoll;
 }
 
+const FRAME_INTERVAL_MS = 150;
+
 export const SCREEN = { width: 1280, height: 800 };
 export const PHONE = { width: 360, height: 740 };
 
-export async function open() {
+/** Runs in the page, and lowers its frame rate. Without a GPU, painting every frame takes most of the tests' processor time. */
+function limitFrameRate(interval) {
+  const request = window.requestAnimationFrame.bind(window);
+  window.requestAnimationFrame = (draw) => setTimeout(() => request(draw), interval);
+}
+
+/** Starts the browser. With `fullFrameRate`, pages draw as often as they would for a user. */
+export async function open({ fullFrameRate = false } = {}) {
   const browser = await installed("playwright-core").chromium.launch({
     executablePath: "/usr/bin/chromium-headless-shell",
     headless: true,
@@ -43,6 +52,7 @@ export async function open() {
   async function visit(address, { viewport = SCREEN, colorScheme = "light", prepare = async () => {} } = {}) {
     const context = await browser.newContext({ viewport, colorScheme, deviceScaleFactor: viewport === PHONE ? 2 : 1 });
     context.setDefaultTimeout(TIMEOUT_MS);
+    if (!fullFrameRate) await context.addInitScript(limitFrameRate, FRAME_INTERVAL_MS);
     const page = await context.newPage();
     const faults = [];
     page.on("console", (message) => isFault(message) && faults.push(`${message.text()} (${message.location().url})`));

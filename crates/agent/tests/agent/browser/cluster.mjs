@@ -26,7 +26,8 @@ const names = () => page.locator("[data-node]").evaluateAll((all) => all.map((on
 test("24 nodes are drawn, each alive in the views of all others", async () => {
   await nodes(page, 24, "alive");
   await until(async () => /alive in 23 of 23 views/.test(await label((await names())[0])), "alive in 23 of 23 views");
-  assert.match(await page.locator("#summary").textContent(), /24 nodes · 24 alive/);
+  const summary = () => page.locator("#summary").textContent();
+  await until(async () => /24 nodes · 24 alive/.test(await summary()), summary);
 });
 
 test("an event sent from the page shows its dissemination tree", async () => {

@@ -10,7 +10,7 @@ import { FOLDER, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } 
 let running, browser;
 before(async () => {
   running = await lab();
-  browser = await open();
+  browser = await open({ fullFrameRate: true });
 });
 afterEach(() => browser.closePages());
 after(async () => {

@@ -10,7 +10,7 @@ const NODES = 10_000;
 let running, browser;
 before(async () => {
   running = await lab();
-  browser = await open();
+  browser = await open({ fullFrameRate: true });
 });
 after(async () => {
   await browser?.close();

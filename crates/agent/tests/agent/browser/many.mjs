@@ -12,7 +12,7 @@ const FRAMES = 300;
 let running, browser;
 before(async () => {
   running = await demo("--play", "--nodes", "3");
-  browser = await open();
+  browser = await open({ fullFrameRate: true });
 });
 after(async () => {
   await browser?.close();
