@@ -244,10 +244,13 @@ impl Full {
     /// Checks whether the key-value store, if there is one, accepts a write to a shared key now. `None` stands for a removal.
     ///
     /// # Errors
-    /// Returns the store's refusal. Invalid and missing keys and invalid values are left for endpoint state to report.
+    /// Returns the store's refusal. Invalid and missing keys and invalid values are left for endpoint state to report. A
+    /// replica that is not synced yet accepts the write, because it does not depend on the key's current value.
     pub fn check_store_accepts(&self, key: &state::Key, value: Option<&str>) -> Result<(), kv::Refused> {
         let mutation = kv::Mutation { key: path::encode(key), value: value.map(Into::into), ttl: None, only_if: None };
-        match self.kv().map_or(Ok(()), |kv| kv.check_write(&[mutation])) {
+        let Some(kv) = self.kv() else { return Ok(()) };
+        match kv.check_write(&[mutation]) {
+            Err(kv::Refused::NotWhole) if !kv.is_leaving() => Ok(()),
             Err(kv::Refused::Key(_) | kv::Refused::TooLarge(_) | kv::Refused::Unknown(_)) => Ok(()),
             outcome => outcome,
         }

@@ -390,3 +390,16 @@ async fn shared_key_is_refused_by_a_store_that_has_handed_over() {
     assert!(matches!(node.state().set_in("ns", "k", "2").await, Err(CallError::Kv(Refused::NotWhole))));
     assert!(matches!(node.state().remove_in("ns", "k").await, Err(CallError::Kv(Refused::NotWhole))));
 }
+
+#[cfg(feature = "kv")]
+#[tokio::test]
+async fn shared_key_is_stored_by_a_replica_that_is_not_synced() {
+    let (dir, silent_seed) = (Dir::new(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let builder = Node::bind("127.0.0.1:0").data_dir(dir.of("a")).seeds([silent_seed.local_addr().unwrap().to_string()]);
+    let node = builder.state(bruit::StateConfig::default()).kv(bruit::kv::Config::default()).start().await.unwrap();
+    node.state().set_in("ns", "k", "stored-value").await.unwrap();
+    assert!(!node.kv().ready(Duration::ZERO).await.unwrap());
+    let log = std::fs::read(dir.of("a").join("kv")).unwrap();
+    assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
+    node.stop().await;
+}
