@@ -137,7 +137,7 @@ impl Cluster<Full> {
     /// # Errors
     /// Returns [`Refused`] if the event is too large. Nothing is sent.
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
-        while let Some(pause) = self.command(i, |full, cx| full.events().pause(cx.now, full.swim().len())) {
+        while let Some(pause) = self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len())) {
             self.run(pause);
         }
         self.command(i, |full, cx| full.event(cx, name, payload, Filter::all()))
@@ -153,7 +153,7 @@ impl Cluster<Full> {
 
     /// Returns the history of operator actions on node `i`, as [`Node::history`](crate::Node::history) does.
     pub fn history(&mut self, i: u32) -> Vec<Arc<Entry>> {
-        self.protocol(i).history().book().iter().cloned().collect()
+        self.protocol(i).history().log().iter().cloned().collect()
     }
 
     /// Starts a graceful leave of node `i`.
@@ -264,7 +264,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 
     /// Returns the events that the protocol of node `i` has emitted since the last call.
     pub fn protocol_events(&mut self, i: u32) -> Vec<P::Event> {
-        for emitted in self.world().told() {
+        for emitted in self.world().take_events() {
             self.protocol_events[emitted.node as usize].push(emitted.event);
         }
         std::mem::take(&mut self.protocol_events[i as usize])
@@ -273,7 +273,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Returns the underlying simulator, for low-level control. The first call starts the nodes and their joins.
     pub fn world(&mut self) -> &mut World<P> {
         if let Some(mut make) = self.make.take() {
-            let make_node = move |birth: bruit_sim::Birth<'_>| {
+            let make_node = move |birth: bruit_sim::ProcessStart<'_>| {
                 let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), birth.seed);

@@ -100,6 +100,8 @@ fn every_response_matches_openapi() {
     let document = Document::fetch(&machine);
     let mut stream = connect(&machine, "a");
     stream.write_all(b"GET /v1/stream?packets=20 HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.1\r\n\r\n").expect("sent");
+    // Read concurrently: on a slow machine, the packet records would fill the socket's buffer before the agent leaves.
+    let stream = std::thread::spawn(|| BufReader::new(stream).lines().map_while(Result::ok).collect::<Vec<_>>());
 
     let reads = [
         "/v1/info",
@@ -226,7 +228,7 @@ fn every_response_matches_openapi() {
     // The agent has left, so the stream ends.
     let event_schema = &document.0["paths"]["/v1/stream"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"];
     let mut kinds = BTreeSet::new();
-    for line in BufReader::new(stream).lines().map_while(Result::ok) {
+    for line in stream.join().expect("the reader does not panic") {
         if let Some(data) = line.strip_prefix("data: ") {
             let data: Value = serde_json::from_str(data).expect("JSON");
             document.validate(event_schema, &data);

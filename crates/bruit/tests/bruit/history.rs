@@ -9,7 +9,7 @@ use std::time::Duration;
 /// Returns whether all running nodes have the same history, with `entries` entries.
 fn equal(world: &World<Full>, entries: usize) -> bool {
     let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
-    let of = |i: u32| (world.protocol(i).history().book().digest(), world.protocol(i).history().book().len());
+    let of = |i: u32| (world.protocol(i).history().log().digest(), world.protocol(i).history().log().len());
     up.iter().all(|i| of(*i) == of(up[0])) && of(up[0]).1 == entries
 }
 

@@ -76,7 +76,7 @@ mod tests {
         assert_eq!(parse(&["disk/free", "type=f64", "min=0"]), Ok(()));
         for (items, part) in [
             (&["mode", "type=enum", "values=on"][..], "must be numeric"),
-            (&["two words", "type=f64"], "no name of a number"),
+            (&["two words", "type=f64"], "invalid gauge name"),
             (&["load"], "`type` is missing"),
         ] {
             let why = parse(items).expect_err("an invalid schema");

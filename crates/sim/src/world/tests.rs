@@ -276,7 +276,7 @@ fn a_disk_outlives_its_process_unless_it_is_wiped() {
     world.disk(0).set_full(true);
     world.start(0);
     world.run(Duration::from_millis(200));
-    assert_eq!(world.protocol(0).log, ["stored Err(Lost)"]);
+    assert_eq!(world.protocol(0).log, ["stored Err(PersistError)"]);
 }
 
 const SERVICE_TIME: Duration = Duration::from_millis(20);

@@ -142,7 +142,7 @@ fn joining_node_does_not_deliver_earlier_events() {
 
 #[test]
 fn settings_are_checked() {
-    assert_eq!(Spread::rumor(Duration::ZERO).check(), Err(Invalid("a cycle must take some time")));
+    assert_eq!(Spread::rumor(Duration::ZERO).check(), Err(Invalid("the cycle length must be greater than zero")));
     assert!(protocols().iter().all(|spread| spread.check().is_ok()));
 }
 
