@@ -179,13 +179,13 @@ where
     }
 
     pub(crate) fn on_item(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
-        match self.ledger.take(item.clone(), cx.wall) {
-            MergeOutcome::News => {
+        match self.ledger.merge(item.clone(), cx.wall) {
+            MergeOutcome::New => {
                 self.counters.news += 1;
                 cx.notify(Event::NewItem(item));
             }
             MergeOutcome::Known => self.counters.vain += 1,
-            MergeOutcome::Awake(certificate) => {
+            MergeOutcome::Reactivated(certificate) => {
                 self.counters.awakened += 1;
                 cx.notify(Event::NewItem(certificate));
             }
@@ -220,7 +220,7 @@ where
                 this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
             }
             Message::Further { flow, sum, first, upto } => this.on_further(turn, flow, sum, (first, upto)),
-            Message::Places(places) => this.on_places(turn, &places),
+            Message::Places(key_hashes) => this.on_key_hashes(turn, &key_hashes),
             Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => turn.cx.reject(from, STREAM_ONLY),
             Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
         });

@@ -80,7 +80,7 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
 
     /// Returns a key's value or active death certificate.
     pub fn entry(&self, key: K) -> Option<&Entry<K, V>> {
-        self.items.at(Position(key.place(), 0)).find(|entry| entry.version.key == key)
+        self.items.at(Position(key.key_hash(), 0)).find(|entry| entry.version.key == key)
     }
 
     /// Returns the value of a key.
@@ -119,10 +119,10 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
             // The certificate is too old to replicate, but it still deletes the item and is kept at its retention sites.
             let was_present = self.remove(key).is_some();
             self.retire(entry);
-            return if was_present { MergeOutcome::News } else { MergeOutcome::Known };
+            return if was_present { MergeOutcome::New } else { MergeOutcome::Known };
         }
         self.store(entry);
-        MergeOutcome::News
+        MergeOutcome::New
     }
 
     fn store(&mut self, entry: Entry<K, V>) {
@@ -132,20 +132,20 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         if entry.is_deleted() {
             self.due.insert((self.period_end(&entry, true), key));
         }
-        let print = entry.version.fingerprint(key.place());
+        let fingerprint = entry.version.fingerprint(key.key_hash());
         if let Some(sketch) = &mut self.sketch {
-            sketch.insert(Symbol::new(key.place(), print));
+            sketch.insert(Symbol::new(key.key_hash(), fingerprint));
         }
-        self.times.insert(Position(active.0, key.place()), print, key);
-        self.items.insert(Position(key.place(), 0), print, entry);
+        self.times.insert(Position(active.0, key.key_hash()), fingerprint, key);
+        self.items.insert(Position(key.key_hash(), 0), fingerprint, entry);
     }
 
     fn remove(&mut self, key: K) -> Option<Entry<K, V>> {
-        let place = key.place();
-        let entry = self.items.remove(Position(place, 0), |_, entry| entry.version.key == key)?;
-        self.times.remove(Position(entry.version.active.0, place), |_, stored| *stored == key);
+        let key_hash = key.key_hash();
+        let entry = self.items.remove(Position(key_hash, 0), |_, entry| entry.version.key == key)?;
+        self.times.remove(Position(entry.version.active.0, key_hash), |_, stored| *stored == key);
         if let Some(sketch) = &mut self.sketch {
-            sketch.remove(Symbol::new(place, entry.version.fingerprint(place)));
+            sketch.remove(Symbol::new(key_hash, entry.version.fingerprint(key_hash)));
         }
         if entry.is_deleted() {
             self.due.remove(&(self.period_end(&entry, true), key));
@@ -166,7 +166,7 @@ impl<K: Key, V: Clone + Debug + Wire> Database<K, V> {
         let active = certificate.version.active.0.saturating_add(1).max(Hlc::at(self.now).0);
         certificate.version.active = Hlc(active);
         self.store(certificate.clone());
-        MergeOutcome::Awake(certificate)
+        MergeOutcome::Reactivated(certificate)
     }
 
     /// Retires a certificate whose active period has ended: it becomes dormant at a retention site and is discarded elsewhere.
@@ -206,18 +206,18 @@ impl<K: Key, V: Clone + Debug + Wire> Set for Database<K, V> {
     }
 
     fn insert(&mut self, item: Entry<K, V>) -> bool {
-        matches!(self.put(item), MergeOutcome::News)
+        matches!(self.put(item), MergeOutcome::New)
     }
 }
 
 impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
     type Key = K;
 
-    fn place(key: K) -> u64 {
-        key.place()
+    fn key_hash(key: K) -> u64 {
+        key.key_hash()
     }
 
-    fn sum(&self, order: Order, span: Span) -> Checksum {
+    fn checksum(&self, order: Order, span: Span) -> Checksum {
         match order {
             Order::Place => self.items.sum(span),
             Order::Time => self.times.sum(span),
@@ -226,16 +226,16 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = Version<K>> {
         let of = |wanted| (order == wanted).then_some(span).into_iter();
-        let places = of(Order::Place).flat_map(|span| self.items.iter(span)).map(|(_, entry)| entry.version);
+        let by_hash = of(Order::Place).flat_map(|span| self.items.iter(span)).map(|(_, entry)| entry.version);
         let times = of(Order::Time).flat_map(|span| self.times.iter(span));
-        places.chain(times.filter_map(|(_, key)| Some(self.entry(*key)?.version)))
+        by_hash.chain(times.filter_map(|(_, key)| Some(self.entry(*key)?.version)))
     }
 
-    fn sketch(&self) -> Option<&RatelessIblt> {
+    fn iblt(&self) -> Option<&RatelessIblt> {
         self.sketch.as_ref()
     }
 
-    fn take(&mut self, item: Entry<K, V>, wall: Wall) -> MergeOutcome<Entry<K, V>> {
+    fn merge(&mut self, item: Entry<K, V>, wall: Wall) -> MergeOutcome<Entry<K, V>> {
         self.now = self.now.max(wall);
         self.put(item)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 /// The key of an item in a [`Database`](crate::Database). It must be short enough for several to fit in a packet.
 pub trait Key: Copy + Ord + Debug + Wire {
     /// Returns a uniformly distributed 64-bit hash that is the same on all nodes. [`bruit_proto::mix`] of any hash is suitable.
-    fn place(self) -> u64;
+    fn key_hash(self) -> u64;
 }
 
 /// The content of an item.

@@ -17,7 +17,7 @@
 //! Lists contain versions, not items. Only the items that a side lacks are sent in full.
 //!
 //! The application supplies the data as a [`Ledger`](bruit_kit::Ledger). [`Database`] is an in-memory ledger with death
-//! certificates. A key's *place* is its 64-bit hash, by which items are ordered and divided into ranges.
+//! certificates. Items are ordered and divided into ranges by the 64-bit hash of their key.
 //!
 //! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers. The responder therefore keeps
 //! no state, messages may be lost, duplicated or delayed, and both sides may start an exchange at once. A difference that is

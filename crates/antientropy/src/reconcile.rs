@@ -54,7 +54,7 @@ where
         for version in mine {
             let Some(item) = self.ledger.get(version) else { continue };
             if !turn.fits(self.config.packet) {
-                let span = Span { from: L::mark(order, &version), ..span };
+                let span = Span { from: L::position(order, &version), ..span };
                 turn.send(Message::More { flow: flow.reversed(), order, span });
                 return;
             }
@@ -139,11 +139,11 @@ where
     fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.from);
         for version in self.ledger.versions(order, span) {
-            let (size, mark) = (version.size(), L::mark(order, &version));
-            if size > room && mark != last && !versions.is_empty() {
-                return (versions, mark);
+            let (size, position) = (version.size(), L::position(order, &version));
+            if size > room && position != last && !versions.is_empty() {
+                return (versions, position);
             }
-            (room, last) = (room.saturating_sub(size), mark);
+            (room, last) = (room.saturating_sub(size), position);
             versions.push(version);
         }
         (versions, span.upto)
@@ -203,11 +203,11 @@ where
     fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let (mut versions, mut room, mut last) = (Vec::new(), self.config.packet - LIST_OVERHEAD, span.upto);
         for version in self.ledger.versions(Order::Time, span).rev() {
-            let (size, mark) = (version.size(), L::mark(Order::Time, &version));
-            if size > room && mark != last && !versions.is_empty() {
+            let (size, position) = (version.size(), L::position(Order::Time, &version));
+            if size > room && position != last && !versions.is_empty() {
                 return (versions, last);
             }
-            (room, last) = (room.saturating_sub(size), mark);
+            (room, last) = (room.saturating_sub(size), position);
             versions.push(version);
         }
         (versions, span.from)
@@ -215,7 +215,7 @@ where
 
     pub(crate) fn send_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part) {
         let mut sums = [0; FANOUT];
-        sums.iter_mut().zip(part.parts()).for_each(|(sum, part)| *sum = self.ledger.sum(Order::Place, part.span()).prints);
+        sums.iter_mut().zip(part.parts()).for_each(|(sum, part)| *sum = self.ledger.checksum(Order::Place, part.span()).prints);
         turn.send(Message::Sums { flow, part, sums });
     }
 
@@ -223,7 +223,7 @@ where
     pub(crate) fn on_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, part: Part, theirs: &[u64; FANOUT]) {
         for (part, theirs) in part.parts().zip(theirs) {
             let (span, order) = (part.span(), Order::Place);
-            let mine = self.ledger.sum(order, span);
+            let mine = self.ledger.checksum(order, span);
             if mine.prints == *theirs {
             } else if *theirs == 0 {
                 // Zero is the checksum of an empty range, so this is equivalent to an empty list.
@@ -259,5 +259,5 @@ fn before(upto: Position) -> Span {
 
 /// Returns the checksum of the versions older than `upto`.
 fn checksum_before<L: Ledger>(ledger: &L, upto: Position) -> u64 {
-    ledger.sum(Order::Time, before(upto)).prints
+    ledger.checksum(Order::Time, before(upto)).prints
 }

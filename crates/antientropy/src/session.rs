@@ -315,7 +315,7 @@ where
                 BatchResult::TooLarge => stats.too_long += 1,
             }
             // Hash collisions are too rare to handle here. A later comparison finds the other key.
-            *reached = Some(Span::place(L::place(version.key)).upto);
+            *reached = Some(Span::of_key_hash(L::key_hash(version.key)).upto);
             if !self.large_items.is_empty() {
                 break;
             }
@@ -332,7 +332,7 @@ where
 
 fn checksum<L: Ledger>(item: &L::Item) -> u64 {
     let version = L::id(item);
-    version.fingerprint(L::place(version.key))
+    version.fingerprint(L::key_hash(version.key))
 }
 
 /// Returns the number of items that a message delivers. A large item counts with its last fragment.

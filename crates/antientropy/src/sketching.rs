@@ -46,7 +46,7 @@ where
 {
     /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger keeps no sketch.
     pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let Some(sketch) = self.ledger.sketch() else { return self.check(turn, flow, NextMethod::Merkle, Position::EDGE) };
+        let Some(sketch) = self.ledger.iblt() else { return self.check(turn, flow, NextMethod::Merkle, Position::EDGE) };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let (counts, cells) = (Box::new(*sketch.counts()), sketch.cells()[..cells].to_vec());
         turn.send(Message::Sketch { flow, sum: total_checksum(&self.ledger), counts, cells });
@@ -67,7 +67,7 @@ where
             self.pace.agreed(true, theirs.prints);
             return;
         }
-        let Some(sketch) = self.ledger.sketch() else { return self.send_checksums(turn, flow.reversed(), Part::ALL) };
+        let Some(sketch) = self.ledger.iblt() else { return self.send_checksums(turn, flow.reversed(), Part::ALL) };
         let received: Vec<_> = cells.iter().copied().map(Some).collect();
         if let Some(difference) = self.decode_difference(theirs, &received) {
             return self.reconcile_difference(turn, flow, difference);
@@ -89,7 +89,7 @@ where
     /// Sends a range of sketch cells. Up to a quarter of a burst goes in datagrams, few enough that loss is rare. More goes by
     /// stream with 25% extra cells, because another round trip costs more there than the extra bytes.
     fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
-        let Some(sketch) = self.ledger.sketch() else { return };
+        let Some(sketch) = self.ledger.iblt() else { return };
         let (mut upto, mut per_message) = (upto.min(RatelessIblt::CELLS), (self.config.packet - CELLS_OVERHEAD) / 16);
         if turn.is_by_stream() || 16 * (upto - first) > self.config.burst / 4 {
             turn.by_stream();
@@ -150,24 +150,27 @@ where
 
     /// Decodes the difference from a peer's cells. Returns `None` if decoding fails or the checksums do not confirm the result.
     fn decode_difference(&self, theirs: Checksum, cells: &[Option<u128>]) -> Option<Difference<L::Key>> {
-        let mut symbols = self.ledger.sketch()?.difference(cells)?;
+        let mut symbols = self.ledger.iblt()?.difference(cells)?;
         symbols.sort_unstable();
         let mut difference = Difference { missing_here: Vec::new(), missing_there: Vec::new(), conflicting: Vec::new() };
         let mut sum = total_checksum(&self.ledger);
-        for here in symbols.chunk_by(|one, other| one.place == other.place) {
-            let place = here[0].place;
-            let versions = self.ledger.versions(Order::Place, Span::place(place));
+        for here in symbols.chunk_by(|one, other| one.key_hash == other.key_hash) {
+            let key_hash = here[0].key_hash;
+            let versions = self.ledger.versions(Order::Place, Span::of_key_hash(key_hash));
             let mine: Vec<_> = versions.filter(|version| here.contains(&L::symbol(version))).take(here.len()).collect();
             for symbol in here {
                 let stored = mine.iter().any(|version| L::symbol(version) == *symbol);
-                let (one, print) =
-                    if stored { (u64::MAX, u64::from(symbol.print).wrapping_neg()) } else { (1, symbol.print.into()) };
-                sum = Checksum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(print) };
+                let (one, fingerprint) = if stored {
+                    (u64::MAX, u64::from(symbol.fingerprint).wrapping_neg())
+                } else {
+                    (1, symbol.fingerprint.into())
+                };
+                sum = Checksum { count: sum.count.wrapping_add(one), prints: sum.prints.wrapping_add(fingerprint) };
             }
             match (mine.len(), here.len() - mine.len()) {
                 (_, 0) => difference.missing_there.extend(mine),
-                (0, _) => difference.missing_here.push(place),
-                _ => difference.conflicting.push(place),
+                (0, _) => difference.missing_here.push(key_hash),
+                _ => difference.conflicting.push(key_hash),
             }
         }
         // A symbol carries only the low 32 bits of a fingerprint.
@@ -182,10 +185,10 @@ where
             // The requests need more than one packet, so the replies would be too many for datagrams.
             turn.by_stream();
         }
-        for places in difference.missing_here.chunks(per_message).filter(|_| flow.gives) {
-            turn.send(Message::Places(places.to_vec()));
+        for key_hashes in difference.missing_here.chunks(per_message).filter(|_| flow.gives) {
+            turn.send(Message::Places(key_hashes.to_vec()));
         }
-        for span in difference.conflicting.into_iter().map(Span::place) {
+        for span in difference.conflicting.into_iter().map(Span::of_key_hash) {
             if !turn.fits(self.config.packet) {
                 turn.by_stream();
             }
@@ -198,9 +201,9 @@ where
     }
 
     /// Sends the items with the requested key hashes.
-    pub(crate) fn on_places(&mut self, turn: &mut Turn<'_, '_, L>, places: &[u64]) {
-        for place in places {
-            let versions: Vec<_> = self.ledger.versions(Order::Place, Span::place(*place)).take(2).collect();
+    pub(crate) fn on_key_hashes(&mut self, turn: &mut Turn<'_, '_, L>, key_hashes: &[u64]) {
+        for key_hash in key_hashes {
+            let versions: Vec<_> = self.ledger.versions(Order::Place, Span::of_key_hash(*key_hash)).take(2).collect();
             versions.into_iter().for_each(|version| self.send_version(turn, version));
         }
     }
@@ -220,5 +223,5 @@ where
 
 /// Returns the checksum of all versions.
 pub(crate) fn total_checksum<L: Ledger>(ledger: &L) -> Checksum {
-    ledger.sum(Order::Place, Span::ALL)
+    ledger.checksum(Order::Place, Span::ALL)
 }

@@ -48,19 +48,19 @@ fn head(tag: u8, flow: Flow, order: Order, code: u8) -> u8 {
 }
 
 /// Encodes a position as a length and up to sixteen bytes, omitting trailing zeros. Most positions are short range boundaries.
-fn put_mark(out: &mut Vec<u8>, mark: Position) {
-    let all = (u128::from(mark.0) << 64 | u128::from(mark.1)).to_be_bytes();
-    let len = mark_size(mark) - 1;
+fn put_position(out: &mut Vec<u8>, position: Position) {
+    let all = (u128::from(position.0) << 64 | u128::from(position.1)).to_be_bytes();
+    let len = position_size(position) - 1;
     out.push(len as u8);
     out.extend(&all[..len]);
 }
 
-fn mark_size(mark: Position) -> usize {
-    let all = u128::from(mark.0) << 64 | u128::from(mark.1);
+fn position_size(position: Position) -> usize {
+    let all = u128::from(position.0) << 64 | u128::from(position.1);
     1 + 16 - (all.trailing_zeros() as usize / 8).min(16)
 }
 
-fn mark(input: &mut Reader<'_>) -> Result<Position, Malformed> {
+fn position(input: &mut Reader<'_>) -> Result<Position, Malformed> {
     let given = input.bytes(16)?;
     if given.last() == Some(&0) {
         return Err(Malformed("a mark not in its shortest form"));
@@ -72,16 +72,16 @@ fn mark(input: &mut Reader<'_>) -> Result<Position, Malformed> {
 }
 
 fn put_span(out: &mut Vec<u8>, span: Span) {
-    put_mark(out, span.from);
-    put_mark(out, span.upto);
+    put_position(out, span.from);
+    put_position(out, span.upto);
 }
 
 fn span(input: &mut Reader<'_>) -> Result<Span, Malformed> {
-    Ok(Span { from: mark(input)?, upto: mark(input)? })
+    Ok(Span { from: position(input)?, upto: position(input)? })
 }
 
 fn span_size(span: Span) -> usize {
-    mark_size(span.from) + mark_size(span.upto)
+    position_size(span.from) + position_size(span.upto)
 }
 
 impl NextStep {
@@ -97,7 +97,7 @@ impl NextStep {
     fn encode(self, out: &mut Vec<u8>) {
         match self {
             NextStep::Stop | NextStep::Heard => {}
-            NextStep::Next(stop) => put_mark(out, stop),
+            NextStep::Next(stop) => put_position(out, stop),
             NextStep::Peel(sum, step) => {
                 out.extend(sum.to_be_bytes());
                 out.push(step);
@@ -108,7 +108,7 @@ impl NextStep {
     fn decode(code: u8, input: &mut Reader<'_>) -> Result<NextStep, Malformed> {
         Ok(match code {
             0 => NextStep::Stop,
-            1 => NextStep::Next(mark(input)?),
+            1 => NextStep::Next(position(input)?),
             2 => NextStep::Heard,
             _ => NextStep::Peel(input.u64()?, input.u8()?),
         })
@@ -117,7 +117,7 @@ impl NextStep {
     fn size(self) -> usize {
         match self {
             NextStep::Stop | NextStep::Heard => 0,
-            NextStep::Next(stop) => mark_size(stop),
+            NextStep::Next(stop) => position_size(stop),
             NextStep::Peel(..) => 9,
         }
     }
@@ -190,12 +190,12 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             }
             Message::Check { flow, how, upto, sum } => {
                 out.push(head(CHECK, *flow, Order::Place, *how as u8));
-                put_mark(out, *upto);
+                put_position(out, *upto);
                 out.extend(sum.to_be_bytes());
             }
             Message::Heard { flow, since } => {
                 out.push(head(HEARD, *flow, Order::Place, 0));
-                put_mark(out, *since);
+                put_position(out, *since);
             }
             Message::Sums { flow, part, sums } => {
                 out.push(head(SUMS, *flow, Order::Place, 0));
@@ -219,10 +219,10 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 put_sum(out, *sum);
                 [first, upto].iter().for_each(|at| out.extend(at.to_be_bytes()));
             }
-            Message::Places(places) => {
+            Message::Places(key_hashes) => {
                 out.extend([extended_head(NO_FLOW), PLACES]);
-                put_varint(out, places.len() as u64);
-                places.iter().for_each(|place| out.extend(place.to_be_bytes()));
+                put_varint(out, key_hashes.len() as u64);
+                key_hashes.iter().for_each(|key_hash| out.extend(key_hash.to_be_bytes()));
             }
             Message::Items(items) => {
                 out.extend([extended_head(NO_FLOW), ITEMS]);
@@ -240,7 +240,7 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             }
             Message::Upto { upto, sum } => {
                 out.extend([extended_head(NO_FLOW), UPTO]);
-                put_mark(out, *upto);
+                put_position(out, *upto);
                 out.extend(sum.to_be_bytes());
             }
             Message::Over(has_sent) => out.extend([extended_head(NO_FLOW), OVER, u8::from(*has_sent)]),
@@ -261,9 +261,9 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
             }
             MORE => Message::More { flow, order, span: span(input)? },
             CHECK => {
-                Message::Check { flow, how: NextMethod::of_code(head >> CODE_SHIFT)?, upto: mark(input)?, sum: input.u64()? }
+                Message::Check { flow, how: NextMethod::of_code(head >> CODE_SHIFT)?, upto: position(input)?, sum: input.u64()? }
             }
-            HEARD => Message::Heard { flow, since: mark(input)? },
+            HEARD => Message::Heard { flow, since: position(input)? },
             SUMS => {
                 let (part, mut sums) = (Part::decode(input)?, [0; FANOUT]);
                 for sum in &mut sums {
@@ -284,17 +284,17 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 1 + span_size(*span) + then.size() + varint_size(versions.len() as u64) + versions_size
             }
             Message::More { span, .. } => 1 + span_size(*span),
-            Message::Check { upto, .. } => 1 + mark_size(*upto) + 8,
-            Message::Heard { since, .. } => 1 + mark_size(*since),
+            Message::Check { upto, .. } => 1 + position_size(*upto) + 8,
+            Message::Heard { since, .. } => 1 + position_size(*since),
             Message::Sums { part, .. } => 1 + part.size() + 8 * FANOUT,
             Message::Sketch { sum, counts, cells, .. } => 2 + sum_size(*sum) + counts.len() + cells_size(cells),
             Message::Cells { sum, cells, .. } => 2 + sum_size(*sum) + 4 + cells_size(cells),
             Message::Further { sum, .. } => 2 + sum_size(*sum) + 4,
-            Message::Places(places) => 2 + varint_size(places.len() as u64) + 8 * places.len(),
+            Message::Places(key_hashes) => 2 + varint_size(key_hashes.len() as u64) + 8 * key_hashes.len(),
             Message::Items(items) => 2 + varint_size(items.len() as u64) + items.iter().map(Wire::size).sum::<usize>(),
             Message::Piece { bytes, .. } => 2 + 8 + varint_size(bytes.len() as u64) + bytes.len(),
             Message::Fetch(span) => 2 + span_size(*span),
-            Message::Upto { upto, .. } => 2 + mark_size(*upto) + 8,
+            Message::Upto { upto, .. } => 2 + position_size(*upto) + 8,
             Message::Over(_) => 3,
         }
     }
@@ -329,7 +329,7 @@ fn decode_extended<K: Wire, Item: Wire>(flow: Flow, input: &mut Reader<'_>) -> R
         }
         PIECE => Message::Piece { at: input.u32()?, size: input.u32()?, bytes: input.bytes(PIECE_SIZE)?.to_vec() },
         FETCH => Message::Fetch(span(input)?),
-        UPTO => Message::Upto { upto: mark(input)?, sum: input.u64()? },
+        UPTO => Message::Upto { upto: position(input)?, sum: input.u64()? },
         OVER => match input.u8()? {
             has_sent @ 0..=1 => Message::Over(has_sent == 1),
             _ => return Err(Malformed("neither yes nor no")),

@@ -245,9 +245,10 @@ impl Driver {
         let mut sockets = Sockets::bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
         let local = self.local(sockets.local()).await?;
-        let seal = std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), local.record.session())?;
+        let encryption =
+            std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), local.record.session())?;
         let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
-        Ok(Bound { driver: self, dir, sockets, local, settings: Settings { seal, group, ..settings } })
+        Ok(Bound { driver: self, dir, sockets, local, settings: Settings { encryption, group, ..settings } })
     }
 
     #[cfg(feature = "kv")]

@@ -203,13 +203,13 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
     /// # Cancel safety
     /// The change may or may not have been applied.
     pub async fn set_encryption(&self, encrypt: Encrypt, keys: Option<KeyRing>) -> Result<(), CallError> {
-        let seal = match keys {
+        let encryption = match keys {
             Some(keys) => encrypt.encryption_config(keys, self.record().session()),
             None if encrypt == Encrypt::Off => None,
             None => return Err(CallError::NoKey),
         };
         let label = self.0.label.clone();
-        Ok(self.call(move |node, _| node.set_encryption(&label, seal)).await?)
+        Ok(self.call(move |node, _| node.set_encryption(&label, encryption)).await?)
     }
 
     /// Subscribes to the protocol's future events. Up to [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY) are buffered.

@@ -17,7 +17,8 @@ pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
 pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
     let Config { every, every_max, deadline, .. } = *config;
     // The node closes each stream at its deadline. These longer timeouts are a fallback in case it does not.
-    Sessions::new(me, Limits { every, every_max, unanswered: 2 * deadline, longest: 2 * deadline })
+    let timeout = 2 * deadline;
+    Sessions::new(me, Limits { min_interval: every, max_interval: every_max, response_timeout: timeout, max_duration: timeout })
 }
 
 impl<S: Spread> Events<S> {
@@ -44,7 +45,7 @@ impl<S: Spread> Events<S> {
     /// so it does not increase the backoff.
     pub(crate) fn start_ledger_exchange(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> bool {
         let Some(session) = self.start_session(cx, peer).and_then(|stream| self.sessions.get(stream)) else { return false };
-        session.moved = true;
+        session.transferred = true;
         true
     }
 
@@ -90,7 +91,7 @@ impl<S: Spread> Events<S> {
                     Transport::Repair,
                 );
                 if let Some(session) = self.sessions.get(stream) {
-                    session.moved |= seen == Seen::New;
+                    session.transferred |= seen == Seen::New;
                     session.state.on_received(&stamp);
                 }
             }
@@ -128,7 +129,7 @@ impl<S: Spread> Events<S> {
         let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
         let (wanted, runs) = split_trailer(&reply.want, cx.now);
         if let Some(session) = self.sessions.get(stream) {
-            session.moved |= evicted;
+            session.transferred |= evicted;
             let (mut want, missing_at_peer) = session.state.want(&self.store, reply);
             self.store.losses.ledger().append_to(&mut want, cx.now);
             session.queue_message(Message::Want(want));

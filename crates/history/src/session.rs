@@ -27,8 +27,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) type SyncSessions = Sessions<(), Turn, EntryId>;
 
 pub(crate) fn sessions(me: PeerId, config: &Config) -> SyncSessions {
-    let Config { every, every_max, longest, .. } = *config;
-    Sessions::new(me, Limits { every, every_max, unanswered: RESPONSE_TIMEOUT, longest })
+    let Config { every: min_interval, every_max: max_interval, longest: max_duration, .. } = *config;
+    Sessions::new(me, Limits { min_interval, max_interval, response_timeout: RESPONSE_TIMEOUT, max_duration })
 }
 
 /// Queues the entries that the peer lacks, followed by the local turn. An empty turn ends the session.
@@ -71,7 +71,7 @@ impl History {
                 }
                 let is_new = self.receive_entry(cx, from, entry);
                 if let Some(session) = self.sessions.get(stream) {
-                    session.moved |= is_new;
+                    session.transferred |= is_new;
                 }
             }
             Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
@@ -95,7 +95,7 @@ impl History {
             self.flush(cx);
         }
         let Some(session) = self.sessions.get(stream) else { return };
-        session.moved |= adopted;
+        session.transferred |= adopted;
         if turn.is_last() {
             session.end();
             cx.set(Timer::Finish, Duration::ZERO);

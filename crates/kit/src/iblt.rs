@@ -17,31 +17,31 @@ use bruit_proto::mix;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Symbol {
     /// The hash of the version's key.
-    pub place: u64,
+    pub key_hash: u64,
     /// The low 32 bits of the version's fingerprint.
-    pub print: u32,
+    pub fingerprint: u32,
 }
 
 impl Symbol {
     /// Creates the symbol of a version from its key hash and [fingerprint](crate::Version::fingerprint).
     pub fn new(key_hash: u64, fingerprint: u64) -> Self {
-        Symbol { place: key_hash, print: fingerprint as u32 }
+        Symbol { key_hash, fingerprint: fingerprint as u32 }
     }
 
     fn bits(self) -> u128 {
-        let check = mix(self.place ^ mix(u64::from(self.print) ^ 0x9E37_79B9_7F4A_7C15)) as u32;
-        u128::from(self.place) << 64 | u128::from(self.print) << 32 | u128::from(check)
+        let check = mix(self.key_hash ^ mix(u64::from(self.fingerprint) ^ 0x9E37_79B9_7F4A_7C15)) as u32;
+        u128::from(self.key_hash) << 64 | u128::from(self.fingerprint) << 32 | u128::from(check)
     }
 
     /// Returns the symbol in a pure cell. Any other cell passes this test with a probability of 2^-32.
     fn from_pure_cell(cell: u128) -> Option<Symbol> {
-        let symbol = Symbol { place: (cell >> 64) as u64, print: (cell >> 32) as u32 };
+        let symbol = Symbol { key_hash: (cell >> 64) as u64, fingerprint: (cell >> 32) as u32 };
         (cell != 0 && symbol.bits() == cell).then_some(symbol)
     }
 
     /// Returns the infinite ascending sequence of cells that the symbol maps to.
     fn cells(self) -> impl Iterator<Item = usize> {
-        let (mut rng_state, mut next) = (self.place ^ u64::from(self.print).rotate_left(32), 0u32);
+        let (mut rng_state, mut next) = (self.key_hash ^ u64::from(self.fingerprint).rotate_left(32), 0u32);
         std::iter::from_fn(move || {
             let at = next;
             rng_state = rng_state.wrapping_add(0x9E37_79B9_7F4A_7C15);

@@ -107,7 +107,7 @@ impl Span {
     pub const ALL: Span = Span { from: Position::EDGE, upto: Position::EDGE };
 
     /// Returns the span in hash order that contains only this key hash.
-    pub const fn place(key_hash: u64) -> Span {
+    pub const fn of_key_hash(key_hash: u64) -> Span {
         Span { from: Position(key_hash, 0), upto: Position(key_hash.wrapping_add(1), 0) }
     }
 
@@ -130,11 +130,11 @@ pub struct Checksum {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MergeOutcome<Item> {
     /// The item was new and has been stored.
-    News,
+    New,
     /// The item, or a version that supersedes it, is already present.
     Known,
     /// The item was obsolete and reactivated this dormant death certificate, which must be disseminated again.
-    Awake(Item),
+    Reactivated(Item),
 }
 
 /// A [`Set`] of versioned items that two nodes can reconcile by anti-entropy.
@@ -147,30 +147,30 @@ pub trait Ledger: Set<Id = Version<Self::Key>> {
     type Key: Copy + Ord + Debug;
 
     /// Returns the key's hash, which must be uniformly distributed and the same on all nodes.
-    fn place(key: Self::Key) -> u64;
+    fn key_hash(key: Self::Key) -> u64;
 
     /// Returns the checksum of the versions in `span`.
-    fn sum(&self, order: Order, span: Span) -> Checksum;
+    fn checksum(&self, order: Order, span: Span) -> Checksum;
 
     /// Iterates over the versions in `span` in ascending order.
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = Version<Self::Key>>;
 
     /// Returns the IBLT of the [symbols](Ledger::symbol) of all versions, which the implementation keeps up to date. The default
     /// is `None`, in which case reconciliation falls back to checksums.
-    fn sketch(&self) -> Option<&RatelessIblt> {
+    fn iblt(&self) -> Option<&RatelessIblt> {
         None
     }
 
     /// Returns the symbol that represents a version in the IBLT.
     fn symbol(version: &Version<Self::Key>) -> Symbol {
-        let key_hash = Self::place(version.key);
+        let key_hash = Self::key_hash(version.key);
         Symbol::new(key_hash, version.fingerprint(key_hash))
     }
 
     /// Merges an item received from a peer.
-    fn take(&mut self, item: Self::Item, wall: Wall) -> MergeOutcome<Self::Item> {
+    fn merge(&mut self, item: Self::Item, wall: Wall) -> MergeOutcome<Self::Item> {
         let _ = wall;
-        if self.insert(item) { MergeOutcome::News } else { MergeOutcome::Known }
+        if self.insert(item) { MergeOutcome::New } else { MergeOutcome::Known }
     }
 
     /// Removes expired items. Called once per anti-entropy cycle.
@@ -179,8 +179,8 @@ pub trait Ledger: Set<Id = Version<Self::Key>> {
     }
 
     /// Returns the position of a version in `order`.
-    fn mark(order: Order, version: &Version<Self::Key>) -> Position {
-        let key_hash = Self::place(version.key);
+    fn position(order: Order, version: &Version<Self::Key>) -> Position {
+        let key_hash = Self::key_hash(version.key);
         match order {
             Order::Place => Position(key_hash, 0),
             Order::Time => Position(version.active.0, key_hash),

@@ -16,13 +16,13 @@ const SIMULTANEOUS_OPEN_WINDOW: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The minimum interval between outbound sessions.
-    pub every: Duration,
+    pub min_interval: Duration,
     /// The maximum interval between outbound sessions. The interval doubles after each session that transfers nothing.
-    pub every_max: Duration,
+    pub max_interval: Duration,
     /// The timeout for the first response to an outbound session, which meanwhile delays the next one and may block inbound ones.
-    pub unanswered: Duration,
+    pub response_timeout: Duration,
     /// The maximum duration of a session, so that a peer cannot hold one open indefinitely, whether idle or active.
-    pub longest: Duration,
+    pub max_duration: Duration,
 }
 
 /// The anti-entropy sessions of a node: at most one outbound and four inbound.
@@ -46,7 +46,7 @@ pub struct Sessions<S, W, I> {
 impl<S: Default, W, I> Sessions<S, W, I> {
     /// Creates an empty set of sessions. An outbound session may begin immediately.
     pub fn new(me: PeerId, limits: Limits) -> Self {
-        Sessions { me, limits, open: Vec::new(), next: Time::ZERO, interval: limits.every }
+        Sessions { me, limits, open: Vec::new(), next: Time::ZERO, interval: limits.min_interval }
     }
 
     /// Returns whether an outbound session may begin: none is active, and the interval has elapsed or the session is `urgent`.
@@ -93,8 +93,11 @@ impl<S: Default, W, I> Sessions<S, W, I> {
 
     fn expire(&mut self, now: Time, mut close: impl FnMut(StreamId)) {
         self.open.retain(|session| {
-            let timeout =
-                if session.outbound && !session.has_peer_responded() { self.limits.unanswered } else { self.limits.longest };
+            let timeout = if session.outbound && !session.has_peer_responded() {
+                self.limits.response_timeout
+            } else {
+                self.limits.max_duration
+            };
             let is_active = now.since(session.started) < timeout;
             if !is_active && session.stage != Stage::Closed {
                 close(session.stream);
@@ -143,7 +146,8 @@ impl<S: Default, W, I> Sessions<S, W, I> {
         let at = self.open.iter().position(|session| session.stream == stream)?;
         let session = self.open.remove(at);
         if session.outbound {
-            self.interval = if session.moved { self.limits.every } else { (2 * self.interval).min(self.limits.every_max) };
+            self.interval =
+                if session.transferred { self.limits.min_interval } else { (2 * self.interval).min(self.limits.max_interval) };
             self.next = now + rng.between(self.interval, self.interval + self.interval / 2);
         }
         Some(session)
@@ -175,7 +179,7 @@ pub struct Session<S, W, I> {
     /// The peer's id, if it has identified itself.
     pub peer: Option<PeerId>,
     /// Whether any item was transferred, in either direction.
-    pub moved: bool,
+    pub transferred: bool,
     /// The protocol's state for this session.
     pub state: S,
     outbound: bool,
@@ -189,7 +193,7 @@ pub struct Session<S, W, I> {
 impl<S: Default, W, I> Session<S, W, I> {
     fn new(started: Time, stream: StreamId, peer: Option<PeerId>, stage: Stage) -> Self {
         let (outbound, queue) = (stage == Stage::Connecting, VecDeque::new());
-        Session { peer, moved: false, state: S::default(), outbound, stream, started, peer_turns: 0, queue, stage }
+        Session { peer, transferred: false, state: S::default(), outbound, stream, started, peer_turns: 0, queue, stage }
     }
 
     /// Returns whether the local node opened the session.
@@ -257,7 +261,7 @@ impl<S: Default, W, I> Session<S, W, I> {
                 sent.push(item);
             }
         }
-        self.moved |= !sent.is_empty();
+        self.transferred |= !sent.is_empty();
         sent
     }
 }
@@ -269,10 +273,10 @@ mod tests {
 
     const S: Duration = Duration::from_secs(1);
     const LIMITS: Limits = Limits {
-        every: S,
-        every_max: Duration::from_secs(5),
-        unanswered: Duration::from_secs(2),
-        longest: Duration::from_secs(60),
+        min_interval: S,
+        max_interval: Duration::from_secs(5),
+        response_timeout: Duration::from_secs(2),
+        max_duration: Duration::from_secs(60),
     };
 
     type TestSessions = Sessions<(), u32, u32>;
@@ -314,9 +318,9 @@ mod tests {
     #[test]
     fn interval_backs_off_while_nothing_is_transferred() {
         let (mut sessions, mut rng, mut now) = (sessions(), Rng::seeded(1), at(1));
-        for (moved, interval) in [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)] {
+        for (transferred, interval) in [(false, 2), (false, 4), (false, 5), (false, 5), (true, 1), (false, 2)] {
             assert!(sessions.may_begin(now, false, |_| ()));
-            sessions.begin(now, StreamId(1), PeerId(2)).moved = moved;
+            sessions.begin(now, StreamId(1), PeerId(2)).transferred = transferred;
             assert!(!sessions.may_begin(now, true, |_| ()), "one at a time");
             assert!(sessions.closed(now, StreamId(1), &mut rng).is_some_and(|session| session.is_outbound()));
             assert!(!sessions.may_begin(now + S * interval - S / 1000, false, |_| ()), "{interval} s");
@@ -355,11 +359,11 @@ mod tests {
         assert!(session.is_connecting() && !session.accept_turn());
         session.queue_message(1);
         session.queue_items([13]);
-        assert_eq!((fill(session, 9), session.moved), ((vec![1], vec![]), false));
+        assert_eq!((fill(session, 9), session.transferred), ((vec![1], vec![]), false));
         session.queue_items([7, 13, 8]);
         session.queue_message(2);
         session.end();
-        assert_eq!((fill(session, 1), session.moved), ((vec![7], vec![7]), true));
+        assert_eq!((fill(session, 1), session.transferred), ((vec![7], vec![7]), true));
         assert!(!session.is_done());
         assert_eq!(fill(session, 9), (vec![8, 2], vec![8]));
         let mut closed = Vec::new();

@@ -32,9 +32,9 @@ pub struct Segment {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Edges {
     /// The parent, or `None` at the root.
-    pub up: Option<PeerId>,
+    pub parent: Option<PeerId>,
     /// The children.
-    pub down: Vec<PeerId>,
+    pub children: Vec<PeerId>,
 }
 
 impl Segment {
@@ -84,17 +84,17 @@ impl SpanningTree<'_> {
     /// Returns the local node's parent and children.
     pub fn edges(&self) -> Edges {
         let mut holder = self.root_node();
-        let (mut segment, mut up) = (Segment::ALL, None);
+        let (mut segment, mut parent) = (Segment::ALL, None);
         while holder != self.me {
             if self.direct_children(segment, holder).is_some() {
-                return Edges { up: Some(holder), down: Vec::new() };
+                return Edges { parent: Some(holder), children: Vec::new() };
             }
             segment = self.narrow(segment, holder);
             let part = segment.part(self.fan_out, segment.part_index(self.fan_out, self.offset(self.me)));
-            up = Some(holder);
+            parent = Some(holder);
             (holder, segment) = (self.after(part, holder).unwrap_or(self.me), part);
         }
-        Edges { up, down: self.children(segment, holder).into_iter().map(|child| child.0).collect() }
+        Edges { parent, children: self.children(segment, holder).into_iter().map(|child| child.0).collect() }
     }
 
     /// Returns the children of a segment's holder, each with the segment that it holds, which starts at its own offset.
@@ -201,13 +201,13 @@ mod tests {
 
     /// Returns the depth of each node. Panics if a node is reached twice or not at all.
     fn depths(tree: &BTreeMap<PeerId, Edges>) -> BTreeMap<PeerId, u32> {
-        let roots: Vec<_> = tree.iter().filter(|(_, edges)| edges.up.is_none()).map(|x| *x.0).collect();
+        let roots: Vec<_> = tree.iter().filter(|(_, edges)| edges.parent.is_none()).map(|x| *x.0).collect();
         assert_eq!(roots.len(), 1, "one root: {tree:?}");
         let (mut depths, mut at) = (BTreeMap::new(), vec![(roots[0], 0)]);
         while let Some((peer, depth)) = at.pop() {
             assert!(depths.insert(peer, depth).is_none(), "{peer:?} is reached twice");
-            for child in &tree[&peer].down {
-                assert_eq!(tree[child].up, Some(peer));
+            for child in &tree[&peer].children {
+                assert_eq!(tree[child].parent, Some(peer));
                 at.push((*child, depth + 1));
             }
         }
@@ -234,7 +234,7 @@ mod tests {
             ids.sort_unstable();
             for root in [ids[rng.below(n) as usize], PeerId(rng.bits())] {
                 let tree = tree(&ids, root, fan_out);
-                assert!(tree.values().all(|edges| edges.down.len() <= fan_out as usize));
+                assert!(tree.values().all(|edges| edges.children.len() <= fan_out as usize));
                 let depths = depths(&tree);
                 assert!(!ids.contains(&root) || depths[&root] == 0);
             }
@@ -272,10 +272,10 @@ mod tests {
         // Dense ids, as in the simulator.
         let depth = |me: u64| {
             let (mut depth, mut at) = (0, PeerId(me));
-            while let Some(up) =
-                (SpanningTree { peers: &PeerRange { n: 4096, me: at }, me: at, root: PeerId(1), fan_out: 8 }).edges().up
+            while let Some(parent) =
+                (SpanningTree { peers: &PeerRange { n: 4096, me: at }, me: at, root: PeerId(1), fan_out: 8 }).edges().parent
             {
-                (depth, at) = (depth + 1, up);
+                (depth, at) = (depth + 1, parent);
             }
             depth
         };
@@ -291,7 +291,7 @@ mod tests {
             let rest: Vec<_> = ids.iter().copied().filter(|id| *id != ids[gone]).collect();
             let after = tree(&rest, ids[0], 6);
             depths(&after);
-            let moved = rest.iter().filter(|id| after[id].up != before[id].up).count();
+            let moved = rest.iter().filter(|id| after[id].parent != before[id].parent).count();
             assert!(moved <= 40, "{moved} of 299 nodes changed parent after node {gone} left");
         }
     }

@@ -55,7 +55,7 @@ pub(crate) fn matching_ranges(table: &Table, message: &Repair) -> Option<Ranges>
     let Repair::Sums { flow: PROBE, part: Part::ALL, sums } = message else { return None };
     let mut matching = Ranges::default();
     for ((range, span), theirs) in each_range().zip(sums) {
-        if Ledger::sum(table, Order::Place, span).prints == *theirs {
+        if Ledger::checksum(table, Order::Place, span).prints == *theirs {
             matching.add(range);
         }
     }
@@ -84,12 +84,12 @@ impl Comparisons {
 
     /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that both replicas are identical.
     pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
-        let mine = || Ledger::sum(table, Order::Place, Span::ALL);
+        let mine = || Ledger::checksum(table, Order::Place, Span::ALL);
         let is_equal = match message {
             Repair::Check { upto: Position::EDGE, sum, .. } => *sum == mine().prints,
             Repair::Sketch { sum, counts, .. } => {
                 let count = mine().count;
-                let differing = table.sketch().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
+                let differing = table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
                 // differing = lacking here + lacking there, and the difference of the counts is lacking here - lacking there.
                 let lacking = differing.saturating_add(sum.count).saturating_sub(count) / 2;
                 self.lag = lacking.max(sum.count.saturating_sub(count));

@@ -171,7 +171,7 @@ impl Kv {
                 && let Some(rest) = listing.rest
             {
                 let mut versions: Vec<_> = self.repair.ledger().versions(Order::Place, rest).take(per_request + 1).collect();
-                listing.rest = versions.get(per_request).map(|next| Span { from: next.key.mark(), ..rest });
+                listing.rest = versions.get(per_request).map(|next| Span { from: next.key.position(), ..rest });
                 versions.truncate(per_request);
                 if !versions.is_empty() {
                     let id = self.request_ids.take(1);

@@ -20,12 +20,12 @@ impl KeyHash {
     }
 
     /// Returns the position of this key in hash order.
-    pub(crate) fn mark(self) -> Position {
+    pub(crate) fn position(self) -> Position {
         Position((self.0 >> 64) as u64, self.0 as u64)
     }
 
-    pub(crate) fn at(mark: Position) -> KeyHash {
-        KeyHash(u128::from(mark.0) << 64 | u128::from(mark.1))
+    pub(crate) fn at(position: Position) -> KeyHash {
+        KeyHash(u128::from(position.0) << 64 | u128::from(position.1))
     }
 }
 
@@ -58,6 +58,6 @@ mod tests {
         assert_eq!(format!("{:?}", KeyHash::of("bucket/photos")), format!("{:?}", KeyHash::of("bucket/photos")));
         assert_ne!(KeyHash::of("a"), KeyHash::of("b"));
         let hash = KeyHash::of("a");
-        assert_eq!(KeyHash::at(hash.mark()), hash);
+        assert_eq!(KeyHash::at(hash.position()), hash);
     }
 }

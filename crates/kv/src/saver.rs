@@ -217,7 +217,7 @@ impl Saver {
             table.unsaved.add(*hash);
         }
         self.damage = match hashes.get(REWRITE_STEP) {
-            Some(next) => Damage::Rewriting(Span { from: next.mark(), ..rest }),
+            Some(next) => Damage::Rewriting(Span { from: next.position(), ..rest }),
             None => {
                 self.metadata_changed = true;
                 Damage::RepairedAt(table.unsaved.last())

@@ -228,11 +228,11 @@ impl Table {
 
     /// Returns a checksum of all versions. Replicas with the same data have the same checksum.
     pub fn checksum(&self) -> u64 {
-        Ledger::sum(self, Order::Place, Span::ALL).prints
+        Ledger::checksum(self, Order::Place, Span::ALL).prints
     }
 
     fn entry(&self, hash: KeyHash) -> Option<&Entry> {
-        self.rows.at(hash.mark()).next()
+        self.rows.at(hash.position()).next()
     }
 
     /// Returns the version of a key's value or tombstone.
@@ -347,7 +347,7 @@ impl Table {
 
     /// Sets or removes a key's entry and updates all indexes. Every change to the data goes through here.
     fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
-        let old = self.rows.remove(hash.mark(), |_, _| true);
+        let old = self.rows.remove(hash.position(), |_, _| true);
         let value = old.as_ref().and_then(Entry::row);
         let is_shared = |row: Option<&Row>| row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()));
         let (was_shared, now_shared) = (is_shared(value), is_shared(entry.as_ref().and_then(Entry::row)));
@@ -381,9 +381,9 @@ impl Table {
             if let Some(until) = entry.until() {
                 self.deadlines.insert((until, hash));
             }
-            let fingerprint = key_version(hash, entry.version()).fingerprint(hash.mark().0);
-            self.sketch.insert(Symbol::new(hash.mark().0, fingerprint));
-            self.rows.insert(hash.mark(), fingerprint, entry);
+            let fingerprint = key_version(hash, entry.version()).fingerprint(hash.position().0);
+            self.sketch.insert(Symbol::new(hash.position().0, fingerprint));
+            self.rows.insert(hash.position(), fingerprint, entry);
         }
     }
 
@@ -513,25 +513,25 @@ impl Set for Table {
 impl Ledger for Table {
     type Key = KeyHash;
 
-    fn place(hash: KeyHash) -> u64 {
-        hash.mark().0
+    fn key_hash(hash: KeyHash) -> u64 {
+        hash.position().0
     }
 
     /// The table has no time index. Only the total can be requested in time order; comparisons use key hash order.
-    fn sum(&self, order: Order, span: Span) -> Checksum {
+    fn checksum(&self, order: Order, span: Span) -> Checksum {
         if order == Order::Place || span == Span::ALL { self.rows.sum(span) } else { Checksum::default() }
     }
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = KeyVersion> {
         let spans = (order == Order::Place).then_some(span).into_iter();
-        spans.flat_map(|span| self.rows.iter(span)).map(|(mark, entry)| key_version(KeyHash::at(mark), entry.version()))
+        spans.flat_map(|span| self.rows.iter(span)).map(|(position, entry)| key_version(KeyHash::at(position), entry.version()))
     }
 
-    fn sketch(&self) -> Option<&RatelessIblt> {
+    fn iblt(&self) -> Option<&RatelessIblt> {
         Some(&self.sketch)
     }
 
-    fn take(&mut self, item: Item, _: Wall) -> MergeOutcome<Item> {
-        if self.insert(item) { MergeOutcome::News } else { MergeOutcome::Known }
+    fn merge(&mut self, item: Item, _: Wall) -> MergeOutcome<Item> {
+        if self.insert(item) { MergeOutcome::New } else { MergeOutcome::Known }
     }
 }

@@ -33,7 +33,7 @@ impl<const PADDING: usize> Wire for Name<PADDING> {
 }
 
 impl<const PADDING: usize> Key for Name<PADDING> {
-    fn place(self) -> u64 {
+    fn key_hash(self) -> u64 {
         mix(self.0)
     }
 }

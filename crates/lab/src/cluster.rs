@@ -13,10 +13,10 @@ use std::time::Duration;
 
 pub use bruit_sim::{id, name};
 
-/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if `seal` is
-/// given.
-pub fn full(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str, seal: Option<EncryptionConfig>) -> Node<Full> {
-    full_with(birth, config, name, seal, |full| full)
+/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host. Traffic is encrypted if
+/// `encryption` is given.
+pub fn full(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str, encryption: Option<EncryptionConfig>) -> Node<Full> {
+    full_with(birth, config, name, encryption, |full| full)
 }
 
 /// Creates a node like [`full`], and applies `add` to its stack to enable optional protocols.
@@ -24,10 +24,10 @@ pub(crate) fn full_with(
     birth: &ProcessStart<'_>,
     config: &CoreConfig,
     name: &str,
-    seal: Option<EncryptionConfig>,
+    encryption: Option<EncryptionConfig>,
     add: impl FnOnce(Full) -> Full,
 ) -> Node<Full> {
-    let settings = Settings { seal, group: birth.group, ..Settings::new(PeerId::named(name), birth.seed) };
+    let settings = Settings { encryption, group: birth.group, ..Settings::new(PeerId::named(name), birth.seed) };
     Node::new(settings, add(stack(birth, config, name)), Box::new(NoPeers))
 }
 
@@ -57,7 +57,7 @@ fn stack(birth: &ProcessStart<'_>, config: &CoreConfig, name: &str) -> Full {
 }
 
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived from `seed`.
-pub fn seal(seed: u64, mode: Mode) -> EncryptionConfig {
+pub fn encryption_config(seed: u64, mode: Mode) -> EncryptionConfig {
     let counter = AtomicU64::new(0);
     let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
     EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session: seed, fresh }
@@ -65,7 +65,9 @@ pub fn seal(seed: u64, mode: Mode) -> EncryptionConfig {
 
 /// Creates a world of `n` hosts, none of them started. Traffic is encrypted if `mode` is given.
 pub fn cluster(n: u32, seed: u64, links: Links, config: CoreConfig, mode: Option<Mode>) -> World<Full> {
-    let make = move |birth: ProcessStart<'_>| full(&birth, &config, &name(birth.node), mode.map(|mode| seal(birth.seed, mode)));
+    let make = move |birth: ProcessStart<'_>| {
+        full(&birth, &config, &name(birth.node), mode.map(|mode| encryption_config(birth.seed, mode)))
+    };
     World::new(n, seed, links, make)
 }
 
@@ -97,7 +99,7 @@ pub fn with_state(n: u32, seed: u64, links: Links, config: CoreConfig, state: Ar
 /// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state, aggregates and the key-value store.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     let make = move |birth: ProcessStart<'_>| {
-        full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(seal(birth.seed, Mode::Require)), |full| {
+        full_with(&birth, &CoreConfig::default(), &name(birth.node), Some(encryption_config(birth.seed, Mode::Require)), |full| {
             let full = full.with_state(Arc::default(), &birth.disk.restored());
             with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), birth.disk, Box::new(drop))
         })

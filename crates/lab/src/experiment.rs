@@ -183,8 +183,8 @@ pub fn watch<S: Subject>(subject: &S, experiment: &Experiment, mut on_cycle: imp
         on_cycle(&round);
     }
     cycles.protocols().for_each(|protocol| totals.add(subject, protocol));
-    let MessageStats { heard, wasted, .. } = cycles.stats();
-    totals.close(&mut outcome, experiment, [heard, wasted], cycles.mid_send().map_or(0, CrashMidSend::suppressed));
+    let MessageStats { delivered, wasted, .. } = cycles.stats();
+    totals.close(&mut outcome, experiment, [delivered, wasted], cycles.mid_send().map_or(0, CrashMidSend::suppressed));
     outcome
 }
 

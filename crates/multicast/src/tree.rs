@@ -139,12 +139,12 @@ impl<S: Set> Tree<S> {
 
     /// Returns the local node's parent in the tree for `origin`, according to the peer table `peers`.
     pub fn parent(&self, peers: &dyn Peers, origin: PeerId) -> Option<PeerId> {
-        self.edges(peers, origin).up
+        self.edges(peers, origin).parent
     }
 
     /// Returns the local node's children in the tree for `origin`, according to the peer table `peers`.
     pub fn children(&self, peers: &dyn Peers, origin: PeerId) -> Vec<PeerId> {
-        self.edges(peers, origin).down
+        self.edges(peers, origin).children
     }
 
     /// Returns `true` if nothing is waiting to be sent, requested or acknowledged.
@@ -164,15 +164,15 @@ impl<S: Set> Tree<S> {
         let root = match self.config.build {
             Build::Computed(Root::Origin) => origin,
             Build::Computed(Root::Given(root)) => root,
-            Build::Joined(_) => return Edges { up: self.joined.parent(), down: self.joined.children.clone() },
+            Build::Joined(_) => return Edges { parent: self.joined.parent(), children: self.joined.children.clone() },
         };
         SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
     }
 
     /// Returns the parent and children in the tree for `origin`, other than `except`.
     fn neighbours(&self, cx: Cx<'_, '_, S>, origin: PeerId, except: Option<PeerId>) -> Vec<PeerId> {
-        let Edges { up, down } = self.edges(cx.peers, origin);
-        up.into_iter().chain(down).filter(|peer| Some(*peer) != except).collect()
+        let Edges { parent, children } = self.edges(cx.peers, origin);
+        parent.into_iter().chain(children).filter(|peer| Some(*peer) != except).collect()
     }
 
     /// Returns `true` if all origins share one tree, in which items travel up as well as down.
@@ -281,9 +281,9 @@ impl<S: Set> Tree<S> {
 
     /// Forwards an item to the children and, in a shared tree, to the parent, except to the peer that it came from.
     fn forward(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
-        let Edges { up, down } = self.edges(cx.peers, key.origin);
-        let up = up.filter(|_| self.is_shared());
-        for to in up.into_iter().chain(down).filter(|to| Some(*to) != via) {
+        let Edges { parent, children } = self.edges(cx.peers, key.origin);
+        let parent = parent.filter(|_| self.is_shared());
+        for to in parent.into_iter().chain(children).filter(|to| Some(*to) != via) {
             self.enqueue(Transmission { to, key, seq, repair_hops: None });
         }
         self.burst(cx);

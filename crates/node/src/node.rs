@@ -65,14 +65,15 @@ impl<P: Protocol> Node<P> {
 
     /// Replaces the encryption keys and mode, or turns encryption off with `None`. The first key encrypts; any key can decrypt.
     ///
-    /// A node that has used encryption before keeps its session, regardless of the one in `seal`. Open streams are unaffected.
+    /// A node that has used encryption before keeps its session, regardless of the one in `encryption`. Open streams are
+    /// unaffected.
     ///
     /// # Panics
     /// If `label` is not the node's cluster label.
-    pub fn set_encryption(&mut self, label: &str, seal: Option<EncryptionConfig>) {
+    pub fn set_encryption(&mut self, label: &str, encryption: Option<EncryptionConfig>) {
         let EffectSink { envelope, book, .. } = &mut self.effects;
         let was_plaintext = envelope.encryption_stats().is_none();
-        envelope.set_encryption(label, seal);
+        envelope.set_encryption(label, encryption);
         if was_plaintext {
             book.records().for_each(|(peer, record)| envelope.set_peer_session(peer, Some(record.session()), book.find(peer)));
         }
@@ -224,8 +225,8 @@ where
     /// Creates a node without starting it. `outer` is the protocol's peer table; pass [`bruit_proto::Nobody`] if the protocol
     /// maintains its own.
     pub fn new(settings: Settings, protocol: P, outer: Box<dyn Peers + Send>) -> Self {
-        let envelope = match settings.seal {
-            Some(seal) => Envelope::encrypted(&settings.label, settings.id, seal),
+        let envelope = match settings.encryption {
+            Some(encryption) => Envelope::encrypted(&settings.label, settings.id, encryption),
             None => Envelope::plaintext(&settings.label, settings.id),
         };
         Node {
@@ -267,7 +268,7 @@ where
                 }
                 self.on_packet(from, &opened);
             }
-            Ok(Arrival::Answer(bytes, why)) => {
+            Ok(Arrival::Reply(bytes, why)) => {
                 if let Some(why) = why {
                     self.effects.reject_from(None, Some(from), why.0);
                 }

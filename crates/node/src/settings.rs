@@ -24,7 +24,7 @@ pub struct Settings {
     /// that does not fit is sent alone, in a packet of up to [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub packet: usize,
     /// The encryption settings for packets and streams, or `None` for plaintext.
-    pub seal: Option<EncryptionConfig>,
+    pub encryption: Option<EncryptionConfig>,
     /// The address of the IP multicast group for messages to all nodes on the local link, or `None` to disable multicast.
     pub group: Option<SocketAddr>,
 }
@@ -32,7 +32,7 @@ pub struct Settings {
 impl Settings {
     /// Returns settings with an empty cluster label, no encryption, and packets of [`bruit_wire::DEFAULT_PACKET`] bytes.
     pub fn new(id: PeerId, seed: u64) -> Settings {
-        Settings { id, seed, label: String::new(), packet: bruit_wire::DEFAULT_PACKET, seal: None, group: None }
+        Settings { id, seed, label: String::new(), packet: bruit_wire::DEFAULT_PACKET, encryption: None, group: None }
     }
 
     /// Sets the cluster label.
@@ -42,8 +42,8 @@ impl Settings {
     }
 
     /// Enables encryption. The session must match the one in the node's record, which is drawn at each process start.
-    pub fn seal(mut self, seal: EncryptionConfig) -> Settings {
-        self.seal = Some(seal);
+    pub fn encryption(mut self, encryption: EncryptionConfig) -> Settings {
+        self.encryption = Some(encryption);
         self
     }
 

@@ -11,7 +11,7 @@ pub struct Config {
     /// 70 ms.
     pub graft: Duration,
     /// The paper's second timeout, about one round trip: how long a node waits for a requested item before trying the next peer.
-    pub again: Duration,
+    pub graft_retry: Duration,
     /// The number of hops tolerated beyond 2 log2 n, the diameter of a good tree of n nodes. An item that exceeds this triggers
     /// an optimisation: the link that announced a shorter path becomes eager, and the delivering link lazy. The paper uses a
     /// fixed hop difference instead, under which a tree with many senders never settles.
@@ -29,7 +29,7 @@ impl Config {
 
     /// Returns settings for a network in which most items reach every node within `span`. The graft timeout is three times that.
     pub fn within(span: Duration) -> Config {
-        Config { announce: span / 3, graft: span * 3, again: span, ..Config::default() }
+        Config { announce: span / 3, graft: span * 3, graft_retry: span, ..Config::default() }
     }
 
     /// Validates the settings.
@@ -38,12 +38,17 @@ impl Config {
     /// Returns an error for the first setting that is out of range.
     pub fn check(&self) -> Result<(), Invalid> {
         Invalid::unless(!self.announce.is_zero(), "the announcement interval must be greater than zero")?;
-        Invalid::unless(!self.graft.is_zero() && !self.again.is_zero(), "the graft timeouts must be greater than zero")
+        Invalid::unless(!self.graft.is_zero() && !self.graft_retry.is_zero(), "the graft timeouts must be greater than zero")
     }
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Config { announce: Duration::from_millis(50), graft: Duration::from_secs(1), again: Duration::from_millis(250), slack: 3 }
+        Config {
+            announce: Duration::from_millis(50),
+            graft: Duration::from_secs(1),
+            graft_retry: Duration::from_millis(250),
+            slack: 3,
+        }
     }
 }

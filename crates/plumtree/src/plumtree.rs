@@ -248,7 +248,7 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     /// Requests announced items that have not arrived, batched by peer.
     fn on_missing(&mut self, cx: Cx<'_, '_, S>) {
         let mut requests: BTreeMap<PeerId, Vec<(S::Id, u8)>> = BTreeMap::new();
-        for (peer, entry) in self.missing.due(cx.now, cx.now + self.config.again) {
+        for (peer, entry) in self.missing.due(cx.now, cx.now + self.config.graft_retry) {
             requests.entry(peer).or_default().push(entry);
         }
         for (peer, ids) in requests {

@@ -70,7 +70,7 @@ pub struct Cycles<P: Protocol, O = Complete> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MessageStats {
     /// Messages delivered.
-    pub heard: u64,
+    pub delivered: u64,
     /// Messages sent to nodes that were down.
     pub wasted: u64,
     /// Bytes sent since [`Cycles::measure_bytes`] was called: encoded messages, without envelopes.
@@ -196,7 +196,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
 
     /// Returns the number of messages delivered so far.
     pub fn delivered(&self) -> u64 {
-        self.stats.heard
+        self.stats.delivered
     }
 
     /// Returns the cumulative message counts.
@@ -307,7 +307,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
         for InFlight { from, to, message } in delivering.drain(..) {
             self.count(to, &message);
             if self.arrives(from, to) {
-                self.stats.heard += 1;
+                self.stats.delivered += 1;
                 if let Some(tap) = &mut self.tap {
                     tap(from, to, &message);
                 }
@@ -331,7 +331,7 @@ impl<P: Protocol, O: Overlay> Cycles<P, O> {
             Step::Event(event) if up => self.turn(to, |p, cx| p.on_stream(cx, stream, event)),
             Step::Message(message) if up => {
                 self.count(to, &message);
-                self.stats.heard += 1;
+                self.stats.delivered += 1;
                 let from = self.streams.other(to, stream);
                 let origin = Origin { peer: Some(PeerId(u64::from(from) + 1)), path: Path::new(u64::from(from), Some(stream)) };
                 self.turn(to, |p, cx| p.on_message(cx, origin, message));

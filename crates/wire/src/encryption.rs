@@ -21,7 +21,7 @@ pub enum Arrival<'a> {
     /// A verified packet, which may contain no messages.
     Packet(Opened<'a>),
     /// A reply to send to the datagram's source, and the reason if the datagram was rejected. There are no messages to deliver.
-    Answer(Vec<u8>, Option<Malformed>),
+    Reply(Vec<u8>, Option<Malformed>),
     /// There is nothing to deliver or send.
     Nothing,
 }
@@ -236,13 +236,13 @@ impl Encryption {
         }
         let bytes = if known { self.encrypt_for(session, true, &[]) } else { self.hello() };
         self.stats.answered += 1;
-        Ok(Arrival::Answer(bytes, Some(reason)))
+        Ok(Arrival::Reply(bytes, Some(reason)))
     }
 
     fn reply<'a>(&mut self, now: Time, bytes: Vec<u8>, reason: Option<Malformed>) -> Result<Arrival<'a>, Malformed> {
         if self.reply_limit.allow(now) {
             self.stats.answered += 1;
-            return Ok(Arrival::Answer(bytes, reason));
+            return Ok(Arrival::Reply(bytes, reason));
         }
         self.stats.not_answered += 1;
         reason.map_or(Ok(Arrival::Nothing), Err)
@@ -348,6 +348,6 @@ mod tests {
             Err(Malformed("sealed packet damaged, or for another cluster, node or session"))
         );
         let later = alice.open(Time(2_000_000), at, &packet);
-        assert!(matches!(later, Ok(Arrival::Answer(_, Some(Malformed("sealed packet for an earlier session of mine"))))));
+        assert!(matches!(later, Ok(Arrival::Reply(_, Some(Malformed("sealed packet for an earlier session of mine"))))));
     }
 }

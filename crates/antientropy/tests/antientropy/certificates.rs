@@ -69,32 +69,33 @@ fn obsolete_item_reactivates_a_dormant_certificate() {
 #[test]
 fn reactivated_certificate_does_not_delete_a_newer_value() {
     let mut site = database(3);
-    assert_eq!(site.take(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000)), MergeOutcome::News);
+    assert_eq!(site.merge(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000)), MergeOutcome::New);
     site.expire(Wall(12_000));
     assert_eq!((site.len(), site.dormant()), (0, 1));
-    let MergeOutcome::Awake(certificate) = site.take(Entry::value(Number(1), timestamp(500), Number(5)), Wall(20_000)) else {
+    let MergeOutcome::Reactivated(certificate) = site.merge(Entry::value(Number(1), timestamp(500), Number(5)), Wall(20_000))
+    else {
         panic!("the item is obsolete");
     };
     assert_eq!((certificate.version.at, certificate.version.active), (timestamp(1_000), timestamp(20_000)));
     let mut other = database(4);
     let since = Entry::value(Number(1), timestamp(15_000), Number(6));
     assert!(other.insert(since.clone()));
-    assert_eq!(other.take(certificate.clone(), Wall(20_001)), MergeOutcome::Known);
+    assert_eq!(other.merge(certificate.clone(), Wall(20_001)), MergeOutcome::Known);
     assert_eq!(other.value(Number(1)), Some(&Number(6)));
-    assert_eq!(site.take(since, Wall(20_001)), MergeOutcome::News, "the newer value supersedes the certificate");
-    assert_eq!(site.sum(Order::Place, Span::ALL), other.sum(Order::Place, Span::ALL));
+    assert_eq!(site.merge(since, Wall(20_001)), MergeOutcome::New, "the newer value supersedes the certificate");
+    assert_eq!(site.checksum(Order::Place, Span::ALL), other.checksum(Order::Place, Span::ALL));
 }
 
 /// Section 2.1: a dormant certificate is excluded from comparisons, and a newer value removes it.
 #[test]
 fn dormant_certificate_is_not_replicated_and_yields_to_a_newer_value() {
     let mut site = database(3);
-    site.take(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000));
+    site.merge(deleted(1, 1_000, &[PeerId(3)]), Wall(1_000));
     let certificate = site.entry(Number(1)).expect("the certificate is active").version;
     site.expire(Wall(11_000));
-    assert_eq!((site.sum(Order::Time, Span::ALL).count, site.versions(Order::Place, Span::ALL).count()), (0, 0));
+    assert_eq!((site.checksum(Order::Time, Span::ALL).count, site.versions(Order::Place, Span::ALL).count()), (0, 0));
     assert!(site.has(certificate) && site.get(certificate).is_none());
-    assert_eq!(site.take(Entry::value(Number(1), timestamp(12_000), Number(2)), Wall(12_000)), MergeOutcome::News);
+    assert_eq!(site.merge(Entry::value(Number(1), timestamp(12_000), Number(2)), Wall(12_000)), MergeOutcome::New);
     assert_eq!((site.dormant(), site.value(Number(1))), (0, Some(&Number(2))));
     site.expire(Wall(1_000_000));
     assert_eq!(site.len(), 1);
@@ -106,11 +107,11 @@ fn late_certificate_is_kept_only_by_its_retention_sites() {
     let late = deleted(1, 1_000, &[PeerId(3)]);
     let (mut site, mut other, mut holder) = (database(3), database(4), database(5));
     assert!(holder.insert(item(1)));
-    assert_eq!(site.take(late.clone(), Wall(20_000)), MergeOutcome::Known);
-    assert_eq!(other.take(late.clone(), Wall(20_000)), MergeOutcome::Known);
-    assert_eq!(holder.take(late.clone(), Wall(20_000)), MergeOutcome::News);
+    assert_eq!(site.merge(late.clone(), Wall(20_000)), MergeOutcome::Known);
+    assert_eq!(other.merge(late.clone(), Wall(20_000)), MergeOutcome::Known);
+    assert_eq!(holder.merge(late.clone(), Wall(20_000)), MergeOutcome::New);
     assert_eq!([&site, &other, &holder].map(|base| (base.len(), base.dormant())), [(0, 1), (0, 0), (0, 0)]);
-    assert_eq!(site.take(late, Wall(200_000)), MergeOutcome::Known);
+    assert_eq!(site.merge(late, Wall(200_000)), MergeOutcome::Known);
     site.expire(Wall(200_000));
     assert_eq!(site.dormant(), 0, "the dormant period has ended");
 }
@@ -127,20 +128,20 @@ fn hash_and_time_indexes_stay_consistent() {
         } else {
             Entry::value(Number(key), timestamp(at), Number(0))
         };
-        base.take(entry, Wall(10 * step));
+        base.merge(entry, Wall(10 * step));
         base.expire(Wall(10 * step));
         assert!(base.len() + base.dormant() <= 1_000);
     }
     assert!(base.refused() > 0 && base.dormant() > 0);
     let orders = [Order::Place, Order::Time];
-    let [place, time] = orders.map(|order| base.sum(order, Span::ALL));
-    assert_eq!((place, place.count), (time, base.len() as u64));
+    let [by_hash, by_time] = orders.map(|order| base.checksum(order, Span::ALL));
+    assert_eq!((by_hash, by_hash.count), (by_time, base.len() as u64));
     for order in orders {
         let versions: Vec<_> = base.versions(order, Span::ALL).collect();
-        assert!(versions.windows(2).all(|two| Numbers::mark(order, &two[0]) < Numbers::mark(order, &two[1])));
+        assert!(versions.windows(2).all(|two| Numbers::position(order, &two[0]) < Numbers::position(order, &two[1])));
         let prints =
-            versions.iter().fold(0u64, |sum, version| sum.wrapping_add(version.fingerprint(Numbers::place(version.key))));
-        assert_eq!((versions.len(), prints), (base.len(), place.prints));
+            versions.iter().fold(0u64, |sum, version| sum.wrapping_add(version.fingerprint(Numbers::key_hash(version.key))));
+        assert_eq!((versions.len(), prints), (base.len(), by_hash.prints));
         assert!(versions.iter().all(|version| base.get(*version).is_some_and(|entry| entry.version == *version)));
     }
     assert_eq!(base.iter().filter(|entry| entry.version.at > Hlc::at(Wall(60_000))).count(), 0);
@@ -162,5 +163,5 @@ fn writer_id_breaks_timestamp_ties() {
     held.insert(gone);
     held.expire(Wall(20_000));
     assert_eq!((held.len(), held.dormant()), (0, 1));
-    assert!(matches!(held.take(b, Wall(20_000)), MergeOutcome::Awake(_)));
+    assert!(matches!(held.merge(b, Wall(20_000)), MergeOutcome::Reactivated(_)));
 }

@@ -107,10 +107,10 @@ pub fn reconcile<const PADDING: usize>(config: &Config, common: &Database<Name<P
     cycles.measure_bytes_with(if setup.count_items { Message::size } else { discovery_size });
     cycles.command(0, |node, cx| node.begin(cx, PeerId(2)));
     cycles.step();
-    let sums: Vec<_> = cycles.protocols().map(|node| node.ledger().sum(Order::Place, Span::ALL)).collect();
+    let sums: Vec<_> = cycles.protocols().map(|node| node.ledger().checksum(Order::Place, Span::ALL)).collect();
     Cost {
         bytes: cycles.stats().bytes,
-        messages: cycles.stats().heard,
+        messages: cycles.stats().delivered,
         round_trips: cycles.last_nonempty_wave() as f64 / 2.0,
         equal: sums[0] == sums[1] && sums[0].count == setup.items + setup.differ,
         newer,

@@ -58,7 +58,7 @@ pub fn run(config: &Config, setup: Setup) -> Result<Metrics, Invalid> {
         residue: 1.0 - f64::from(holders(&cycles, new)) / n,
         last,
         bytes: spread.bytes as f64 / n,
-        idle_messages: (cycles.stats().heard - spread.heard) as f64 / idle,
+        idle_messages: (cycles.stats().delivered - spread.delivered) as f64 / idle,
         idle_bytes: (cycles.stats().bytes - spread.bytes) as f64 / idle,
     })
 }

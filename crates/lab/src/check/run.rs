@@ -15,7 +15,7 @@ use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{full_with, id, join, name, seal, with_gauge, with_replica};
+use crate::cluster::{encryption_config, full_with, id, join, name, with_gauge, with_replica};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
@@ -109,8 +109,8 @@ impl<'a> Run<'a> {
             // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = sender.send((host, event)));
             let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
-            let seal = sealed.then(|| seal(birth.seed, Mode::Require));
-            full_with(&birth, &config, &name(name_of), seal, |full| {
+            let encryption = sealed.then(|| encryption_config(birth.seed, Mode::Require));
+            full_with(&birth, &config, &name(name_of), encryption, |full| {
                 if partial {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }

@@ -134,17 +134,17 @@ impl<S: Subject> Watcher<'_, S> {
     fn update_average(&mut self, solo: &Solo<S::Protocol, S::Overlay>) {
         self.true_average = TrueAverage::compute(self.subject, live(solo).map(|(_, protocol)| protocol));
         if self.true_average.is_some() {
-            live(solo).for_each(|(node, protocol)| self.turned(solo.now(), node, None, protocol));
+            live(solo).for_each(|(node, protocol)| self.turn_ended(solo.now(), node, None, protocol));
         }
     }
 }
 
 impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
-    fn heard(&mut self, _: u32, _: u32, _: &<S::Protocol as Protocol>::Message) {
+    fn delivered(&mut self, _: u32, _: u32, _: &<S::Protocol as Protocol>::Message) {
         self.record.received += 1;
     }
 
-    fn turned(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {
+    fn turn_ended(&mut self, at: Time, node: u32, from: Option<u32>, protocol: &S::Protocol) {
         self.record.record_state(at.0, node, self.true_average.state(self.subject, protocol) as u8, from);
     }
 

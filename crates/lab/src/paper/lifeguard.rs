@@ -146,8 +146,8 @@ pub(super) fn lifeguard() -> Detector {
 fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
     let mut solo = solo(MEMBERS, seed, detector.config.clone());
     let healthy: BTreeSet<PeerId> = solo.protocols().skip(slowness.members as usize).map(|swim| swim.me().id()).collect();
-    let (nodes, from, noticed) = (slowness.members, Time::ZERO + WARMUP, detector.detects_pauses);
-    solo.stall(Stalls { nodes, from, block: slowness.block, open: slowness.open, noticed });
+    let (nodes, from, detected) = (slowness.members, Time::ZERO + WARMUP, detector.detects_pauses);
+    solo.stall(Stalls { nodes, from, block: slowness.block, open: slowness.open, detected });
     solo.measure_bytes();
     let tally = Rc::new(RefCell::new(Tally::default()));
     let sink = tally.clone();

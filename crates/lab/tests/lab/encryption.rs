@@ -1,7 +1,7 @@
 //! Encrypted clusters: replayed packets have no effect, nonces never repeat, and encryption can be enabled node by node.
 
 use bruit_events::Filter;
-use bruit_lab::cluster::{cluster, full, join, name, seal};
+use bruit_lab::cluster::{cluster, encryption_config, full, join, name};
 use bruit_lab::{Links, ProcessStart, World};
 use bruit_node::Mode;
 use bruit_proto::{Change, Peers};
@@ -90,8 +90,9 @@ fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
 #[test]
 fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let config = CoreConfig::default();
-    let make =
-        move |birth: ProcessStart<'_>| full(&birth, &config, &name(birth.node.min(3)), Some(seal(birth.seed, Mode::Require)));
+    let make = move |birth: ProcessStart<'_>| {
+        full(&birth, &config, &name(birth.node.min(3)), Some(encryption_config(birth.seed, Mode::Require)))
+    };
     let mut world = World::new(5, 2, Links::default(), make);
     let capture = start_capture(&mut world);
     form(&mut world, 4);
@@ -113,8 +114,8 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     let mut sent = 0;
     for mode in [Mode::Permissive, Mode::Require] {
         for i in 0..N {
-            let seal = seal(world.protocol(i).swim().me().record.session(), mode);
-            world.entry(i, |node, _| node.set_encryption("", Some(seal)));
+            let encryption = encryption_config(world.protocol(i).swim().me().record.session(), mode);
+            world.entry(i, |node, _| node.set_encryption("", Some(encryption)));
             for from in 0..N {
                 send_event(&mut world, from);
                 sent += 1;

@@ -110,11 +110,11 @@ fn stopped_node_is_silent_and_resumes_when_restarted() {
 /// the stall.
 #[test]
 fn stalled_process_suspects_a_peer_unless_it_detects_the_stall() {
-    for noticed in [false, true] {
+    for detected in [false, true] {
         let mut solo = bruit_lab::members::solo(8, 3, bruit_swim::Config::memberlist(bruit_swim::Profile::Lan));
         solo.run(Duration::from_secs(2));
         let second = Duration::from_secs(1);
-        solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, noticed });
+        solo.stall(Stalls { nodes: 1, from: solo.now(), block: 3 * second, open: 3 * second, detected });
         // Let the messages in flight arrive.
         solo.run(Duration::from_millis(3));
         let (sender, messages) = std::sync::mpsc::channel();
@@ -133,6 +133,6 @@ fn stalled_process_suspects_a_peer_unless_it_detects_the_stall() {
         assert_eq!((messages.try_iter().count(), suspected.try_iter().count()), (0, 0));
         solo.run(Duration::from_millis(20));
         assert!(messages.try_iter().count() > 10);
-        assert_eq!(suspected.try_iter().count(), usize::from(!noticed));
+        assert_eq!(suspected.try_iter().count(), usize::from(!detected));
     }
 }

@@ -35,12 +35,12 @@ impl<S: Set> Tree<S> {
                 continue; // Computing the node's position in the tree is the most expensive step.
             }
             let edges = self.edges(cx.peers, key.origin);
-            let up = edges.up.filter(|_| self.is_shared());
-            self.streams[i].set_neighbours(&edges.down, up, tries);
+            let parent = edges.parent.filter(|_| self.is_shared());
+            self.streams[i].set_neighbours(&edges.children, parent, tries);
             self.streams[i].neighbours_current = matches!(self.config.build, Build::Computed(_));
-            if let Some(up) = edges.up.filter(|_| dirty) {
+            if let Some(parent) = edges.parent.filter(|_| dirty) {
                 let report = self.streams[i].report();
-                self.send_control(cx, up, Message::Report(key, report, false));
+                self.send_control(cx, parent, Message::Report(key, report, false));
             }
             self.streams[i].dirty = false;
             for s in 0..self.streams[i].neighbours.len() {

@@ -173,7 +173,7 @@ impl<S: Set> Tree<S> {
             self.request_gaps(cx, i);
             // With a restricted scope, a child's request did not reach the nodes that could repair this one, so it does not
             // suppress the local request.
-            if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).up {
+            if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).parent {
                 self.back_off(cx, name);
             }
         }

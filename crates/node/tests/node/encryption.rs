@@ -12,7 +12,7 @@ static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
 fn sealed(i: usize, mode: Mode, session: u64) -> Settings {
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    settings(i).seal(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
+    settings(i).encryption(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
 }
 
 /// Returns encrypting nodes `1..=n`. If `with_records`, they have each other's records.
@@ -182,7 +182,7 @@ fn clock_divergence_resets_encrypted_streams() {
 #[test]
 fn encryption_can_be_enabled_and_disabled_at_runtime() {
     let mut w = World::new(2);
-    let seal = |mode, session| {
+    let config = |mode, session| {
         let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
         Some(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
     };
@@ -200,13 +200,13 @@ fn encryption_can_be_enabled_and_disabled_at_runtime() {
     };
     exchange(&mut w, false);
     // The records have session 1 for all nodes, which is the session that each starts with.
-    w.node(1).set_encryption("test", seal(Mode::Permissive, 11));
+    w.node(1).set_encryption("test", config(Mode::Permissive, 11));
     exchange(&mut w, false);
-    w.node(2).set_encryption("test", seal(Mode::Permissive, 12));
+    w.node(2).set_encryption("test", config(Mode::Permissive, 12));
     exchange(&mut w, true);
-    w.node(1).set_encryption("test", seal(Mode::Require, 11));
+    w.node(1).set_encryption("test", config(Mode::Require, 11));
     exchange(&mut w, true);
-    w.node(2).set_encryption("test", seal(Mode::Require, 12));
+    w.node(2).set_encryption("test", config(Mode::Require, 12));
     exchange(&mut w, true);
     w.node(1).set_encryption("test", None);
     w.node(2).set_encryption("test", None);

@@ -21,7 +21,7 @@ fn session(i: usize) -> EncryptionConfig {
 fn world(n: usize, encrypted: bool) -> World {
     let mut w = World::new(0);
     for i in 1..=n {
-        let settings = Settings { seal: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
+        let settings = Settings { encryption: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
         w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
         let now = w.clock();
         w.node(i).start(now);

@@ -15,13 +15,13 @@ static FRESH: AtomicU64 = AtomicU64::new(1_000);
 fn node(i: usize, label: &str, key: Option<u8>) -> Settings {
     let open = settings(i).label(label);
     let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    let seal = key.map(|key| EncryptionConfig {
+    let encryption = key.map(|key| EncryptionConfig {
         mode: Mode::Require,
         keys: KeyRing::generate([key; 32]),
         session: 100 + i as u64,
         fresh,
     });
-    Settings { seal, ..open }
+    Settings { encryption, ..open }
 }
 
 /// Returns a key whose short id is the same as that of key 7 if `alike`, and different otherwise.
@@ -88,8 +88,8 @@ fn compatible_nodes_report_nothing() {
 #[test]
 fn permissive_node_reports_no_mismatch_with_an_encrypting_peer() {
     let mut one = node(1, "a", Some(7));
-    if let Some(seal) = &mut one.seal {
-        seal.mode = Mode::Permissive;
+    if let Some(encryption) = &mut one.encryption {
+        encryption.mode = Mode::Permissive;
     }
     // Node 1 connects in plaintext before node 2's reply shows that it encrypts.
     assert_eq!(connect_with_delay(one, node(2, "a", Some(7)), 3 * DELAY), [vec![], vec![Mismatch::NoKeyThere]]);

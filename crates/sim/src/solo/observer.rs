@@ -4,9 +4,9 @@ use bruit_proto::{Protocol, Time};
 /// Callbacks that observe a [`Solo`](crate::Solo) run as it happens. Within a bucket they are called node by node.
 pub trait Observer<P: Protocol> {
     /// Called when a message is delivered.
-    fn heard(&mut self, _from: u32, _to: u32, _message: &P::Message) {}
+    fn delivered(&mut self, _from: u32, _to: u32, _message: &P::Message) {}
     /// Called after each turn, with the sender of the message that triggered it, if any, and the node's new state.
-    fn turned(&mut self, _at: Time, _node: u32, _from: Option<u32>, _protocol: &P) {}
+    fn turn_ended(&mut self, _at: Time, _node: u32, _from: Option<u32>, _protocol: &P) {}
     /// Called with the number of messages in a packet that reaches a node that is down.
     fn wasted(&mut self, _messages: u64) {}
     /// Called after the turn in which a node crashed.
@@ -19,7 +19,7 @@ pub trait Observer<P: Protocol> {
 impl<P: Protocol> Observer<P> for () {}
 
 impl<P: Protocol> Observer<P> for Option<Tap<P::Message>> {
-    fn heard(&mut self, from: u32, to: u32, message: &P::Message) {
+    fn delivered(&mut self, from: u32, to: u32, message: &P::Message) {
         if let Some(tap) = self {
             tap(from, to, message);
         }

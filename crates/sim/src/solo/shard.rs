@@ -225,7 +225,7 @@ impl<P: Protocol> Shard<P> {
         let origin = Origin { peer: Some(common.index.id(from)), path: Path::new(u64::from(from), None) };
         for message in item {
             self.events += 1;
-            observer.heard(from, to, &message);
+            observer.delivered(from, to, &message);
             self.turn(common, at, (i, Some(from)), observer, |p, cx| p.on_message(cx, origin, message));
         }
         self.set_alarm(i);
@@ -337,7 +337,7 @@ impl<P: Protocol> Shard<P> {
                 self.out[(to / self.size) as usize].push(entry);
             }
         }
-        observer.turned(time, me, sender, protocol);
+        observer.turn_ended(time, me, sender, protocol);
         if crashed {
             *up = false;
             observer.crashed(time, me);

@@ -16,7 +16,7 @@ pub struct Stalls {
     /// The time between two stalls.
     pub open: Duration,
     /// Whether a resuming process detects the pause and reports it to its protocol first, as a complete node does.
-    pub noticed: bool,
+    pub detected: bool,
 }
 
 impl Stalls {
@@ -35,7 +35,7 @@ impl Stalls {
     /// Returns the length of the pause that a node detects when it resumes with `due` as its earliest deadline, if any.
     pub(super) fn detected_pause(&self, node: u32, due: Time, now: u64) -> Option<Duration> {
         let late = Time(now).since(due);
-        (self.noticed && node < self.nodes && late > PAUSE_THRESHOLD).then_some(late)
+        (self.detected && node < self.nodes && late > PAUSE_THRESHOLD).then_some(late)
     }
 }
 
@@ -46,7 +46,7 @@ mod tests {
     #[test]
     fn stalls_repeat_periodically() {
         let [block, open] = [3, 1].map(Duration::from_micros);
-        let stalls = Stalls { nodes: 2, from: Time(10), block, open, noticed: false };
+        let stalls = Stalls { nodes: 2, from: Time(10), block, open, detected: false };
         assert_eq!([9, 10, 12, 13, 14, 17].map(|now| stalls.passes(1, now)), [9, 13, 13, 13, 17, 17]);
         assert_eq!(stalls.passes(2, 10), 10);
         assert!(stalls.fits(1) && !stalls.fits(2));
@@ -54,8 +54,8 @@ mod tests {
 
     #[test]
     fn pause_is_detected_only_if_enabled_and_above_threshold() {
-        let late = |noticed, by: Duration| {
-            let stalls = Stalls { nodes: 1, from: Time::ZERO, block: 2 * PAUSE_THRESHOLD, open: PAUSE_THRESHOLD, noticed };
+        let late = |detected, by: Duration| {
+            let stalls = Stalls { nodes: 1, from: Time::ZERO, block: 2 * PAUSE_THRESHOLD, open: PAUSE_THRESHOLD, detected };
             stalls.detected_pause(0, Time(7), 7 + by.as_micros() as u64)
         };
         assert_eq!([PAUSE_THRESHOLD, 2 * PAUSE_THRESHOLD].map(|by| late(true, by)), [None, Some(2 * PAUSE_THRESHOLD)]);

@@ -63,7 +63,7 @@ fn body(envelope: &mut Envelope, from: PeerId, packet: &[u8]) -> Result<Vec<u8>,
             assert_eq!(opened.sender, from);
             Ok(opened.body.to_vec())
         }
-        Arrival::Answer(_, reason) => Err(reason.unwrap_or(Malformed("answered"))),
+        Arrival::Reply(_, reason) => Err(reason.unwrap_or(Malformed("answered"))),
         Arrival::Nothing => Err(Malformed("nothing")),
     }
 }
@@ -160,7 +160,7 @@ fn hello_discovers_a_session_without_state_or_amplification() {
     let contact = PeerId::contact(1);
     let draft = draft(&alice, b"join");
     let [None, Some(hello)] = alice.finish(NOW, contact, at(BOB), draft) else { panic!("expected only a hello") };
-    let Ok(Arrival::Answer(answer, None)) = bob.open(NOW, at(ALICE), &hello) else { panic!("not answered") };
+    let Ok(Arrival::Reply(answer, None)) = bob.open(NOW, at(ALICE), &hello) else { panic!("not answered") };
     assert_eq!(answer.len(), hello.len());
     let before = format!("{:?}", finish(&mut bob, ALICE, b"x")[0]);
     assert_eq!(before, "None", "a hello does not register its session");
@@ -182,7 +182,7 @@ fn draft_to(alice: &mut Envelope, contact: PeerId) -> Vec<u8> {
 fn hello_replies_and_held_packets_are_bounded() {
     let (mut alice, mut bob) = (require(ALICE, 10), require(BOB, 20));
     let [None, Some(hello)] = finish(&mut alice, BOB, b"x") else { panic!("no hello") };
-    let answered = (0..3_000).filter(|_| matches!(bob.open(NOW, at(ALICE), &hello), Ok(Arrival::Answer(..)))).count();
+    let answered = (0..3_000).filter(|_| matches!(bob.open(NOW, at(ALICE), &hello), Ok(Arrival::Reply(..)))).count();
     assert_eq!((answered, bob.encryption_stats().unwrap().not_answered), (1_024, 3_000 - 1_024));
     for n in 0..3 * MAX_WAITING as u64 {
         finish(&mut alice, PeerId(100 + n), b"x");
@@ -204,7 +204,7 @@ fn exchange(alice: &mut Envelope, bob: &mut Envelope, packets: [Option<Vec<u8>>;
                 in_flight.extend(std::iter::from_fn(|| me.release(NOW, from, at(from))).map(|w| (from, w.1)));
                 delivered.extend((!opened.body.is_empty()).then(|| (to, opened.body.to_vec())));
             }
-            Ok(Arrival::Answer(answer, _)) => in_flight.push((from, answer)),
+            Ok(Arrival::Reply(answer, _)) => in_flight.push((from, answer)),
             Ok(Arrival::Nothing) | Err(_) => {}
         }
     }

@@ -17,7 +17,7 @@ fn envelope(me: PeerId, session: u64, label: &str, key: u8) -> Envelope {
     let next = AtomicU64::new(1_000 * session);
     let fresh = Arc::new(move || next.fetch_add(1, Ordering::Relaxed));
     let keys = KeyRing::generate([key; 32]);
-    Envelope::encrypted(label, me, EncryptionConfig { mode: Mode::Require, keys, session: session, fresh })
+    Envelope::encrypted(label, me, EncryptionConfig { mode: Mode::Require, keys, session, fresh })
 }
 
 fn alice() -> Envelope {

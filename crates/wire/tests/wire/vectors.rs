@@ -151,7 +151,7 @@ fn decode(v: &Vector<'_>) {
             assert_eq!(Envelope::plaintext(v["label"], PeerId(3)).open_plaintext(&wire).is_ok(), v["to"] == "-");
         }
         "sealed" if v["receiver"] == "0" => {
-            let Ok(Arrival::Answer(answer, None)) = encrypted(v, "node-2", "9").open(Time(1), at(), &wire) else {
+            let Ok(Arrival::Reply(answer, None)) = encrypted(v, "node-2", "9").open(Time(1), at(), &wire) else {
                 panic!("{v:?}")
             };
             assert_eq!(answer.len(), wire.len());

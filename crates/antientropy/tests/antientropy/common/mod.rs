@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) use numbers::Number;
 
 impl Key for Number {
-    fn place(self) -> u64 {
+    fn key_hash(self) -> u64 {
         mix(self.0)
     }
 }
@@ -53,7 +53,7 @@ pub(crate) fn write(net: &mut Harness<Node>, site: u32, items: impl IntoIterator
 
 /// Returns the checksum of all items at a site.
 pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_kit::Checksum {
-    net.site(site).ledger().sum(Order::Place, Span::ALL)
+    net.site(site).ledger().checksum(Order::Place, Span::ALL)
 }
 
 /// Returns `true` if all sites hold the same items.
