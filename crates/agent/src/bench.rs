@@ -44,7 +44,7 @@ fn cluster(options: &ClusterOptions, format: Format) -> Result<ExitCode> {
     if let Some(span) = options.soak {
         return soak(options, span, format);
     }
-    let figures = if options.in_lab { in_lab(options) } else { sockets::measure(options)? };
+    let figures = if options.simulated { in_simulator(options) } else { sockets::measure(options)? };
     match format {
         Format::Json => output::json(&figures),
         Format::Text => print(&figures),
@@ -65,7 +65,7 @@ fn lab_options(options: &ClusterOptions) -> Options {
     }
 }
 
-fn in_lab(options: &ClusterOptions) -> Figures {
+fn in_simulator(options: &ClusterOptions) -> Figures {
     let bar = progress(options.trials.into(), "trials");
     let figures = bench::measure(&lab_options(options), |_| bar.inc(1));
     bar.finish_and_clear();

@@ -1,7 +1,8 @@
 //! Cluster-wide aggregation of gauges that each node publishes: count, sum, average, minimum, maximum, quantiles and top k.
 //!
 //! [`Aggregate`] sends a query down a tree and merges the reports on the way up. The tree needs no maintenance: the origin splits
-//! the ring of ids into segments and delegates each to its first member, recursively, as in k-ary search ([`bruit_kit::Ring`]).
+//! the ring of ids into segments and delegates each to its first member, recursively, as in k-ary search
+//! ([`bruit_kit::SpanningTree`]).
 //!
 //! * **No node is counted twice, and missing nodes are listed.** A request carries a digest of the members in its segment. A node
 //!   whose member list differs reports only its own value, and the requester splits the rest of the segment by its own list. A

@@ -98,7 +98,7 @@ pub enum Message<K, Item> {
         flow: Flow,
         /// The method to continue with.
         how: NextMethod,
-        /// A position in time order, or [`Mark::EDGE`] to cover all versions.
+        /// A position in time order, or [`Position::EDGE`] to cover all versions.
         upto: Position,
         /// The sum of the versions' fingerprints.
         sum: u64,

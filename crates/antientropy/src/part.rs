@@ -33,7 +33,7 @@ impl Part {
     /// Returns the range that this node covers in key hash order.
     pub fn span(self) -> Span {
         let width = 1u64.checked_shl(64 - 4 * u32::from(self.depth)).unwrap_or(0);
-        // The end of the last range wraps to zero, which is `Mark::EDGE` and stands for the end of the order.
+        // The end of the last range wraps to zero, which is `Position::EDGE` and stands for the end of the order.
         Span { from: Position(self.first, 0), upto: Position(self.first.wrapping_add(width), 0) }
     }
 

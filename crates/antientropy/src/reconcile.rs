@@ -252,7 +252,7 @@ fn recent_start(wall: Wall, within: Duration) -> Position {
     Position(Hlc::at(Wall(wall.0.saturating_sub(age))).0, 0)
 }
 
-/// Returns the time span before `upto`, or all of time if `upto` is [`Mark::EDGE`].
+/// Returns the time span before `upto`, or all of time if `upto` is [`Position::EDGE`].
 fn before(upto: Position) -> Span {
     Span { from: Position::EDGE, upto }
 }

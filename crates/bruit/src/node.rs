@@ -371,12 +371,12 @@ impl Node {
             return Err(CallError::Partial("a force-leave"));
         }
         let name = name.to_owned();
-        let what = if prune { Operation::Prune } else { Operation::ForceLeave };
+        let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
         let departed = name.clone();
         self.handle.command(move |full, cx| full.force_leave(cx, &departed, prune)).await??;
         #[cfg(feature = "ring")]
         self.ring().release(PeerId::named(&name)).await?;
-        self.record(what, name).await.map(|_| ())
+        self.record(operation, name).await.map(|_| ())
     }
 
     /// Pings a member directly, regardless of its status. Returns the round-trip time, or `None` if no reply arrives within a

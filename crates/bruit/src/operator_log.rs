@@ -47,7 +47,7 @@ impl PendingJoins {
 }
 
 /// Appends an entry, after the pending joins, as soon as the node knows the history.
-async fn append(node: &Node, what: Operation, subject: &str) -> Result<EntryId, CallError> {
+async fn append(node: &Node, operation: Operation, subject: &str) -> Result<EntryId, CallError> {
     loop {
         let (subject, requester, joins) = (subject.to_owned(), Arc::clone(node.requester()), node.pending_joins.clone());
         let append = move |full: &mut Full, cx: &mut Context<'_, Full>| {
@@ -55,7 +55,7 @@ async fn append(node: &Node, what: Operation, subject: &str) -> Result<EntryId, 
             if !full.swim().is_empty() {
                 joins.flush(full, cx)?;
             }
-            full.append(cx, what, &subject, &requester)
+            full.append(cx, operation, &subject, &requester)
         };
         match node.handle().command(append).await? {
             Err(Refused::Joining | Refused::Waiting) => sleep(RETRY_INTERVAL).await,
@@ -92,13 +92,13 @@ pub(crate) async fn record_first_join(mut events: Events<Event>, commands: Comma
 
 impl Node {
     /// Records an action, and waits until it is persisted or the timeout expires.
-    pub(crate) async fn record(&self, what: Operation, node: String) -> Result<EntryId, CallError> {
-        timeout(RECORD_TIMEOUT, self.append_and_wait(what, node)).await.unwrap_or(Err(CallError::NotRecorded))
+    pub(crate) async fn record(&self, operation: Operation, node: String) -> Result<EntryId, CallError> {
+        timeout(RECORD_TIMEOUT, self.append_and_wait(operation, node)).await.unwrap_or(Err(CallError::NotRecorded))
     }
 
-    async fn append_and_wait(&self, what: Operation, node: String) -> Result<EntryId, CallError> {
+    async fn append_and_wait(&self, operation: Operation, node: String) -> Result<EntryId, CallError> {
         let mut events = self.events();
-        let id = append(self, what, &node).await?;
+        let id = append(self, operation, &node).await?;
         loop {
             match events.next().await.ok_or(Stopped)? {
                 Event::Recorded(entry) if entry.id == id => return Ok(id),
@@ -113,13 +113,13 @@ impl Node {
     }
 
     /// Records an action on this node, and waits until a peer has a copy of the entry, unless there are no live peers.
-    pub(crate) async fn record_and_replicate(&self, what: Operation) -> Result<(), CallError> {
+    pub(crate) async fn record_and_replicate(&self, operation: Operation) -> Result<(), CallError> {
         // The history is not replicated under partial membership.
         if self.is_partial().await? {
             return Ok(());
         }
         let mut events = self.events();
-        let id = self.record(what, self.name().into()).await?;
+        let id = self.record(operation, self.name().into()).await?;
         let alone = self.handle().inspect(|full| full.swim().members().filter(|m| m.is_live()).count() <= 1).await?;
         if alone {
             return Ok(());

@@ -101,7 +101,8 @@ impl Relay {
     /// The retransmit multiplier. A node stops sending an event after `MULT` * ceil(log10(n + 1)) copies, sent or received. For
     /// up to 99 nodes that is at most four, which the immediate copies use up.
     pub const MULT: u32 = 2;
-    /// Maximum number of events in the retransmit queue.
+    /// Maximum number of events in the retransmit queue, which bounds its memory during a burst. On overflow the most transmitted
+    /// event is dropped from the queue. It stays in the window, so anti-entropy still delivers it to nodes that missed it.
     pub const CAPACITY: usize = 512;
     /// Maximum number of peers remembered per event. This exceeds the transmit limit for a million nodes, 2 x 7.
     const MAX_RECIPIENTS: usize = 16;

@@ -75,7 +75,7 @@ impl Operation {
     }
 
     fn from_code(code: u8) -> Result<Operation, Malformed> {
-        Operation::ALL.into_iter().find(|what| what.code() == code).ok_or(Malformed("an unknown change"))
+        Operation::ALL.into_iter().find(|operation| operation.code() == code).ok_or(Malformed("an unknown change"))
     }
 }
 

@@ -236,7 +236,7 @@ impl HyParView {
                 self.add_lost(cx, descriptor);
             }
         }
-        self.ping_again(cx);
+        self.retry_pings(cx);
         self.refill(cx);
         self.schedule_timeout(cx);
     }

@@ -62,7 +62,7 @@ impl HyParView {
     }
 
     /// Pings again the neighbours whose ping has timed out, and fails those that have reached the limit.
-    pub(crate) fn ping_again(&mut self, cx: Cx<'_, '_>) {
+    pub(crate) fn retry_pings(&mut self, cx: Cx<'_, '_>) {
         let (now, max) = (cx.now, self.config.pings);
         let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
         let failed = self.links.iter().filter(|link| late(link) && link.pings >= max).map(|link| link.descriptor.id());

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_was_down_or_restarted_is_no_fault() {
+    fn down_or_restarted_peer_is_not_reported_as_blocked() {
         assert!(after(&[(0, 9), (10, 19), (20, 29)]).peers(at(30)).is_empty());
         assert!(after(&[(0, 0), (1, 1), (2, 2)]).peers(at(3)).is_empty());
     }

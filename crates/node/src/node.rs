@@ -222,7 +222,7 @@ impl<P: Protocol> Node<P>
 where
     P::Message: Wire,
 {
-    /// Creates a node without starting it. `outer` is the protocol's peer table; pass [`bruit_proto::Nobody`] if the protocol
+    /// Creates a node without starting it. `outer` is the protocol's peer table; pass [`bruit_proto::NoPeers`] if the protocol
     /// maintains its own.
     pub fn new(settings: Settings, protocol: P, outer: Box<dyn Peers + Send>) -> Self {
         let envelope = match settings.encryption {

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn one_is_the_first_that_pick_adds() {
+    fn one_matches_pick_with_a_count_of_one() {
         let (table, mut a, mut b) = (PeerRange { n: 6, me: PeerId(1) }, Rng::seeded(1), Rng::seeded(1));
         let skip = |peer: PeerId| peer.0 > 2;
         for _ in 0..200 {

@@ -119,31 +119,31 @@ compose! {
     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;
     //                   accessor      field           RNG            peers        tags                   storage key prefix
     /// Membership.
-    Swim: Swim       = lend_swim,    [core.swim],    [core.rngs.0], [outer],     [1..=31],              3 under [0, 0];
+    Swim: Swim       = call_swim,    [core.swim],    [core.rngs.0], [outer],     [1..=31],              3 under [0, 0];
     /// User events.
-    Events: Events   = lend_events,  [core.events],  [core.rngs.1], [core.swim], [32..=47],             4 under [0, 1];
+    Events: Events   = call_events,  [core.events],  [core.rngs.1], [core.swim], [32..=47],             4 under [0, 1];
     /// The dissemination protocol for user events.
-    Carrier: Carrier = lend_carrier, [core.carrier], [core.rngs.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
+    Carrier: Carrier = call_carrier, [core.carrier], [core.rngs.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
                        optional by on_carrier_message;
     /// The partial view.
-    View: HyParView  = lend_view,    [core.view],    [core.rngs.3], [by core.swim.full_membership()], [96..=103], 9,
+    View: HyParView  = call_view,    [core.view],    [core.rngs.3], [by core.swim.full_membership()], [96..=103], 9,
                        optional by on_view_message;
     /// The protocol `Q`: history, or a custom protocol.
-    Own: <Own = Q>   = lend_own,     [own],          [rngs.own],    [by core.swim.full_membership()], [48..=55 | 128..=255], 1;
+    Own: <Own = Q>   = call_own,     [own],          [rngs.own],    [by core.swim.full_membership()], [48..=55 | 128..=255], 1;
     /// The protocol `R`: endpoint state.
-    Also: <Also = R> = lend_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
+    Also: <Also = R> = call_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
     /// A type-erased custom protocol.
-    Guest: CustomProtocol     = lend_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
+    Guest: CustomProtocol = call_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
     /// Cluster-wide aggregation.
-    Aggregate: Aggregate = lend_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
+    Aggregate: Aggregate = call_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
     /// The key-value store.
-    Kv: Kv           = lend_kv,      [kv],           [rngs.kv],     [kv_peers],  [120..=127],           8, optional;
+    Kv: Kv           = call_kv,      [kv],           [rngs.kv],     [kv_peers],  [120..=127],           8, optional;
     /// Comparison of ring versions.
-    Ring: Agreement  = lend_ring,    [agreement],    [rngs.ring],   [core.swim], [116..=117],           10, optional;
+    Ring: Agreement  = call_ring,    [agreement],    [rngs.ring],   [core.swim], [116..=117],           10, optional;
     /// Direct messages.
-    Unicast: Unicast = lend_unicast, [unicast],      [rngs.unicast], [core.swim], [118..=119],          11, optional;
+    Unicast: Unicast = call_unicast, [unicast],      [rngs.unicast], [core.swim], [118..=119],          11, optional;
     /// Control of the node's ring status. It has no messages, so it decodes none of its tags.
-    RingControl: Control = lend_control, [ring_control], [rngs.ring], [core.swim], [116..=117],         12, optional;
+    RingControl: Control = call_control, [ring_control], [rngs.ring], [core.swim], [116..=117],         12, optional;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
@@ -330,14 +330,14 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Runs a command on the protocol `Q`.
     pub fn in_own<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T) -> T {
-        let result = self.lend_own(cx, f);
+        let result = self.call_own(cx, f);
         self.drain(cx);
         result
     }
 
     /// Runs a command on the protocol `R`. Returns `None` if it is absent.
     pub fn in_also<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T) -> Option<T> {
-        let result = self.lend_also(cx, f);
+        let result = self.call_also(cx, f);
         self.drain(cx);
         result
     }
@@ -347,7 +347,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     where
         P: Protocol<Message: bruit_proto::Wire> + 'static,
     {
-        let result = self.lend_guest(cx, |guest, cx| guest.command(cx, f)).flatten();
+        let result = self.call_guest(cx, |guest, cx| guest.command(cx, f)).flatten();
         self.drain(cx);
         result
     }
@@ -368,7 +368,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         cx: &mut Context<'_, Self>,
         f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> T,
     ) -> Option<T> {
-        let result = self.lend_aggregate(cx, f);
+        let result = self.call_aggregate(cx, f);
         self.drain(cx);
         result
     }
@@ -380,7 +380,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Runs a command on the key-value store. Returns `None` if it is not enabled.
     pub fn in_kv<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T) -> Option<T> {
-        let result = self.lend_kv(cx, f);
+        let result = self.call_kv(cx, f);
         self.drain(cx);
         result
     }
@@ -392,7 +392,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         to: PeerId,
         letter: DirectMessage,
     ) -> Option<Result<StreamId, Undelivered>> {
-        self.lend_unicast(cx, |unicast, cx| unicast.send(cx, to, letter))
+        self.call_unicast(cx, |unicast, cx| unicast.send(cx, to, letter))
     }
 
     /// Returns the ring versions that other members have reported, or `None` if this node has no ring.
@@ -402,7 +402,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Requests the ring version of `peer`. The response appears in [`agreement`](Beside::agreement).
     pub fn request_ring_report(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.lend_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
+        self.call_ring(cx, |agreement, cx| agreement.request_version(cx, peer));
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
@@ -411,7 +411,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         match event {
             unicast::Event::Came(stream, from, letter) => {
                 let accepted = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
-                self.lend_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted));
+                self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted));
             }
             unicast::Event::Done(id, outcome) => mailbox.done(id, outcome),
         }
@@ -483,8 +483,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.invalidate_outlook();
-        self.lend_own(cx, |own, cx| own.on_peer(cx, peer, change));
-        self.lend_also(cx, |also, cx| also.on_peer(cx, peer, change));
+        self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
+        self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
         OptionalPart::ALL.into_iter().for_each(|part| self.notify_optional_part(cx, part, peer, change));
     }
 }
@@ -505,7 +505,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             if let Some(capability) = self.participants_mut(part).take_announcement()
                 && let Some(announce) = self.state_hooks.as_ref().map(|state_hooks| state_hooks.announce)
             {
-                self.lend_also(cx, |also, cx| announce(also, cx, &capability));
+                self.call_also(cx, |also, cx| announce(also, cx, &capability));
             }
         }
     }
@@ -537,9 +537,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         };
         if is_relevant {
             match part {
-                OptionalPart::Guest => self.lend_guest(cx, |guest, cx| guest.on_peer(cx, peer, change)),
-                OptionalPart::Aggregate => self.lend_aggregate(cx, |aggregate, cx| aggregate.on_peer(cx, peer, change)),
-                OptionalPart::Kv => self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, change)),
+                OptionalPart::Guest => self.call_guest(cx, |guest, cx| guest.on_peer(cx, peer, change)),
+                OptionalPart::Aggregate => self.call_aggregate(cx, |aggregate, cx| aggregate.on_peer(cx, peer, change)),
+                OptionalPart::Kv => self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, change)),
             };
         }
     }
@@ -566,16 +566,16 @@ impl<Q: Protocol, R: Protocol> CoreWiring for Beside<Q, R> {
         &mut self.core
     }
     fn with_events<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T) -> T {
-        self.lend_events(cx, f)
+        self.call_events(cx, f)
     }
     fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>)) {
-        self.lend_carrier(cx, f);
+        self.call_carrier(cx, f);
     }
     fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>)) {
-        self.lend_swim(cx, f);
+        self.call_swim(cx, f);
     }
     fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
-        self.lend_view(cx, f);
+        self.call_view(cx, f);
     }
     fn wrap_carrier_message(message: carrier::Message) -> Self::Message {
         Message::Carrier(message)

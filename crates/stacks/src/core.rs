@@ -139,14 +139,14 @@ compose! {
     impl [] Core, tells Event, says [], seats at, fills [Events, Swim], on the wire;
     //                   accessor      field       RNG        peers       tags             storage key prefix
     /// Membership.
-    Swim: Swim       = lend_swim,    [swim],     [rngs.0],  [outer],    [1..=31],        0;
+    Swim: Swim       = call_swim,    [swim],     [rngs.0],  [outer],    [1..=31],        0;
     /// User events.
-    Events: Events   = lend_events,  [events],   [rngs.1],  [swim],     [32..=47],       1;
+    Events: Events   = call_events,  [events],   [rngs.1],  [swim],     [32..=47],       1;
     /// The dissemination protocol for user events.
-    Carrier: Carrier = lend_carrier, [carrier],  [rngs.2],  [view or swim], [64 | 80 | 81 | 88], 2,
+    Carrier: Carrier = call_carrier, [carrier],  [rngs.2],  [view or swim], [64 | 80 | 81 | 88], 2,
                        optional by on_carrier_message;
     /// The partial view.
-    View: HyParView  = lend_view,    [view],     [rngs.3],  [by swim.full_membership()], [96..=103], 3,
+    View: HyParView  = call_view,    [view],     [rngs.3],  [by swim.full_membership()], [96..=103], 3,
                        optional by on_view_message;
 }
 
@@ -241,27 +241,27 @@ impl Core {
 
     /// Joins a cluster through one of `contacts`. See [`Swim::join`].
     pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.lend_view(cx, |view, cx| view.join(cx, contacts));
+        self.call_view(cx, |view, cx| view.join(cx, contacts));
         if !self.swim.is_partial() {
-            self.lend_swim(cx, |swim, cx| swim.join(cx, contacts));
+            self.call_swim(cx, |swim, cx| swim.join(cx, contacts));
         }
         self.drain(cx);
     }
 
     /// Replaces the seeds. See [`Swim::set_seeds`].
     pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.lend_view(cx, |view, cx| view.set_seeds(cx, contacts));
+        self.call_view(cx, |view, cx| view.set_seeds(cx, contacts));
         if !self.swim.is_partial() {
-            self.lend_swim(cx, |swim, cx| swim.set_seeds(cx, contacts));
+            self.call_swim(cx, |swim, cx| swim.set_seeds(cx, contacts));
         }
     }
 
     /// Starts a graceful leave. See [`Swim::leave`].
     pub fn leave(&mut self, cx: &mut Context<'_, Self>) {
-        self.lend_view(cx, |view, cx| view.leave(cx));
-        self.lend_events(cx, |events, cx| events.leave(cx));
+        self.call_view(cx, |view, cx| view.leave(cx));
+        self.call_events(cx, |events, cx| events.leave(cx));
         self.drain(cx);
-        self.lend_swim(cx, |swim, cx| swim.leave(cx));
+        self.call_swim(cx, |swim, cx| swim.leave(cx));
         self.drain(cx);
     }
 
@@ -270,7 +270,7 @@ impl Core {
     /// # Errors
     /// Fails if no member has this name, or if this node is leaving.
     pub fn force_leave(&mut self, cx: &mut Context<'_, Self>, name: &str, prune: bool) -> Result<(), swim::Refused> {
-        let result = self.lend_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
+        let result = self.call_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
         self.drain(cx);
         result
     }
@@ -280,7 +280,7 @@ impl Core {
     /// # Errors
     /// Fails if no other member has this name, or if too many pings are in flight.
     pub fn ping(&mut self, cx: &mut Context<'_, Self>, name: &str) -> Result<u32, swim::Refused> {
-        let result = self.lend_swim(cx, |swim, cx| swim.ping(cx, name));
+        let result = self.call_swim(cx, |swim, cx| swim.ping(cx, name));
         self.drain(cx);
         result
     }
@@ -290,7 +290,7 @@ impl Core {
     /// # Errors
     /// Fails if the tags are too large, or if this node is leaving.
     pub fn set_tags(&mut self, cx: &mut Context<'_, Self>, tags: Tags) -> Result<(), swim::Refused> {
-        let result = self.lend_swim(cx, |swim, cx| swim.set_tags(cx, tags.clone()));
+        let result = self.call_swim(cx, |swim, cx| swim.set_tags(cx, tags.clone()));
         if result.is_ok() {
             self.events.set_tags(tags);
         }
@@ -303,9 +303,9 @@ impl Core {
     /// # Errors
     /// Fails if the node's record would be invalid, or if this node is leaving.
     pub fn set_addresses(&mut self, cx: &mut Context<'_, Self>, addresses: Vec<SocketAddr>) -> Result<(), swim::Refused> {
-        let result = self.lend_swim(cx, |swim, cx| swim.set_addresses(cx, addresses));
+        let result = self.call_swim(cx, |swim, cx| swim.set_addresses(cx, addresses));
         let record = self.swim.me().record.clone();
-        self.lend_view(cx, |view, cx| view.set_record(cx, record));
+        self.call_view(cx, |view, cx| view.set_record(cx, record));
         self.drain(cx);
         result
     }
@@ -326,7 +326,7 @@ impl Core {
 
     /// Runs a command on the protocol for user events.
     pub fn in_events<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> R) -> R {
-        let result = self.lend_events(cx, f);
+        let result = self.call_events(cx, f);
         self.drain(cx);
         result
     }
@@ -361,16 +361,16 @@ impl CoreWiring for Core {
         self
     }
     fn with_events<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T) -> T {
-        self.lend_events(cx, f)
+        self.call_events(cx, f)
     }
     fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>)) {
-        self.lend_carrier(cx, f);
+        self.call_carrier(cx, f);
     }
     fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>)) {
-        self.lend_swim(cx, f);
+        self.call_swim(cx, f);
     }
     fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
-        self.lend_view(cx, f);
+        self.call_view(cx, f);
     }
     fn wrap_carrier_message(message: carrier::Message) -> Message {
         Message::Carrier(message)

@@ -41,7 +41,7 @@ impl<S: Spread> State<S> {
         Ok(version)
     }
 
-    pub(crate) fn announce_again(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn repeat_announcements(&mut self, cx: &mut Context<'_, Self>) {
         for key in std::mem::take(&mut self.announced) {
             if let Some(value) = self.own().get(&key).map(|current| current.value.clone()) {
                 // If the repeat is refused, the value has still been disseminated once.

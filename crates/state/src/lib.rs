@@ -14,8 +14,8 @@
 //!
 //! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat and sends a SYN to one live
 //!   peer, and sometimes to an unreachable peer and a seed ([`Round`]). Heartbeats may arrive through any peer, and phi grows
-//!   while none arrives ([`bruit_kit::Arrivals`]). A node is alive once it has answered an echo. A starting node first looks up
-//!   its previous generation (the shadow round), and starts a higher one. If the stack has a membership protocol, the members
+//!   while none arrives ([`bruit_kit::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node first looks
+//!   up its previous generation (the shadow round), and starts a higher one. If the stack has a membership protocol, the members
 //!   that it discovers are contacted until they respond, and those that leave are marked as dead.
 //! * **With membership** ([`Detector::Swim`], the default), peers come from [`on_peer`](bruit_proto::Protocol::on_peer) and
 //!   there are no heartbeats. A six-byte checksum is piggybacked on every packet, which is the only cost while states are equal.

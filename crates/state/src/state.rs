@@ -439,7 +439,7 @@ impl<S: Spread> Protocol for State<S> {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Round => self.round(cx),
-            Timer::Shadow if self.is_running() => self.announce_again(cx),
+            Timer::Shadow if self.is_running() => self.repeat_announcements(cx),
             Timer::Shadow => self.retry_shadow(cx),
             Timer::Keep => self.flush(cx),
             Timer::Rebuild => self.rebuild(cx),

@@ -40,8 +40,8 @@ struct Report<F> {
 
 /// Runs `bench aggregate`. Exits 1 if a bound is exceeded.
 pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<ExitCode> {
-    if options.in_lab {
-        let figures = in_lab(options);
+    if options.simulated {
+        let figures = in_simulator(options);
         let bounds = bounds(&figures);
         return Ok(report(Report { figures, bounds }, format));
     }
@@ -65,7 +65,7 @@ fn report<F: Serialize>(report: Report<F>, format: Format) -> ExitCode {
     output::exit_code(report.bounds.iter().all(|bound| bound.kept))
 }
 
-fn in_lab(options: &AggregateOptions) -> Figures {
+fn in_simulator(options: &AggregateOptions) -> Figures {
     let bar = progress(lab::STEPS, "steps");
     let options = Options { trials: options.trials, seed: options.seed, threads: output::threads() };
     let figures = lab::measure(&options, &|step| {

@@ -33,7 +33,7 @@ pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> 
         ([], StateDetector::Phi) if options.nodes <= LARGE_CLUSTER => vec![1, 2, 3],
         (given, _) => given.to_vec(),
     };
-    let figures = if options.in_lab { in_lab(options, alone) } else { state_sockets::measure(options, &alone)? };
+    let figures = if options.simulated { in_simulator(options, alone) } else { state_sockets::measure(options, &alone)? };
     let bounds = figures.settings.iter().flat_map(|setting| bounds(figures.nodes, options.detector, setting)).collect();
     let report = Report { figures, bounds };
     match format {
@@ -43,7 +43,7 @@ pub(crate) fn state(options: &StateOptions, format: Format) -> Result<ExitCode> 
     Ok(output::exit_code(report.bounds.iter().all(|bound| bound.kept)))
 }
 
-fn in_lab(options: &StateOptions, alone: Vec<u32>) -> Figures {
+fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
     let StateOptions { nodes, trials, seed, detector, .. } = *options;
     let steps = match detector {
         StateDetector::Phi => lab::STEPS * (1 + alone.len() as u64),

@@ -48,9 +48,10 @@ pub(crate) enum Bench {
 pub(crate) struct AggregateOptions {
     /// Run in the simulator instead of on sockets. This adds packet loss, churn and clusters of up to 10,000 nodes.
     #[arg(long = "virtual")]
-    pub(crate) in_lab: bool,
+    pub(crate) simulated: bool,
     /// The number of queries. With --virtual, the default is 300.
-    #[arg(long, default_value_t = 30, default_value_if("in_lab", "true", "300"), value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 30, default_value_if("simulated", "true", "300"))]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,
     /// The random seed.
     #[arg(long, default_value_t = 1)]
@@ -77,7 +78,7 @@ pub(crate) struct OverlayBenchOptions {
     pub(crate) loss: Ppm,
     /// Run in the simulator. This benchmark always does.
     #[arg(long = "virtual")]
-    pub(crate) in_lab: bool,
+    pub(crate) simulated: bool,
     /// The number of 30 s cycles between the last join and the measurement. New nodes still exchange links during the first four.
     #[arg(long, value_name = "CYCLES", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub(crate) settle: u32,
@@ -156,15 +157,15 @@ pub(crate) struct ClusterOptions {
     pub(crate) nodes: u32,
     /// Run in the simulator instead of on sockets.
     #[arg(long = "virtual")]
-    pub(crate) in_lab: bool,
+    pub(crate) simulated: bool,
     /// Encrypt all traffic, as agents do on addresses other than loopback.
     #[arg(long)]
     pub(crate) sealed: bool,
     /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
-    #[arg(long, default_value = "0", value_parser = percent, requires = "in_lab")]
+    #[arg(long, default_value = "0", value_parser = percent, requires = "simulated")]
     pub(crate) loss: Ppm,
     /// The loss of datagrams only, in percent.
-    #[arg(long, default_value = "0", value_parser = percent, requires = "in_lab")]
+    #[arg(long, default_value = "0", value_parser = percent, requires = "simulated")]
     pub(crate) udp_loss: Ppm,
     /// The number of trials.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
@@ -173,7 +174,7 @@ pub(crate) struct ClusterOptions {
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     /// Count false deaths over this much virtual time instead, such as 10h.
-    #[arg(long, value_parser = humantime::parse_duration, requires = "in_lab")]
+    #[arg(long, value_parser = humantime::parse_duration, requires = "simulated")]
     pub(crate) soak: Option<Duration>,
 }
 
@@ -184,7 +185,7 @@ pub(crate) struct StateOptions {
     pub(crate) nodes: u32,
     /// Run in the simulator instead of on sockets. With phi this simulates the protocol alone; with swim, complete nodes.
     #[arg(long = "virtual")]
-    pub(crate) in_lab: bool,
+    pub(crate) simulated: bool,
     /// The failure detector. On sockets, phi runs alongside SWIM, which provides the addresses.
     #[arg(long, default_value = "phi")]
     pub(crate) detector: StateDetector,

@@ -29,7 +29,7 @@ fn max_error<M: Method>(net: &Harness<Averaging<M>>) -> f64 {
     estimates(net).into_iter().map(|estimate| (estimate / average - 1.0).abs()).fold(0.0, f64::max)
 }
 
-fn check_conformance<M: Method>(samples: &[M::Message], most: usize, holds: fn(&M) -> usize) {
+fn check_conformance<M: Method>(samples: &[M::Message], max_state: usize, holds: fn(&M) -> usize) {
     round_trips(samples);
     let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
@@ -41,7 +41,7 @@ fn check_conformance<M: Method>(samples: &[M::Message], most: usize, holds: fn(&
             assert!(node.estimate().is_finite(), "{node:?}");
             holds(node.method())
         },
-        most,
+        most: max_state,
     };
     subject.check();
 }

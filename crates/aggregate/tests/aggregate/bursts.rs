@@ -86,7 +86,7 @@ fn nodes_known_to_be_counted_are_not_missing() {
 }
 
 #[test]
-fn a_node_that_a_neighbour_has_given_up_on_does_not_join_later() {
+fn node_abandoned_by_a_neighbour_does_not_join_later() {
     let mut cluster = Cluster::of_neighbours(3, 1);
     let wave = Wave { origin: PeerId(9), number: 1, left: 2000 };
     for (from, within) in [(2, 0), (3, 1000)] {

@@ -49,13 +49,13 @@ async fn wait<R>(events: &mut Events<Event>, mut select: impl FnMut(&Event) -> O
 }
 
 /// Polls until `done` returns true, and panics with `what` on timeout.
-async fn until<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
+async fn until<F: Future<Output = bool>>(description: &str, mut done: impl FnMut() -> F) {
     let holds = async {
         while !done().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(TIMEOUT, holds).await.unwrap_or_else(|_| panic!("{what}"));
+    timeout(TIMEOUT, holds).await.unwrap_or_else(|_| panic!("{description}"));
 }
 
 async fn alive(node: &Node) -> usize {

@@ -15,11 +15,11 @@ fn address(node: &Node) -> String {
 }
 
 /// Waits until `holds` returns true for every node.
-async fn until(nodes: &[Node], what: &str, holds: impl AsyncFn(&Node) -> bool) {
+async fn until(nodes: &[Node], description: &str, holds: impl AsyncFn(&Node) -> bool) {
     let end = Instant::now() + TIMEOUT;
     for node in nodes {
         while !holds(node).await {
-            assert!(Instant::now() < end, "{}: {what}", node.name());
+            assert!(Instant::now() < end, "{}: {description}", node.name());
             sleep(Duration::from_millis(50)).await;
         }
     }

@@ -67,7 +67,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         self.next_outlook = cx.now + REFRESH_INTERVAL;
         let outlook = self.outlook(cx.now);
         if outlook != old {
-            self.lend_kv(cx, |kv, cx| {
+            self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
                 kv.poll(cx);
             });
@@ -79,7 +79,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
         if self.kv.is_some() {
             let outlook = self.outlook(cx.now);
-            self.lend_kv(cx, |kv, cx| {
+            self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
                 kv.on_joined(cx);
             });
@@ -93,7 +93,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             && self.core.swim().contains(peer)
             && self.kv_peers.add(peer)
         {
-            self.lend_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
+            self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
         }
     }
 }

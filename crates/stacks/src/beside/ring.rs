@@ -36,6 +36,6 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         cx: &mut Context<'_, Self>,
         f: impl FnOnce(&mut super::Control, &mut Context<'_, super::Control>) -> T,
     ) -> Option<T> {
-        self.lend_control(cx, f)
+        self.call_control(cx, f)
     }
 }

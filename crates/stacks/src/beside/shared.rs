@@ -48,12 +48,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
             self.shared.change_count = None;
         }
         let newer =
-            if written.is_empty() { Vec::new() } else { self.lend_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default() };
+            if written.is_empty() { Vec::new() } else { self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default() };
         if !newer.is_empty() {
-            self.lend_also(cx, |also, cx| apply_changes(also, cx, newer, false));
+            self.call_also(cx, |also, cx| apply_changes(also, cx, newer, false));
         }
         if let Some((changes, is_reload)) = self.kv.as_ref().and_then(|kv| self.shared.next_changes(kv)) {
-            self.lend_also(cx, |also, cx| apply_changes(also, cx, changes, is_reload));
+            self.call_also(cx, |also, cx| apply_changes(also, cx, changes, is_reload));
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
             self.report_store_status(cx, set_store_status);
@@ -76,7 +76,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
         let settled = kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
         let is_full = kv.table().bytes() >= kv.max();
-        self.lend_also(cx, |also, cx| set_store_status(also, cx, without, is_full, settled));
+        self.call_also(cx, |also, cx| set_store_status(also, cx, without, is_full, settled));
     }
 }
 

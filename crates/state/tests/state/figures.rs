@@ -57,7 +57,7 @@ fn idle() -> String {
 }
 
 #[test]
-fn the_figures_are_as_recorded() {
+fn measurements_match_the_recorded_values() {
     let table: String = (1..=3).map(times).chain([idle()]).collect();
     story::check("figures", &table);
 }

@@ -99,7 +99,7 @@ fn back_from_quarantine() {
 
 /// Records the cost of a change without heartbeats. The packets that carry the checksums come from `common::stack`.
 #[test]
-fn a_change_among_members() {
+fn change_propagates_among_swim_members() {
     let mut members = common::stack::Members::with(4, 1, 0, Config { detector: Detector::Swim, ..Config::default() });
     members.run(3);
     members.net.record_with_notation(|message, name| match message {

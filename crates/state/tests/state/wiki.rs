@@ -6,14 +6,14 @@ use bruit_state::{Config, State, wiki};
 use std::sync::Arc;
 
 #[test]
-fn the_worked_example_is_as_published() {
+fn worked_example_matches_the_wiki() {
     let exchange = wiki::run();
     assert_eq!(exchange.lines(&wiki::name), wiki::PUBLISHED.map(str::to_owned));
 }
 
 /// In a running cluster, the initiator of an exchange records it for display.
 #[test]
-fn a_node_keeps_its_last_exchange() {
+fn initiator_records_its_last_exchange() {
     let config = Arc::new(Config { spread: false, ..Config::phi() });
     let mut net = Harness::new(2, 1, Links::default(), |me| {
         let mut state: State = State::new(me, config.clone());

@@ -73,7 +73,7 @@ fn restarted_node_is_not_suspected_for_earlier_probes() {
 }
 
 #[test]
-fn a_leave_is_seen_as_left() {
+fn graceful_leave_marks_the_member_left() {
     let mut c = Cluster::joined(8, 4);
     c.h.turn(2, |s, cx| s.leave(cx));
     c.until(secs(2), |c| c.all_see(2, Status::Left)).expect("all nodes see the leave");

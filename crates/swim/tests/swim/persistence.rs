@@ -34,7 +34,7 @@ fn a_restart_needs_no_seeds_and_no_refutation() {
 
 /// Models a power failure of all nodes, after which only the disks hold any membership.
 #[test]
-fn a_whole_cluster_restarts_without_seeds() {
+fn entire_cluster_restarts_without_seeds() {
     let mut c = persistent_cluster(12, 2);
     (1..=12).for_each(|i| c.h.kill(i));
     (1..=12).for_each(|i| c.restart_from_disk(i));
@@ -57,7 +57,7 @@ fn partitioned_nodes_rejoin_after_restarting() {
 
 /// Each half runs for a minute while the other is down, and must keep the other half's addresses.
 #[test]
-fn halves_that_restart_at_different_times_meet_again() {
+fn halves_that_restart_at_different_times_rejoin() {
     let mut c = persistent_cluster(4, 9);
     let (all, first, second) = ([1, 2, 3, 4], [1, 2], [3, 4]);
     all.iter().for_each(|i| c.h.kill(*i));

@@ -112,7 +112,7 @@ fn a_killed_process_may_have_delivered_what_could_reach_it() {
 }
 
 #[test]
-fn a_node_without_data_owes_the_events_since_it_became_ready() {
+fn node_without_data_must_deliver_events_sent_after_it_became_ready() {
     let new = history().fault(Kill(N3)).cluster(ClusterEvent::MemoryLost(N3)).fault(Start(N3));
     assert_eq!(new.clone().spread().cluster(ClusterEvent::Ready(N3)).accounts(&[1], 0, 0), OK);
     assert_eq!(new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0), [Rule::EventDelivery]);

@@ -42,8 +42,8 @@ impl Cluster {
         self.net.run(Duration::from_secs(seconds));
     }
 
-    pub fn try_append(&mut self, i: u32, what: Operation, node: &str) -> Result<EntryId, Refused> {
-        self.net.turn(i, |history, cx| history.append(cx, what, node, "ops"))
+    pub fn try_append(&mut self, i: u32, operation: Operation, node: &str) -> Result<EntryId, Refused> {
+        self.net.turn(i, |history, cx| history.append(cx, operation, node, "ops"))
     }
 
     pub fn append(&mut self, i: u32, node: &str) -> EntryId {

@@ -37,7 +37,7 @@ impl Node {
     }
 
     pub fn in_state<R>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
-        let result = self.lend_state(cx, f);
+        let result = self.call_state(cx, f);
         self.drain(cx);
         result
     }
@@ -55,9 +55,9 @@ compose! {
     impl [] Node, tells Event, says [], seats at, fills [State, Beat];
     //              accessor      field       RNG        peers       tags   storage key prefix
     /// The packet generator.
-    Beat: Beat   = lend_beat,   [beat],     [rngs.0],  [outer],    [],    0;
+    Beat: Beat   = call_beat,   [beat],     [rngs.0],  [outer],    [],    0;
     /// Endpoint state.
-    State: State = lend_state,  [state],    [rngs.1],  [outer],    [],    1;
+    State: State = call_state,  [state],    [rngs.1],  [outer],    [],    1;
 }
 
 /// A cluster of `n` nodes with simulated membership. The constructors take the packet loss in percent.
