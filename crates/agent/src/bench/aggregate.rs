@@ -49,7 +49,7 @@ pub(crate) fn aggregate(options: &AggregateOptions, format: Format) -> Result<Ex
     let figures = runtime.block_on(on_sockets(options))?;
     // Absolute times depend on the machine, but their ratio does not.
     let ratio = figures.asked_ms.median.zip(figures.event_wait_all_ms.median).map(|(queries, event)| queries / event);
-    let bounds = vec![Bound::new("a question's time, as a share of an event's that waits for all", ratio, 0.5)];
+    let bounds = vec![Bound::new("query latency relative to an event acknowledged by all members", ratio, 0.5)];
     Ok(report(Report { figures, bounds }, format))
 }
 
@@ -79,14 +79,16 @@ fn in_simulator(options: &AggregateOptions) -> Figures {
 fn bounds(figures: &Figures) -> Vec<Bound> {
     let Figures { once_ms, lossy_ms, exact, trials, kept_bytes_per_node_s, changed_all_ms, replaced_error } = figures;
     let mut bounds = vec![
-        Bound::new(format!("asked once, {NODES} nodes, ms, median"), once_ms.median, 40.0),
-        Bound::new("the same with 20 % lost, ms, slowest", lossy_ms.max, 2_000.0),
-        Bound::new(format!("answers of {trials} with 20 % lost that were not exact"), Some(f64::from(trials - exact)), 0.0),
+        Bound::new(format!("median query latency, {NODES} nodes, ms"), once_ms.median, 40.0),
+        Bound::new("maximum query latency with 20 % packet loss, ms", lossy_ms.max, 2_000.0),
+        Bound::new(format!("inexact results of {trials} with 20 % packet loss"), Some(f64::from(trials - exact)), 0.0),
     ];
-    let kept = |(nodes, bytes): &(u32, f64)| Bound::new(format!("kept, bytes/node/s, {nodes} nodes"), Some(*bytes), 120.0);
-    bounds.extend(kept_bytes_per_node_s.iter().map(kept));
-    bounds.push(Bound::new("all know a changed average, ms, slowest", changed_all_ms.max, 1_300.0));
-    bounds.push(Bound::new("one node replaced a second: error of the average, percent", Some(*replaced_error), 0.5));
+    let standing = |(nodes, bytes): &(u32, f64)| {
+        Bound::new(format!("standing query traffic, {nodes} nodes, bytes/node/s"), Some(*bytes), 120.0)
+    };
+    bounds.extend(kept_bytes_per_node_s.iter().map(standing));
+    bounds.push(Bound::new("maximum time for a changed average to reach all nodes, ms", changed_all_ms.max, 1_300.0));
+    bounds.push(Bound::new("RMS error of the average with one node replaced per second, %", Some(*replaced_error), 0.5));
     bounds
 }
 

@@ -3,7 +3,7 @@ use serde::Serialize;
 /// A measurement and its upper bound.
 #[derive(Debug, Serialize)]
 pub(super) struct Bound {
-    /// The label. It identifies the bound in JSON output, so existing labels must not change.
+    /// A description of the measurement for people, with its unit. It is not a stable identifier.
     figure: String,
     /// The measured value, or `None` if the measurement never completed.
     seen: Option<f64>,

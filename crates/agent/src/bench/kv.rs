@@ -76,7 +76,7 @@ pub(crate) fn kv(options: &KvBenchOptions, format: Format) -> Result<ExitCode> {
     let figures = runtime.block_on(measure(options.entries, &temp_dir.0))?;
     // A failure to print ends the process without running destructors.
     drop(temp_dir);
-    let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory of an entry, bytes", Some(bytes), 300.0));
+    let bound = figures.bytes_per_entry.map(|bytes| Bound::new("memory per entry, bytes", Some(bytes), 300.0));
     match format {
         Format::Json => output::json(&figures),
         Format::Text => {

@@ -35,10 +35,14 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
     let bounds = overlays.iter().flat_map(|cost| {
         let label = |name: &str| format!("{} nodes, {name}", cost.nodes);
         [
-            Bound::new(label("idle, bytes/node/s"), Some(cost.idle_bytes_per_node_s), MAX_IDLE_BYTES_PER_S),
-            Bound::new(label("an event is everywhere, ms"), cost.all_have_it_ms, MAX_LATENCY_MS),
-            Bound::new(label(&format!("the same with {lost} % lost, ms")), Some(cost.lossy_ms), MAX_LATENCY_MS),
-            Bound::new(label("deliveries left to digests"), Some(cost.lossy_missed.into()), (cost.nodes / NODES_PER_MISS).into()),
+            Bound::new(label("idle traffic, bytes/node/s"), Some(cost.idle_bytes_per_node_s), MAX_IDLE_BYTES_PER_S),
+            Bound::new(label("maximum broadcast latency, ms"), cost.all_have_it_ms, MAX_LATENCY_MS),
+            Bound::new(
+                label(&format!("maximum broadcast latency with {lost} % packet loss, ms")),
+                Some(cost.lossy_ms),
+                MAX_LATENCY_MS,
+            ),
+            Bound::new(label("missed deliveries"), Some(cost.lossy_missed.into()), (cost.nodes / NODES_PER_MISS).into()),
         ]
     });
     let bounds: Vec<Bound> = bounds.collect();

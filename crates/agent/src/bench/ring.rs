@@ -47,11 +47,11 @@ pub(crate) fn ring(options: &RingBenchOptions, format: Format) -> Result<ExitCod
     bar.finish_and_clear();
     let nodes = options.nodes;
     let bounds = vec![
-        Bound::new("one more of 100 members, ms of processor time", Some(computed_ms_100), 5.0),
-        Bound::new("one more of 1000 members, ms of processor time", Some(computed_ms_1000), 50.0),
-        Bound::new(format!("{nodes} nodes switch, first to last, ms, slowest"), switched_ms.max, 50.0),
-        Bound::new("the same with 5 % lost, ms, slowest", lossy_switched_ms.max, 500.0),
-        Bound::new("a forward, over one to a fixed target", Some(forwarded_us / fixed_us), 1.5),
+        Bound::new("CPU time to add a member to a ring of 100, ms", Some(computed_ms_100), 5.0),
+        Bound::new("CPU time to add a member to a ring of 1000, ms", Some(computed_ms_1000), 50.0),
+        Bound::new(format!("maximum ring switchover window, {nodes} nodes, ms"), switched_ms.max, 50.0),
+        Bound::new("maximum ring switchover window with 5 % packet loss, ms", lossy_switched_ms.max, 500.0),
+        Bound::new("forwarding latency relative to a fixed target", Some(forwarded_us / fixed_us), 1.5),
     ];
     let kept = bounds.iter().all(|bound| bound.kept);
     match format {

@@ -64,7 +64,7 @@ fn in_simulator(options: &StateOptions, alone: Vec<u32>) -> Figures {
 }
 
 fn describe(setting: &Setting) -> String {
-    if setting.spread { "changes leave at once".into() } else { format!("exchange alone, {} live peers a round", setting.live) }
+    if setting.spread { "with push".into() } else { format!("without push, {} live peers per round", setting.live) }
 }
 
 /// Returns the bounds that apply to a configuration.
@@ -88,7 +88,9 @@ fn bounds(nodes: u32, detector: StateDetector, setting: &Setting) -> Vec<Bound> 
         (false, StateDetector::Phi, live) => [4_500.0, 2_500.0, 1_600.0].get(live as usize - 1).copied(),
         (false, StateDetector::Swim, _) => None,
     };
-    bounds.extend(median.map(|median| bound("value known to all, ms, median", setting.set_all_ms.median, median)));
+    if let Some(median) = median {
+        bounds.push(bound("median time for a value to reach all nodes, ms", setting.set_all_ms.median, median));
+    }
     bounds
 }
 
