@@ -221,14 +221,19 @@ impl Stage {
     }
 }
 
+/// Returns the label for a scene's result, given the fields `ok` and `done` of its [`SceneResult`].
+pub(super) fn verdict(ok: bool, done: bool) -> &'static str {
+    match (ok, done) {
+        (true, _) => "ok",
+        (false, true) => "LATE",
+        (false, false) => "FAIL",
+    }
+}
+
 impl fmt::Display for SceneResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let SceneResult { step, seen, bound, done, ok, ms, bytes, .. } = self;
-        let verdict = match (ok, done) {
-            (true, _) => "ok",
-            (false, true) => "LATE",
-            (false, false) => "FAIL",
-        };
+        let verdict = verdict(*ok, *done);
         write!(f, "{step:<8} {verdict:<4} {ms:>6} of {bound:>6} ms {bytes:>9} B  {seen}")
     }
 }

@@ -163,7 +163,7 @@ impl Table {
         let scenes = self.observer.scenes();
         let scenes = scenes.as_array().map(Vec::as_slice).unwrap_or_default();
         for scene in scenes.iter().skip(self.logged_scenes) {
-            let verdict = if scene["ok"] == true { "ok" } else { "LATE" };
+            let verdict = super::stage::verdict(scene["ok"] == true, scene["done"] == true);
             let (step, seen) = (scene["step"].as_str().unwrap_or_default(), scene["seen"].as_str().unwrap_or_default());
             self.log_line(format!("{step} {verdict}, {} of {} ms: {seen}", scene["ms"], scene["bound"]));
         }
