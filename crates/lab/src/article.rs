@@ -86,7 +86,8 @@ pub struct Claim {
     pub claim: &'static str,
     /// The full command line that demonstrates the claim.
     pub command: &'static str,
-    measure: fn(Effort) -> Vec<Verdict>,
+    /// The experiment, which returns one verdict per measured result.
+    pub measure: fn(Effort) -> Vec<Verdict>,
 }
 
 /// A claim with its measured results.
@@ -113,16 +114,5 @@ impl Claim {
         let verdicts = measure(effort);
         let ok = !verdicts.is_empty() && verdicts.iter().all(|verdict| verdict.ok);
         Row { row: name, about, claim, command, verdicts, ok }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn claim_without_verdicts_does_not_hold() {
-        let empty = Claim { measure: |_| Vec::new(), ..rumor::ENDS };
-        assert!(!empty.run(Effort { quick: true, threads: 1 }).ok);
     }
 }

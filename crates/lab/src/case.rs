@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes and all faults active.
 pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
-/// The longest processing time per event, in microseconds, at which a host keeps up with [`MAX_PACKETS_PER_S`]. Its queue then
+/// The longest processing time per event, in microseconds, at which a host keeps up with `MAX_PACKETS_PER_S`. Its queue then
 /// stays short, so declaring it dead is a violation. A slower host may be a full socket buffer behind when it is probed or
 /// suspected, and may be declared dead before it has read the suspicion.
-pub(crate) const MAX_TIMELY_SERVICE_US: u64 = 1_000_000 / MAX_PACKETS_PER_S;
+pub const MAX_TIMELY_SERVICE_US: u64 = 1_000_000 / MAX_PACKETS_PER_S;
 
 /// A simulation scenario: cluster parameters, a script of timed actions and a seed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -415,57 +415,5 @@ impl Act {
             Act::OneWay { from, to } => [from.as_slice(), to].concat(),
             Act::Heal | Act::Links { .. } | Act::Bottleneck { .. } => vec![],
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn case_round_trips_through_json() {
-        let acts = [
-            Act::Start { node: 0, wipe: true, moved: false },
-            Act::Cut { side: vec![1, 2] },
-            Act::OneWay { from: vec![0], to: vec![2] },
-            Act::Links { links: Links { loss_ppm: 7, ..Links::default() } },
-            Act::Claim { node: 2, of: 1 },
-            Act::Slow { node: 1, service_us: 30_000, queue: 64, ms: 5_000 },
-            Act::Write { node: 1, key: 3, keys: 2, bytes: Some(7), ttl_ms: 0, if_last: true, disks: 2 },
-            Act::Disk { node: 1, full: true },
-            Act::Flip { node: 1, bit: 9 },
-            Act::Heal,
-        ];
-        let script = acts.map(|act| Entry { at_ms: 5, act }).to_vec();
-        let case = Case {
-            seed: 3,
-            nodes: 3,
-            seeds: vec![0],
-            links: Links::default(),
-            tombstone_s: 0,
-            sealed: true,
-            carry: Dissemination::Mixed,
-            segments: 2,
-            partial: false,
-            ring: None,
-            kv: true,
-            calm_ms: 10,
-            end_ms: 20,
-            mutant: String::new(),
-            script,
-        };
-        assert_eq!(Case::parse(&case.text()), Ok(case.clone()));
-        assert!(case.text().contains(r#""do": "slow""#));
-        let invalid = case.text().replace("\"nodes\": 3", "\"nodes\": 2");
-        assert!(Case::parse(&invalid).unwrap_err().contains("host 2 is out of range for 2 nodes"));
-    }
-
-    #[test]
-    fn slow_host_is_benign_up_to_the_service_time_limit() {
-        let benign = |service_us| {
-            let script = vec![Entry { at_ms: 0, act: Act::Slow { node: 0, service_us, queue: 256, ms: 60_000 } }];
-            Case { links: Links::default(), script, ..crate::swarm::generate(1) }.is_benign()
-        };
-        assert_eq!([MAX_TIMELY_SERVICE_US, MAX_TIMELY_SERVICE_US + 1].map(benign), [true, false]);
     }
 }

@@ -21,7 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 pub use verdict::Verdict;
-pub use violation::{Invariant, Violation};
+pub use violation::{DESCRIPTIONS, Invariant, Violation};
 
 /// The parameters of a check run.
 #[derive(Clone, Debug)]

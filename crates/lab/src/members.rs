@@ -28,7 +28,7 @@ pub fn solo(n: u32, seed: u64, config: Config) -> Solo<Swim> {
 
 /// Returns the settings closest to the original SWIM paper: each node has its own probe order, updates are only piggybacked on
 /// pings and acks, and the Lifeguard extensions are off. The protocol period is one second and the ack timeout half a second.
-pub(crate) fn published() -> Config {
+pub fn published() -> Config {
     Config {
         order: Order::Own,
         gossip: false,

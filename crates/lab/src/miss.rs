@@ -69,8 +69,8 @@ pub fn prove(nodes: u32, loss_ppm: u32, miss: f64, runs: u64, threads: usize, do
     Ok(Proof { nodes, loss_ppm, miss, k, runs, missed, seen, at_most, traffic })
 }
 
-/// Returns the largest mean for which a Poisson variable is at most `seen` with probability [`SIGNIFICANCE`].
-fn poisson_upper_limit(seen: u64) -> f64 {
+/// Returns the largest mean for which a Poisson variable is at most `seen` with probability `SIGNIFICANCE`.
+pub fn poisson_upper_limit(seen: u64) -> f64 {
     let cdf = |mean: f64| {
         let log = |i: u64| i as f64 * libm::log(mean) - mean - libm::lgamma(i as f64 + 1.0);
         (0..=seen).map(|i| libm::exp(log(i))).sum::<f64>()
@@ -85,17 +85,4 @@ fn poisson_upper_limit(seen: u64) -> f64 {
         }
     }
     high
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The reference values are the one-sided 99 % limits of Garwood 1936. At 100 the limit is close to the normal approximation.
-    #[test]
-    fn upper_limit_matches_published_tables() {
-        for (seen, limit) in [(0, 4.605), (1, 6.638), (10, 20.14), (100, 125.84)] {
-            assert!((poisson_upper_limit(seen) / limit - 1.0).abs() < 2e-3, "{seen}: {}", poisson_upper_limit(seen));
-        }
-    }
 }

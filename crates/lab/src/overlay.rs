@@ -23,8 +23,8 @@ use std::time::Duration;
 
 pub use cost::{Cost, cost};
 pub use cyclon::Cyclon;
-pub use flood::Flood;
-pub use node::{Broadcast, Node, Sent, View};
+pub use flood::{Flood, Message as FloodMessage};
+pub use node::{Broadcast, Message as NodeMessage, Node, Sent, View};
 
 /// An event from the broadcast protocol that runs over a node's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,7 +152,7 @@ const JOIN_BATCH_DIVISOR: u32 = 2_000;
 /// The time allowed for the last item to finish spreading.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 /// The paper's fanout: the size of the active view, minus the neighbour that an item came from.
-const FANOUT: usize = 4;
+pub const FANOUT: usize = 4;
 
 /// Runs the overlay experiment that `setup` describes.
 ///
@@ -194,7 +194,7 @@ struct Progress {
 }
 
 /// Returns the records of `n` nodes, sorted by id.
-fn records(n: u32) -> Vec<Arc<Record>> {
+pub fn records(n: u32) -> Vec<Arc<Record>> {
     let record = |i: u32| {
         let at = SocketAddr::from((Ipv4Addr::from(0x0A00_0000 + i), 7946));
         Arc::new(Record::new(&format!("n{i}"), u64::from(i), vec![at], Tags::default()).expect("valid name and address"))
@@ -299,7 +299,7 @@ fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> 
 }
 
 /// Returns the size of the largest connected component among the nodes in `up`. A link counts if either end has it in its view.
-fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u32 {
+pub fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u32 {
     // Union-find with path halving (van Leeuwen, van der Weide 1977).
     let mut parent: BTreeMap<u32, u32> = up.iter().map(|i| (*i, *i)).collect();
     let find = |parent: &mut BTreeMap<u32, u32>, mut i: u32| {
@@ -320,6 +320,3 @@ fn largest_component(up: &[u32], neighbours: impl Fn(u32) -> Vec<u32>) -> u32 {
     up.iter().for_each(|i| *sizes.entry(find(&mut parent, *i)).or_default() += 1);
     sizes.into_values().max().unwrap_or(0)
 }
-
-#[cfg(test)]
-mod tests;

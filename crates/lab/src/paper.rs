@@ -28,5 +28,5 @@ pub mod swim_false_positives;
 pub mod swim_infection;
 mod verdict;
 
-pub(crate) use mean::Mean;
+pub use mean::Mean;
 pub use verdict::{Bound, Measurement, Paper, Verdict};

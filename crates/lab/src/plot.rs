@@ -12,11 +12,12 @@ mod rows;
 mod svg;
 mod text;
 
-pub use axis::{Axis, Scale};
+pub use axis::{Axis, AxisLayout, Scale};
+pub use canvas::Canvas;
 pub use curve::{Curve, Point, Style};
-pub use number::format_number;
+pub use number::{format_number, superscript};
 pub use picture::Picture;
-pub use rows::Row;
+pub use rows::{Row, text as rows_as_text};
 
 /// A set of curves with two axes.
 #[derive(Clone, Debug, PartialEq)]

@@ -75,7 +75,8 @@ impl Fast for Mail<Items> {
 /// A fast protocol backed by anti-entropy. Each part has its own copy of the data, and this composition keeps them in sync.
 #[derive(Debug)]
 pub struct Backed<F: Fast> {
-    fast: F,
+    /// The protocol that disseminates new items.
+    pub fast: F,
     backup: Node,
     /// Whether the fast protocol disseminates the items that anti-entropy repairs.
     redistributes: bool,
@@ -156,61 +157,5 @@ impl<F: Fast> Backed<F> {
                 Said::Backup(antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete) => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::antientropy::item;
-    use bruit_proto::laws::ConformanceTest;
-    use bruit_rumor::Stop;
-    use bruit_sim::cycles::{CYCLE, Complete, Cycles};
-
-    /// Creates a node that pushes rumors with a counter of `k` and runs anti-entropy every `sync_every` cycles.
-    fn node(me: PeerId, k: u32, sync_every: u32, redistributes: bool) -> Backed<Rumor<Items>> {
-        let config = rumor::Config { every: CYCLE, stop: Stop::Counter { feedback: true, k }, ..rumor::Config::default() };
-        let rumor = Rumor::new(Arc::new(config), Items::new(me, Retention::default())).expect("valid config");
-        let backup = Config { every: CYCLE * sync_every, ..Config::default() };
-        Backed::new(me, 1, rumor, Arc::new(backup), redistributes)
-    }
-
-    /// Section 1.5: with redistribution, an item that anti-entropy finds spreads at the speed of a rumor.
-    #[test]
-    fn redistribution_speeds_up_an_item_found_by_anti_entropy() {
-        const NODES: u32 = 300;
-        let run = |seed: u64, redistributes| {
-            let mut cycles = Cycles::new(seed, Complete(NODES), |i| node(PeerId(u64::from(i) + 1), 3, 30, redistributes));
-            let new: Item = item(1, 1);
-            cycles.command(seed as u32, |node, _| node.store(new.clone()));
-            while !cycles.protocols().all(|node| node.has(new.version)) {
-                cycles.step();
-            }
-            (cycles.cycle(), cycles.protocols().map(Backed::found).sum::<u64>())
-        };
-        for seed in 0..10 {
-            let (plain, redistributed) = (run(seed, false), run(seed, true));
-            assert_eq!(plain.1, u64::from(NODES) - 1, "without redistribution, only anti-entropy delivers the item");
-            assert!(redistributed.0 < plain.0 && redistributed.1 < plain.1 / 2, "{plain:?} {redistributed:?}");
-        }
-    }
-
-    #[test]
-    fn passes_composition_conformance_tests() {
-        let subject = ConformanceTest {
-            ids: (1..=4).map(PeerId).collect(),
-            make: &|site| node(PeerId(site.into()), 1, 1, true),
-            greet: &|site, node: &mut Backed<Rumor<Items>>, cx| node.write(cx, item(site.into(), site.into())),
-            arbitrary: &|rng| match rng.below(3) {
-                0 => Message::Fast(rumor::Message::Tell(item(u64::from(rng.below(50)), 9), 1)),
-                1 => Message::Backup(antientropy::Message::Give(item(u64::from(rng.below(50)), 8))),
-                _ => Message::Fast(rumor::Message::Ask),
-            },
-            timers: 2,
-            holds: &|node| node.fast.hot(),
-            most: 1024,
-        };
-        subject.check();
-        subject.check_composition();
     }
 }

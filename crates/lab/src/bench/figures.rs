@@ -119,23 +119,3 @@ impl Figures {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn timeout_sorts_last_and_becomes_none() {
-        let spread = Spread::of([3.0, f64::INFINITY, 1.0]);
-        assert_eq!(spread, Spread { min: Some(1.0), median: Some(3.0), max: None });
-        assert_eq!(Spread::of([]), Spread::default());
-    }
-
-    #[test]
-    fn figures_round_trip_through_json() {
-        let figures = Figures::of(3, &[Trial::default()]);
-        let text = serde_json::to_string(&figures).unwrap();
-        assert!(!text.contains("cpu"), "{text}");
-        assert_eq!(serde_json::from_str::<Figures>(&text).unwrap(), figures);
-    }
-}

@@ -71,21 +71,3 @@ impl Run for Simulated {
         self.0.protocols().filter(|rumor| rumor.set().has(())).count() as u64
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The two implementations process as many events and reach as many nodes, up to random variation.
-    #[test]
-    fn baseline_does_the_same_work_as_the_rumor_crate() {
-        let nodes = 20_000;
-        let run_to_end = |run: &mut dyn Run| {
-            while run.advance() {}
-            (run.events() as f64 / f64::from(nodes), run.known() as f64 / f64::from(nodes))
-        };
-        let (simulated, baseline) = (run_to_end(&mut Simulated::new(nodes, 1)), run_to_end(&mut Baseline::new(nodes, 1)));
-        assert!((simulated.0 / baseline.0 - 1.0).abs() < 0.02, "{simulated:?} {baseline:?}");
-        assert!((simulated.1 - baseline.1).abs() < 0.004 && simulated.1 > 0.98, "{simulated:?} {baseline:?}");
-    }
-}

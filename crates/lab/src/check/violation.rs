@@ -10,7 +10,7 @@ macro_rules! invariants {
         }
 
         /// The description of each invariant, in declaration order.
-        const DESCRIPTIONS: &[(Invariant, &str)] = &[$((Invariant::$code, $description)),+];
+        pub const DESCRIPTIONS: &[(Invariant, &str)] = &[$((Invariant::$code, $description)),+];
     };
 }
 
@@ -69,7 +69,7 @@ pub struct Violation {
 impl Violation {
     /// Returns whether both violations have the same invariant and description, ignoring words with digits, such as ids and
     /// times.
-    pub(crate) fn is_similar(&self, other: &Violation) -> bool {
+    pub fn is_similar(&self, other: &Violation) -> bool {
         fn words(message: &str) -> impl Iterator<Item = &str> {
             message.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
         }
@@ -84,32 +84,5 @@ impl fmt::Display for Violation {
             write!(f, " at node {node}")?;
         }
         write!(f, ": {} (must hold: {})", self.message, DESCRIPTIONS[self.invariant as usize].1)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_invariant_is_described_in_output_and_manual() {
-        let manual = include_str!("../../../../docs/simulator.md");
-        for &(invariant, description) in DESCRIPTIONS {
-            assert!(
-                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }.to_string().contains(description)
-            );
-            assert!(manual.contains(&format!("| {invariant:?} | {description} |")), "{invariant:?}");
-        }
-    }
-
-    #[test]
-    fn similarity_ignores_ids_but_not_wording_or_invariant() {
-        let violation =
-            |invariant, message: &str| Violation { at: Duration::ZERO, invariant, node: None, message: message.into() };
-        let stop = violation(Invariant::M7, "both processes with the same name had to stop");
-        assert!(!stop.is_similar(&violation(Invariant::M7, "two processes have the id 24115845fe5ac2fb")));
-        let dead = violation(Invariant::M4, "24115845fe5ac2fb is alive but was declared dead");
-        assert!(dead.is_similar(&violation(Invariant::M4, "7fdde2311b350f20 is alive but was declared dead")));
-        assert!(!dead.is_similar(&violation(Invariant::M5, &dead.message)));
     }
 }

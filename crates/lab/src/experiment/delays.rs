@@ -3,7 +3,7 @@ use super::{Outcome, State};
 use bruit_sim::cycles::CYCLE;
 
 /// Computes `t50`, `t99` and `last` to the microsecond from the state changes of the nodes, which must be recorded in time order.
-pub(super) struct Delays {
+pub struct Delays {
     /// The current state of each node, encoded as in [`Change::now`].
     now: Vec<u8>,
     informed: u32,
@@ -15,12 +15,13 @@ pub(super) struct Delays {
 
 impl Delays {
     /// Creates a tracker in which all nodes are susceptible.
-    pub(super) fn new(nodes: u32) -> Delays {
+    pub fn new(nodes: u32) -> Delays {
         let now = vec![State::Susceptible as u8; nodes as usize];
         Delays { now, informed: 0, live: nodes, t50_us: None, t99_us: None, last: 0 }
     }
 
-    pub(super) fn record(&mut self, change: &Change) {
+    /// Records a state change, which must not be earlier than the previous one.
+    pub fn record(&mut self, change: &Change) {
         let previous = std::mem::replace(&mut self.now[change.node as usize], change.now);
         let is_informed = |state: u8| state != State::Susceptible as u8 && state != CRASHED;
         self.informed = self.informed - u32::from(is_informed(previous)) + u32::from(is_informed(change.now));
@@ -34,29 +35,10 @@ impl Delays {
     }
 
     /// Writes the delays to `outcome`, in cycles.
-    pub(super) fn write_to(&self, outcome: &mut Outcome) {
+    pub fn write_to(&self, outcome: &mut Outcome) {
         let cycles = |us: u64| us as f64 / CYCLE.as_micros() as f64;
         outcome.t50 = self.t50_us.map(cycles);
         outcome.t99 = self.t99_us.map(cycles);
         outcome.last = cycles(self.last);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn percentiles_count_only_live_nodes() {
-        let mut delays = Delays::new(4);
-        let (informed, removed) = (State::Infective as u8, State::Removed as u8);
-        for (at_us, node, now) in
-            [(0, 0, informed), (5_000, 1, CRASHED), (20_000, 2, informed), (25_000, 0, removed), (31_000, 3, informed)]
-        {
-            delays.record(&Change { at_us, node, now, from: None });
-        }
-        let mut outcome = Outcome::default();
-        delays.write_to(&mut outcome);
-        assert_eq!((outcome.t50, outcome.t99, outcome.last), (Some(0.02), Some(0.031), 0.031));
     }
 }

@@ -96,21 +96,3 @@ impl fmt::Display for Latency {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn latency_round_trips_through_text() {
-        for text in ["50ms", "20ms..80ms", "pairs:10ms..50ms", "exponential:1ms+20ms", "log-normal:5ms+300ms", "regions"] {
-            assert_eq!(text.parse::<Latency>().map(|latency| latency.to_string()), Ok(text.to_owned()));
-        }
-        assert_eq!("1s..2s".parse::<Latency>().map(|latency| latency.to_string()), Ok("1000ms..2000ms".into()));
-        for invalid_value in
-            ["", "20", "0ms", "80ms..20ms", "11s", "exponential:20ms", "normal:1ms+1ms", "99999999999s", "1ms+1ms"]
-        {
-            assert!(invalid_value.parse::<Latency>().is_err(), "{invalid_value}");
-        }
-    }
-}

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::str::FromStr;
 
 /// The number of cycles for which a node that left stays in the peer tables.
-const STALE_CYCLES: u32 = 10;
+pub const STALE_CYCLES: u32 = 10;
 
 /// Tracks which nodes are present under churn.
 ///
@@ -12,10 +12,10 @@ const STALE_CYCLES: u32 = 10;
 /// during which messages to it are lost. A new node without the item then takes the slot. Every table therefore always contains
 /// the departures of that many cycles, even in the first cycle. Departures depend only on the seed, so they are the same for
 /// all subjects.
-pub(super) struct Population {
+pub struct Population {
     experiment: Experiment,
     /// The slots of the nodes that have not left. Some of them may have crashed.
-    present: Vec<u32>,
+    pub present: Vec<u32>,
     /// The slots of the nodes that have left, oldest departure first.
     departed: VecDeque<u32>,
     rng: Rng,
@@ -49,18 +49,19 @@ impl Experiment {
 }
 
 impl Population {
-    pub(super) fn new(experiment: &Experiment) -> Population {
+    /// Creates the initial population of `experiment`.
+    pub fn new(experiment: &Experiment) -> Population {
         let (present, departed) = ((0..experiment.nodes).collect(), (experiment.nodes..experiment.slots()).collect());
         Population { experiment: *experiment, present, departed, rng: Rng::named(experiment.seed, PeerId::NONE, "churn") }
     }
 
     /// Returns the slots of the nodes that have left.
-    pub(super) fn departed(&self) -> impl Iterator<Item = u32> {
+    pub fn departed(&self) -> impl Iterator<Item = u32> {
         self.departed.iter().copied()
     }
 
     /// Applies the churn at the end of `cycle`. Returns pairs of the slot that a node leaves and the slot that a new node takes.
-    pub(super) fn apply_churn(&mut self, cycle: u64) -> Vec<(u32, u32)> {
+    pub fn apply_churn(&mut self, cycle: u64) -> Vec<(u32, u32)> {
         let experiment = self.experiment;
         let leavers = experiment.turnover(cycle) - experiment.turnover(cycle.saturating_sub(1));
         let replace_one = |_| {
@@ -83,44 +84,5 @@ impl Population {
         let share = slots.len() as u64 * u64::from(ppm) / 1_000_000;
         let crash = |_| slots.swap_remove(rng.below(slots.len() as u32) as usize);
         (0..share.min(u64::from(self.experiment.nodes) - 1)).map(crash).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FAULT_FREE: Experiment =
-        Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
-    use std::collections::BTreeMap;
-
-    #[test]
-    fn churn_keeps_the_size_constant_and_delays_slot_reuse() {
-        // 0.5% of 300 nodes is three departures every two cycles.
-        let experiment = Experiment { churn_ppm: 5_000, ..FAULT_FREE };
-        assert_eq!(experiment.slots(), 315);
-        let (mut population, mut left) = (Population::new(&experiment), BTreeMap::new());
-        let mut all = 0;
-        for cycle in 1..=200 {
-            for (leaves, joins) in population.apply_churn(cycle) {
-                all += 1;
-                let since = left.remove(&joins).unwrap_or(0);
-                assert!(
-                    cycle - since >= u64::from(STALE_CYCLES) || since == 0,
-                    "slot {joins} was vacated in {since} and reused in {cycle}"
-                );
-                assert_eq!(left.insert(leaves, cycle), None, "a node left twice");
-            }
-            let present: std::collections::BTreeSet<u32> = population.present.iter().copied().collect();
-            assert_eq!((present.len(), population.departed.len()), (300, 15));
-            assert!(population.departed().all(|slot| !present.contains(&slot)));
-        }
-        assert_eq!(all, 300);
-    }
-
-    #[test]
-    fn no_node_leaves_without_churn() {
-        let mut population = Population::new(&FAULT_FREE);
-        assert!((0..100).all(|cycle| population.apply_churn(cycle).is_empty()) && population.departed().next().is_none());
     }
 }

@@ -61,7 +61,8 @@ impl Broadcast for Plumtree<BTreeSet<u32>> {
 /// An overlay node: a partial view and the broadcast protocol that runs over it.
 #[derive(Debug)]
 pub struct Node<V: View, S: Broadcast> {
-    pub(super) view: V,
+    /// The partial view, which supplies the peers of the broadcast protocol.
+    pub view: V,
     pub(crate) broadcast: S,
     rngs: (Rng, Rng),
     wiring: Wiring<Said<V::Event, S::Event>>,

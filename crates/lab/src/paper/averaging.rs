@@ -87,15 +87,19 @@ impl Pairs {
 }
 
 /// An overlay in which each node has exactly one peer.
-struct Matching(Vec<PeerId>);
+pub struct Matching(
+    /// The partner of each node.
+    pub Vec<PeerId>,
+);
 
 impl Matching {
-    fn new(n: u32) -> Matching {
+    /// Creates an overlay of `n` nodes. [`Matching::draw`] assigns their partners.
+    pub fn new(n: u32) -> Matching {
         Matching((1..=n).rev().map(|id| PeerId(id.into())).collect())
     }
 
     /// Replaces the matching with a random one and returns one node of each pair.
-    fn draw(&mut self, rng: &mut Rng) -> Vec<u32> {
+    pub fn draw(&mut self, rng: &mut Rng) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.len()).collect();
         // Fisher-Yates shuffle.
         (1..order.len()).rev().for_each(|at| order.swap(at, rng.below(at as u32 + 1) as usize));
@@ -244,19 +248,4 @@ pub fn paper(size: Size, done: &mut dyn FnMut()) -> Paper {
         percent(flow)
     ));
     paper
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn matching_gives_each_node_one_partner() {
-        let (mut matching, mut rng) = (Matching::new(10), Rng::seeded(1));
-        for _ in 0..20 {
-            let first = matching.draw(&mut rng);
-            let partner = |i: u32| matching.0[i as usize].0 as u32 - 1;
-            assert!(first.len() == 5 && (0..10).all(|i| partner(i) != i && partner(partner(i)) == i), "{:?}", matching.0);
-        }
-    }
 }

@@ -11,7 +11,7 @@ pub const ROUNDS: u32 = 100_000;
 /// One node's view of its cluster: the numbers of live peers, unreachable peers, seeds and live seeds.
 ///
 /// The remaining seeds are not in the node's peer table.
-struct Scenario {
+pub struct Scenario {
     name: &'static str,
     live: u32,
     unreachable: u32,
@@ -19,7 +19,8 @@ struct Scenario {
     live_seeds: u32,
 }
 
-const SCENARIOS: [Scenario; 4] = [
+/// The scenarios that [`paper`] runs.
+pub const SCENARIOS: [Scenario; 4] = [
     Scenario { name: "healthy", live: 63, unreachable: 0, seeds: 3, live_seeds: 3 },
     Scenario { name: "a third down", live: 20, unreachable: 10, seeds: 4, live_seeds: 3 },
     Scenario { name: "just started", live: 2, unreachable: 9, seeds: 3, live_seeds: 1 },
@@ -27,18 +28,19 @@ const SCENARIOS: [Scenario; 4] = [
 ];
 
 /// The number of rounds in which each kind of peer was picked.
-struct Tally {
+pub struct Tally {
     /// Rounds whose first pick was a live peer.
     live: u32,
     /// The pick counts of the most and the least frequently picked live peer.
     extremes: Option<[u32; 2]>,
     unreachable: u32,
     /// Rounds that picked a seed in addition to the live peer.
-    seed: u32,
+    pub seed: u32,
 }
 
 impl Scenario {
-    fn run(&self, rounds: u32) -> Tally {
+    /// Picks the peers of `rounds` gossip rounds and counts the picks.
+    pub fn run(&self, rounds: u32) -> Tally {
         let ids = |from: u32, n: u32| (from..from + n).map(|i| PeerId(i.into())).collect::<Vec<_>>();
         let (live, unreachable) = (ids(0, self.live), ids(1_000, self.unreachable));
         let seeds = [ids(0, self.live_seeds), ids(2_000, self.seeds - self.live_seeds)].concat();
@@ -62,7 +64,7 @@ impl Scenario {
 
     /// Returns the probability that a round contacts a seed in addition to its live peer. A seed is drawn with probability
     /// S / (L + U) if the live peer is not a seed, or if L < S. In the second case it counts only if it is not the live peer.
-    fn seed(&self) -> f64 {
+    pub fn seed(&self) -> f64 {
         let [l, u, s, live_seeds] = [self.live, self.unreachable, self.seeds, self.live_seeds].map(f64::from);
         if self.live == 0 {
             return 1.0;
@@ -97,27 +99,5 @@ pub fn paper(rounds: u32) -> Paper {
              peer is live, and only if the live peer is not a seed or L < S. A peer that is drawn twice is contacted once"
         )],
         ..Paper::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pick_frequencies_match_cassandra() {
-        let paper = paper(ROUNDS);
-        let missed: Vec<_> = paper.verdicts.iter().filter(|verdict| !verdict.ok).collect();
-        assert!(missed.is_empty(), "{missed:#?}");
-        assert_eq!(paper.verdicts.len(), 3 * 5 + 3);
-    }
-
-    /// The bounds are tight enough to reject a probability that is off by 10 %.
-    #[test]
-    fn wrong_probability_is_detected() {
-        let [_, third, ..] = &SCENARIOS;
-        let measured = third.run(ROUNDS).seed;
-        assert!(Verdict::share("", measured, ROUNDS, third.seed()).ok);
-        assert!(!Verdict::share("", measured, ROUNDS, third.seed() * 1.1).ok);
     }
 }

@@ -22,7 +22,7 @@ const MODES: [(&str, Exchange); 3] = [
 
 /// Returns the expected fraction of sites that lack the item after a cycle that starts with fraction `p`. A site
 /// never picks itself.
-fn expected_residue(exchange: Exchange, p: f64) -> f64 {
+pub fn expected_residue(exchange: Exchange, p: f64) -> f64 {
     let n = f64::from(SITES);
     let pulled = p * (n * p - 1.0) / (n - 1.0);
     let missed = libm::exp(n * (1.0 - p) * libm::log1p(-1.0 / (n - 1.0)));
@@ -75,17 +75,4 @@ pub fn paper(count: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
 /// Returns the number of runs that [`paper`] performs.
 pub fn runs(count: u64) -> u64 {
     count * (MODES.len() * LACKING.len()) as u64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn residue_follows_the_recurrences() {
-        let paper = paper(6, 2, &mut || ());
-        assert!(paper.holds(), "{paper:#?}");
-        // The paper's point: when few sites lack the item, pull is far better than push.
-        assert!(expected_residue(Exchange::Pull, 0.03) < expected_residue(Exchange::Push, 0.03) / 10.0);
-    }
 }

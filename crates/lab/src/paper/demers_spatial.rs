@@ -131,17 +131,3 @@ pub fn paper(sites: u32, threads: usize, done: &mut dyn FnMut()) -> Paper {
     }
     paper
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn uniform_selection_loads_routers_in_proportion_to_subnet_size() {
-        let load = |size| {
-            let nets = Subnets { n: 256, size };
-            run_subnets(Complete(256), nets, 1).load
-        };
-        assert!(load(4) > 6.0 && load(32) > 50.0);
-    }
-}

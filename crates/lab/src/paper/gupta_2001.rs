@@ -19,13 +19,15 @@ pub const PROBES: u32 = 1_000_000;
 const TOLERANCE: f64 = 0.03;
 
 /// A requirement (the packet loss rate p and the maximum mistake probability PM of a probe) with its published lower bound.
-struct Row {
+pub struct Row {
     loss: f64,
-    mistakes: f64,
+    /// The maximum probability that a probe of a live member fails (PM).
+    pub mistakes: f64,
     published: f64,
 }
 
-const ROWS: [Row; 4] = [
+/// The requirements that [`paper`] measures.
+pub const ROWS: [Row; 4] = [
     Row { loss: 0.05, mistakes: 1e-3, published: 2.3 },
     Row { loss: 0.05, mistakes: 1e-6, published: 4.6 },
     Row { loss: 0.01, mistakes: 1e-6, published: 3.0 },
@@ -39,7 +41,7 @@ impl Row {
     }
 
     /// Returns the smallest number of indirect probe helpers that keeps the mistake probability within PM.
-    fn helpers(&self) -> u32 {
+    pub fn helpers(&self) -> u32 {
         (0..u32::MAX)
             .find(|k| failure_probability(1.0 - self.loss, *k) <= self.mistakes)
             .expect("each helper lowers the mistake probability")
@@ -143,15 +145,3 @@ const NOTES: [&str; 2] = [
     "the lower bound assumes that all m messages are always sent. SWIM uses helpers only after a direct ping fails, so its \
      expected load can be below the bound; its worst case is 2 + 4k messages per period",
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn helper_count_is_the_minimum_that_meets_the_target() {
-        let row = &ROWS[0];
-        assert_eq!(row.helpers(), 3);
-        assert!(failure_probability(0.95, 2) > row.mistakes && failure_probability(0.95, 3) <= row.mistakes);
-    }
-}

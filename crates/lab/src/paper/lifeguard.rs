@@ -29,15 +29,16 @@ struct Slowness {
 /// The size of the experiment.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    members: &'static [u32],
+    /// The numbers of slow members.
+    pub members: &'static [u32],
     /// The durations for which slow members block, in milliseconds.
-    blocks: &'static [u64],
+    pub blocks: &'static [u64],
     /// The durations for which slow members run between blocks, in milliseconds.
-    opens: &'static [u64],
+    pub opens: &'static [u64],
     /// The number of crashes timed per detector.
-    pub(super) crashes: u64,
+    pub crashes: u64,
     /// The amount added to each side of the bounds of the full experiment.
-    slack: f64,
+    pub slack: f64,
 }
 
 impl Size {
@@ -72,14 +73,14 @@ impl Size {
 
 /// A failure detector's configuration, and whether it is notified when its own process was paused, as in a bruit node.
 #[derive(Clone, Debug)]
-pub(super) struct Detector {
+pub struct Detector {
     pub(super) config: Config,
     pub(super) detects_pauses: bool,
 }
 
 /// The totals of one failure detector over the grid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tally {
+pub struct Tally {
     /// The number of times that any member declared a healthy member dead.
     pub(super) false_positives: u64,
     /// The false positives that were declared by healthy members.
@@ -138,7 +139,7 @@ impl Variant {
 }
 
 /// Returns a detector with all Lifeguard components, as published.
-pub(super) fn lifeguard() -> Detector {
+pub fn lifeguard() -> Detector {
     VARIANTS[4].detector()
 }
 
@@ -166,7 +167,7 @@ fn run_cell(detector: &Detector, slowness: Slowness, seed: u64) -> Tally {
 }
 
 /// Runs each detector over the grid with the same seeds and returns its totals. Calls `done` after each cell.
-pub(super) fn sweep(detectors: &[Detector], size: &Size, threads: usize, done: &mut dyn FnMut()) -> Vec<Tally> {
+pub fn sweep(detectors: &[Detector], size: &Size, threads: usize, done: &mut dyn FnMut()) -> Vec<Tally> {
     let grid = size.grid();
     let cells = grid.len();
     let run = |i: u64| run_cell(&detectors[i as usize / cells], grid[i as usize % cells], 1 + i % cells as u64);
@@ -258,15 +259,3 @@ pub fn paper(size: &Size, threads: usize, done: &mut dyn FnMut()) -> Paper {
 const NOTE: &str = "the exact timing of the paper's blocks is not known. Here blocks exceed the longest probe period of 8 s, so \
                     an interrupted probe is late whatever the member's health score, and LHA-Probe prevents fewer false \
                     positives. All variants gossip confirmations, so Lifeguard adds fewer packets";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn result_is_independent_of_thread_count() {
-        let size = Size { members: &[2, 3], blocks: &[12_288], opens: &[1], ..Size::QUICK };
-        let run = |threads| sweep(&[lifeguard()], &size, threads, &mut || ());
-        assert_eq!(run(1), run(2));
-    }
-}

@@ -24,11 +24,13 @@ const COLUMNS_PER_SECOND: f64 = 2.0;
 
 /// The times at which each failed node was suspected and declared dead by each survivor in one run, in seconds.
 #[derive(Clone, Debug)]
-struct Log {
-    suspected: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
-    removed: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
+pub struct Log {
+    /// The time of the suspicion for each pair of a failed node and a survivor, if there was one.
+    pub suspected: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
+    /// The time of the removal for each pair of a failed node and a survivor, if there was one.
+    pub removed: [[Option<f64>; SURVIVORS as usize]; SURVIVORS as usize],
     /// The number of times that a running node was declared dead, including a failing node before its failure.
-    false_removals: u32,
+    pub false_removals: u32,
 }
 
 fn run(seed: u64) -> Log {
@@ -63,13 +65,14 @@ fn run(seed: u64) -> Log {
 }
 
 impl Log {
-    fn removals(&self) -> usize {
+    /// Returns the number of pairs in which the survivor declared the failed node dead.
+    pub fn removals(&self) -> usize {
         self.removed.iter().flatten().flatten().count()
     }
 
     /// Draws a timeline per failed node: `.` is not suspected, `?` is suspected, and a digit counts the nodes that
     /// declared it dead.
-    fn draw(&self) -> Vec<String> {
+    pub fn draw(&self) -> Vec<String> {
         let columns = ((END_AT - FAIL_AT).as_secs_f64() * COLUMNS_PER_SECOND) as usize;
         let axis: String = (0..columns / 10).map(|i| format!("{:<10}", 100 + 10 * i / COLUMNS_PER_SECOND as usize)).collect();
         let mut lines = vec![format!("{:<10}{}", "s", axis.trim_end())];
@@ -127,17 +130,5 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
                 .into(),
         ],
         ..Paper::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn empty_log_draws_no_removals() {
-        let log = Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
-        assert_eq!(log.removals(), 0);
-        assert!(log.draw()[1].ends_with(&".".repeat(80)));
     }
 }

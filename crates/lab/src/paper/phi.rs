@@ -9,23 +9,23 @@ use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
 use bruit_kit::ArrivalWindow;
 use bruit_proto::Duration;
-use silence::Silence;
-use stats::Stats;
-use trace::Trace;
+pub use silence::Silence;
+pub use stats::Stats;
+pub use trace::Trace;
 
 /// The results of Hayashibara et al. 2004 for a window of 1,000, read from figure 8, as (threshold, mistakes per second).
-const MISTAKES: [(f64, f64); 8] =
+pub const MISTAKES: [(f64, f64); 8] =
     [(0.5, 0.24), (1.0, 0.088), (2.0, 0.05), (4.0, 0.033), (8.0, 0.022), (10.0, 0.0125), (12.0, 0.0036), (16.0, 0.0011)];
 /// The thresholds that the trace was not fitted to. The results at these thresholds are predictions.
 const PREDICTED_THRESHOLDS: [f64; 2] = [8.0, 12.0];
 /// The thresholds at which the detection time is checked.
 const DETECTION_THRESHOLDS: [f64; 3] = [1.0, 8.0, 12.0];
-/// The published detection times at [`DETECTION_THRESHOLDS`], read from figure 9, in seconds.
-const DETECTION_TIMES: [f64; 3] = [0.26, 0.30, 0.60];
+/// The published detection times at thresholds 1, 8 and 12, read from figure 9, in seconds.
+pub const DETECTION_TIMES: [f64; 3] = [0.26, 0.30, 0.60];
 /// The tolerance, relative to the published value.
 const TOLERANCE: f64 = 0.3;
 /// The quantiles of the standard normal distribution with tail probabilities 10^-1, 10^-8 and 10^-12.
-const Z: [f64; 3] = [1.2816, 5.6120, 7.0345];
+pub const Z: [f64; 3] = [1.2816, 5.6120, 7.0345];
 /// Other window sizes with their published mistakes per second at threshold 1.
 const WINDOWS: [(usize, f64); 2] = [(20, 0.82), (10_000, 0.034)];
 /// Explains why no trace can reproduce the knee of the published detection time curve.
@@ -61,7 +61,8 @@ pub fn paper() -> Paper {
     }
 }
 
-fn mistakes(measured: &Stats) -> impl Iterator<Item = Verdict> {
+/// Checks the measured mistake rates against the published ones.
+pub fn mistakes(measured: &Stats) -> impl Iterator<Item = Verdict> {
     MISTAKES.iter().zip(&measured.points).map(|((threshold, rate), (measured, _))| {
         let kind = if PREDICTED_THRESHOLDS.contains(threshold) { "predicted" } else { "fitted" };
         Verdict::near(
@@ -82,11 +83,12 @@ fn times(measured: &Stats) -> [f64; 3] {
 }
 
 /// Returns the increase from threshold 1 to 12 divided by the increase from threshold 1 to 8.
-fn rise_ratio([one, eight, twelve]: [f64; 3]) -> f64 {
+pub fn rise_ratio([one, eight, twelve]: [f64; 3]) -> f64 {
     (twelve - one) / (eight - one)
 }
 
-fn detection(measured: &Stats) -> [Verdict; 4] {
+/// Checks the measured detection times.
+pub fn detection(measured: &Stats) -> [Verdict; 4] {
     let (times, [one, eight, twelve]) = (times(measured), DETECTION_TIMES);
     let implied = one + rise_ratio(Z) * (eight - one);
     let time = |i: usize, label: &str, bound| Verdict::near(format!("normal, phi {label}"), times[i], bound, TOLERANCE);
@@ -127,30 +129,4 @@ fn windows(trace: &Trace) -> String {
         format!("{measured:.3} with a window of {window}, published {published}")
     });
     format!("mistakes per second at threshold 1: {}. The trace has no pattern that only a short window reveals", stats.join("; "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn phi_8_convicts_within_one_round_of_18_42_mean_intervals() {
-        let silence = Silence::measure(Duration::from_secs(200));
-        assert!(silence.verdicts().iter().all(|verdict| verdict.ok), "{:?}", silence.verdicts());
-    }
-
-    /// The synthetic week also matches the published mistake rates at the thresholds that it was not fitted to.
-    #[test]
-    fn trace_has_published_moments_and_predicts_mistakes_at_8_and_12() {
-        let stats = Stats::of(&Trace::published(), ArrivalWindow::WINDOW, &MISTAKES.map(|row| row.0));
-        let all = stats.trace_verdicts().into_iter().chain(mistakes(&stats)).chain(detection(&stats));
-        let missed: Vec<String> = all.filter(|verdict| !verdict.ok).map(|verdict| verdict.claim).collect();
-        assert!(missed.is_empty(), "{missed:#?} {stats:?}");
-        assert!(stats.points.windows(2).all(|pair| pair[0].0 > pair[1].0 && pair[0].1 < pair[1].1), "{stats:?}");
-    }
-
-    #[test]
-    fn published_knee_does_not_follow_from_the_formula() {
-        assert!((rise_ratio(Z) - 1.33).abs() < 0.005 && (rise_ratio(DETECTION_TIMES) - 8.5).abs() < 0.01);
-    }
 }

@@ -14,7 +14,8 @@ const NODES: u32 = 1000;
 const ROWS: [(u32, f64); 3] = [(1, 3.0), (2, 1.5), (3, 1.0)];
 /// The contacts per round in the runs with 50 % loss. Each is compared with half as many contacts and no loss.
 const LOSSY_CONTACTS: [u32; 2] = [2, 4];
-const LOSS_PPM: u32 = 500_000;
+/// The message loss rate of the runs with loss, in parts per million.
+pub const LOSS_PPM: u32 = 500_000;
 
 /// Returns the number of runs that [`paper`] performs.
 pub fn runs(runs: u64) -> u64 {
@@ -37,13 +38,15 @@ fn uninformed(contacts: u32, loss_ppm: u32, seed: u64) -> Vec<u64> {
 }
 
 /// The means over all runs of one setting: the uninformed nodes after each round, and the rounds until there are none.
-struct Measured {
+pub struct Measured {
     uninformed: Vec<Mean>,
-    last: Mean,
+    /// The rounds until every node is informed.
+    pub last: Mean,
 }
 
 impl Measured {
-    fn of(runs: u64, threads: usize, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
+    /// Averages `runs` runs with `contacts` contacts per node and round. Calls `done` after each run.
+    pub fn of(runs: u64, threads: usize, contacts: u32, loss_ppm: u32, done: &mut dyn FnMut()) -> Measured {
         let all = each(
             0..runs,
             threads,
@@ -117,15 +120,4 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
         paper.verdicts.push(Verdict::range(claim, lossy.last.mean() - half.last.mean(), -slack, slack));
     }
     paper
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn loss_increases_rounds() {
-        let last = |loss| Measured::of(20, 2, 2, loss, &mut || ()).last.mean();
-        assert!(last(LOSS_PPM) > last(0) + 3.0);
-    }
 }

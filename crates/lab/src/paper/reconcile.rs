@@ -238,22 +238,7 @@ fn leaf_probability(average: f64, leaf: u32) -> (f64, f64) {
 }
 
 /// Returns the bytes needed to identify a set of `d` versions of 128 bits: the logarithm of the number of such sets.
-fn lower_bound(d: u64) -> f64 {
+pub fn lower_bound(d: u64) -> f64 {
     let bits: f64 = (1..=d).map(|i| 128.0 - libm::log2(i as f64)).sum();
     bits / 8.0
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// An independent computation gives 16, 1,535 and 145,194 bytes.
-    #[test]
-    fn lower_bound_matches_reference_values() {
-        assert!(
-            (lower_bound(1) - 16.0).abs() < 1e-9
-                && (lower_bound(100) - 1_535.0).abs() < 2.0
-                && (lower_bound(10_000) - 145_194.0).abs() < 2.0
-        );
-    }
 }

@@ -7,12 +7,13 @@ use super::{Paper, Verdict};
 use crate::plot::{Axis, Curve, Plot, Style};
 use bruit_sim::runner;
 use bruit_state::{Order, State};
-use cluster::{Cluster, Participant, Setup, Staleness};
+use cluster::{Cluster, Participant};
+pub use cluster::{Setup, Staleness};
 use precise::Precise;
 
 /// The order in which pending updates are put into a message.
 #[derive(Clone, Copy, Debug)]
-enum Strategy {
+pub enum Strategy {
     /// One of the orders that [`State`] implements.
     Scuttle(Order),
     /// Precise reconciliation, newest update first.
@@ -64,7 +65,7 @@ const UNBOUNDED_STALENESS: f64 = 4.6;
 const UNBOUNDED_SECS: u32 = 15;
 /// The maximum seconds from the end of updates, at 120 s, until no value is stale. The paper converges at 124 to 130 s, and the
 /// re-run at 126 to 132 s.
-const MAX_CONVERGENCE_SECS: f64 = 12.0;
+pub const MAX_CONVERGENCE_SECS: f64 = 12.0;
 /// The maximum time for which a run continues after updates end, in seconds.
 const DRAIN_SECS: u32 = 40;
 /// Explains the differences from the paper, and which ordering bruit does not implement.
@@ -80,18 +81,18 @@ const NOTES: [&str; 3] = [
 
 /// The peak values for one ordering, averaged over participants and runs.
 #[derive(Clone, Copy, Debug)]
-struct Peaks {
+pub struct Peaks {
     /// The maximum staleness, in seconds.
-    staleness: f64,
+    pub staleness: f64,
     /// The maximum number of stale values.
-    stale: f64,
+    pub stale: f64,
     /// The seconds from the last update until no value is stale, or infinity if the run did not converge.
-    convergence: f64,
+    pub convergence: f64,
 }
 
 impl Peaks {
     /// Computes the peaks from the per-second samples of a run whose updates end at second `end`.
-    fn of(samples: &[Staleness], end: u32) -> Peaks {
+    pub fn of(samples: &[Staleness], end: u32) -> Peaks {
         let peak = |metric: fn(&Staleness) -> f64| samples.iter().map(metric).fold(f64::NAN, f64::max);
         let converged = samples.last().filter(|last| last.count == 0.0);
         let convergence = converged.map_or(f64::INFINITY, |_| samples.len() as f64 - f64::from(end));
@@ -111,7 +112,7 @@ impl Peaks {
 }
 
 /// Returns one staleness sample per second until the cluster converges, or no samples if the cluster failed to form.
-fn run(setup: Setup, strategy: Strategy, seed: u64) -> Vec<Staleness> {
+pub fn run(setup: Setup, strategy: Strategy, seed: u64) -> Vec<Staleness> {
     match strategy {
         Strategy::Scuttle(order) => sample_staleness(setup, Cluster::<State>::with_state(setup, order, seed)),
         Strategy::Newest => sample_staleness(setup, Cluster::<Precise>::precise(setup, seed)),
@@ -198,32 +199,4 @@ fn verdicts(row: &Row, peaks: Peaks, tolerance: f64) -> [Verdict; 3] {
             MAX_CONVERGENCE_SECS,
         ),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A small cluster with the same degree of overload as the paper's, which only the command runs.
-    const SMALL: Setup = Setup { participants: 24, keys: 16, values: 19, overload: (10, 40), end: 60 };
-
-    #[test]
-    fn under_overload_depth_keeps_staleness_low_and_all_orders_catch_up() {
-        let [depth, oldest, breadth] = [Order::Depth, Order::Oldest, Order::Breadth]
-            .map(|order| Peaks::of(&run(SMALL, Strategy::Scuttle(order), 1), SMALL.end));
-        let newest = Peaks::of(&run(SMALL, Strategy::Newest, 1), SMALL.end);
-        for peaks in [depth, oldest, breadth, newest] {
-            assert!((1.0..=MAX_CONVERGENCE_SECS).contains(&peaks.convergence), "{peaks:?}");
-        }
-        assert!(depth.staleness < oldest.staleness && oldest.staleness < breadth.staleness, "{depth:?} {oldest:?} {breadth:?}");
-        assert!(
-            newest.staleness > depth.staleness && newest.stale < oldest.stale,
-            "newest first should have fewer stale values that stay stale longer: {newest:?} {oldest:?}"
-        );
-        let unbounded = Peaks::of(&run(Setup { values: usize::MAX, ..SMALL }, Strategy::Scuttle(Order::Breadth), 1), SMALL.end);
-        assert!(
-            unbounded.staleness < breadth.staleness / 2.0,
-            "unbounded messages should avoid overload: {unbounded:?} {breadth:?}"
-        );
-    }
 }

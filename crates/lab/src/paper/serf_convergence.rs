@@ -31,14 +31,14 @@ fn serf_formula(n: f64, loss: f64, round: f64) -> f64 {
 }
 
 /// Returns the first round in which the broadcast has converged by Serf's formula.
-fn serf_rounds(n: u32, loss: f64) -> u32 {
+pub fn serf_rounds(n: u32, loss: f64) -> u32 {
     let converged = |round: &u32| serf_formula(n.into(), loss, f64::from(*round)) >= CONVERGED * f64::from(n);
     (0..MAX_ROUNDS).find(converged).unwrap_or(MAX_ROUNDS)
 }
 
 /// Returns the rounds to convergence by the recurrence in which each informed member gossips to `FANOUT` others per round, and
 /// misses a given uninformed member independently of the other senders.
-fn expected_rounds(n: u32, loss: f64) -> u32 {
+pub fn expected_rounds(n: u32, loss: f64) -> u32 {
     let n = f64::from(n);
     let missed = 1.0 - FANOUT * (1.0 - loss) / (n - 1.0);
     let (mut informed, mut round) = (1.0, 0);
@@ -118,18 +118,3 @@ pub fn paper(sizes: &[u32], runs: u64, threads: usize, done: &mut dyn FnMut()) -
 
 const NOTE: &str = "the formula halves the contact rate, even in the final rounds: there it shrinks the uninformed members by \
                     e^-1.5 per round, whereas three copies per member leave e^-3 of them";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The reference values are those shown on the page and those of an independent simulation.
-    #[test]
-    fn formulas_match_the_page_and_an_independent_simulation() {
-        let groups = [(30, 0.0, 9, 4), (10_000, 0.0, 13, 11), (10_000, 0.25, 17, 13)];
-        for (n, loss, shown, simulated) in groups {
-            assert_eq!(serf_rounds(n, loss), shown, "{n} {loss}");
-            assert!(expected_rounds(n, loss).abs_diff(simulated) <= 1, "{n} {loss}: {}", expected_rounds(n, loss));
-        }
-    }
-}

@@ -21,7 +21,7 @@ const STEPS: u32 = 200;
 /// The number of steps between hypothetical crashes, chosen so that they fall on all phases of a period.
 const STRIDE: usize = 37;
 /// The size of the group in which the gaps between round-robin passes are measured.
-const SMALL_GROUP: u32 = 40;
+pub const SMALL_GROUP: u32 = 40;
 /// The size of the groups in which a member crashes.
 const CRASH_GROUP: u32 = 128;
 const PERIOD: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub const RUNS: u64 = 400;
 
 /// The pings recorded in a group without failures.
-struct PingLog {
+pub struct PingLog {
     /// For each member, the steps at which it was pinged.
     pinged: Vec<Vec<u32>>,
     /// The messages sent per member per period.
@@ -37,14 +37,17 @@ struct PingLog {
 }
 
 /// The time from a crash to the first ping of the crashed member, in periods. The means are taken over members.
-struct Waits {
+pub struct Waits {
     /// The wait in whole periods, including the period of the ping.
-    whole: Mean,
-    time: Mean,
-    longest: f64,
+    pub whole: Mean,
+    /// The wait in fractional periods.
+    pub time: Mean,
+    /// The longest single wait.
+    pub longest: f64,
 }
 
-fn record_pings(n: u32, config: Config, seed: u64) -> PingLog {
+/// Runs a group of `n` members without failures and records when each member is pinged.
+pub fn record_pings(n: u32, config: Config, seed: u64) -> PingLog {
     let mut solo = solo(n, seed, config);
     solo.run(2 * PERIOD);
     let recorded = Rc::new(RefCell::new((0_u64, Vec::new())));
@@ -68,7 +71,7 @@ fn record_pings(n: u32, config: Config, seed: u64) -> PingLog {
 impl PingLog {
     /// Computes the waits for hypothetical crashes. A crash affects nothing before its first ping, so a run without
     /// failures suffices.
-    fn waits(&self) -> Waits {
+    pub fn waits(&self) -> Waits {
         let mut waits = Waits { whole: Mean::default(), time: Mean::default(), longest: 0.0 };
         for pings in &self.pinged {
             let (mut whole, mut time) = (Mean::default(), Mean::default());
@@ -88,7 +91,7 @@ impl PingLog {
 }
 
 /// Returns the maximum number of periods between two pings from one member to the same target.
-fn longest_gap(config: Config, seed: u64, periods: u32) -> u32 {
+pub fn longest_gap(config: Config, seed: u64, periods: u32) -> u32 {
     let mut solo = solo(SMALL_GROUP, seed, config);
     solo.run(2 * PERIOD);
     let recorded = Rc::new(RefCell::new(Vec::new()));
@@ -111,7 +114,7 @@ fn longest_gap(config: Config, seed: u64, periods: u32) -> u32 {
 }
 
 /// Crashes one member and returns the number of periods until it is first suspected.
-fn suspected_after(config: &Config, seed: u64) -> f64 {
+pub fn suspected_after(config: &Config, seed: u64) -> f64 {
     let mut solo = solo(CRASH_GROUP, seed, config.clone());
     let phase = Rng::seeded(seed).between(Duration::ZERO, PERIOD);
     solo.run(2 * PERIOD + phase);
@@ -190,28 +193,3 @@ const NOTES: [&str; 2] = [
     "with a shared order each member is pinged once per period, at the phase of the prober: gaps of 1 + u - v periods give a \
      mean wait of 7/12 of a period and a maximum of two",
 ];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn independent_orders_ping_a_crashed_member_after_e_over_e_minus_1_periods() {
-        let waits = record_pings(200, published(), 3).waits();
-        assert!((waits.whole.mean() - 1.58).abs() < 0.05 && waits.longest > 4.0, "{}", waits.whole.mean());
-        let shared = record_pings(200, Config::of(Profile::Lan), 3).waits();
-        assert!((shared.time.mean() - 0.58).abs() < 0.05 && shared.longest <= 2.0, "{}", shared.time.mean());
-    }
-
-    #[test]
-    fn target_is_pinged_again_within_two_passes() {
-        let gap = longest_gap(published(), 2, 5 * SMALL_GROUP);
-        assert!((SMALL_GROUP..=2 * (SMALL_GROUP - 1) - 1).contains(&gap), "{gap}");
-    }
-
-    #[test]
-    fn crashed_member_is_suspected() {
-        let [independent, shared] = [published(), Config::of(Profile::Lan)].map(|config| suspected_after(&config, 5));
-        assert!(independent > 1.0 && shared < 2.5, "{independent} {shared}");
-    }
-}

@@ -16,10 +16,10 @@ const PERIODS: u64 = 100;
 pub const TOLERANCE: f64 = 0.03;
 
 /// The parameters (q, k): the probability that a packet arrives, and the number of indirect probe helpers.
-const PAIRS: [(f64, u32); 5] = [(0.8, 2), (0.9, 1), (0.9, 3), (0.95, 1), (0.99, 1)];
+pub const PAIRS: [(f64, u32); 5] = [(0.8, 2), (0.9, 1), (0.9, 3), (0.95, 1), (0.99, 1)];
 
 /// Returns the probability that a probe fails: the ping or its ack is lost, and so is one of the four packets of every helper.
-pub(super) fn failure_probability(q: f64, k: u32) -> f64 {
+pub fn failure_probability(q: f64, k: u32) -> f64 {
     let helped = q * q * q * q;
     (1.0 - q * q) * (0..k).fold(1.0, |all, _| all * (1.0 - helped))
 }
@@ -91,16 +91,4 @@ pub fn paper(tolerance: f64, threads: usize, done: &mut dyn FnMut()) -> Paper {
     }
     paper.notes.push("b = (1-q^2)(1-q^4)^k for packets that arrive with probability q".into());
     paper
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failure_probability_matches_published_values() {
-        for ((q, k), b) in PAIRS.into_iter().skip(1).zip([0.0653, 7.73e-3, 1.81e-2, 7.84e-4]) {
-            assert!((failure_probability(q, k) / b - 1.0).abs() < 0.002, "{q} {k}");
-        }
-    }
 }

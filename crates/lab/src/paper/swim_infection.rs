@@ -18,14 +18,15 @@ const MAX_PERIODS: u32 = 60;
 
 /// The periods until an update reached half of the members and the last one, and the number of members that it missed.
 #[derive(Clone, Copy, Debug)]
-struct Metrics {
+pub struct Metrics {
     half: f64,
     last: f64,
-    missed: f64,
+    /// The number of members that the update did not reach.
+    pub missed: f64,
 }
 
 /// Changes one member's tags and tracks the update. If `synchronised` is set, all members start their periods at the same moment.
-fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> Metrics {
+pub fn track_update(n: u32, retransmit: u32, synchronised: bool, seed: u64) -> Metrics {
     let mut solo = solo(n, seed, Config { retransmit, ..published() });
     if synchronised {
         // A member restarts its period after a pause.
@@ -142,14 +143,3 @@ pub fn paper(runs: u64, threads: usize, done: &mut dyn FnMut()) -> Paper {
 const NOTE: &str = "with synchronised periods an ack carries updates from pings of the same period, which is about an \
                     eighth faster than strict rounds; unsynchronised, as in the published measurement, updates are \
                     relayed in mid-period";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn too_few_retransmissions_miss_members() {
-        let missed: f64 = (0..10).map(|seed| track_update(128, 1, true, seed).missed).sum();
-        assert!(missed > 10.0, "{missed}");
-    }
-}

@@ -105,30 +105,3 @@ impl Paper {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn verdict_holds_only_within_its_bounds() {
-        assert!(Verdict::range("a", 2.0, 1.0, 2.0).ok && !Verdict::range("a", 2.1, 1.0, 2.0).ok);
-        assert!(!Verdict::range("a", f64::NAN, 1.0, 2.0).ok);
-        assert!(Verdict::near("a", 0.77, 1.0, 0.3 - 1e-9).ok && !Verdict::near("a", 0.69, 1.0, 0.3).ok);
-        // For p = 0.25 and 10,000 trials, the standard error is 0.00433.
-        assert!(Verdict::share("a", 2_673, 10_000, 0.25).ok && !Verdict::share("a", 2_674, 10_000, 0.25).ok);
-        // For p = 1, the standard error is zero.
-        assert!(Verdict::share("a", 9, 9, 1.0).ok && !Verdict::share("a", 8, 9, 1.0).ok);
-        assert!(Verdict::text("a", "b", "b").ok && !Verdict::text("a", "b", "B").ok);
-    }
-
-    #[test]
-    fn paper_holds_only_if_it_has_claims_and_all_hold() {
-        let mut paper = Paper::default();
-        assert!(!paper.holds());
-        paper.verdicts.push(Verdict::text("a", "b", "b"));
-        assert!(paper.holds());
-        paper.verdicts.push(Verdict::text("a", "b", "c"));
-        assert!(!paper.holds());
-    }
-}

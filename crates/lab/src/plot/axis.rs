@@ -39,17 +39,17 @@ impl Axis {
 
 /// The range and the ticks of an axis, fitted to the data.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct AxisLayout {
+pub struct AxisLayout {
     scale: Scale,
     low: f64,
     high: f64,
     /// The position of each tick, as a fraction of the axis, and its label.
-    pub(super) ticks: Vec<(f64, String)>,
+    pub ticks: Vec<(f64, String)>,
 }
 
 impl AxisLayout {
     /// Fits an axis with about `wanted` ticks to those `values` that `scale` can represent.
-    pub(super) fn fit(scale: Scale, values: impl Iterator<Item = f64>, wanted: usize) -> AxisLayout {
+    pub fn fit(scale: Scale, values: impl Iterator<Item = f64>, wanted: usize) -> AxisLayout {
         let positions = values.filter_map(|value| transform(scale, value));
         let (low, high) = positions.fold((f64::INFINITY, f64::NEG_INFINITY), |(low, high), x| (low.min(x), high.max(x)));
         let (low, high) = if low <= high { (low, high) } else { (0.0, 1.0) };
@@ -66,7 +66,7 @@ impl AxisLayout {
     }
 
     /// Returns the position of `value` as a fraction of the axis, or `None` if the scale cannot represent it.
-    pub(super) fn at(&self, value: f64) -> Option<f64> {
+    pub fn at(&self, value: f64) -> Option<f64> {
         transform(self.scale, value).map(|x| self.share(x))
     }
 
@@ -129,34 +129,4 @@ fn spaced(first: i32, last: i32, wanted: usize) -> impl Iterator<Item = i32> {
     let span = last.abs_diff(first);
     let step = span.div_ceil(wanted as u32).max(1);
     (0..=span.div_ceil(step)).map(move |i| first + (i * step) as i32)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ticks(scale: Scale, values: &[f64]) -> Vec<String> {
-        AxisLayout::fit(scale, values.iter().copied(), 6).ticks.into_iter().map(|tick| tick.1).collect()
-    }
-
-    #[test]
-    fn ticks_are_round_and_enclose_the_data() {
-        assert_eq!(ticks(Scale::Linear, &[9.2, 35.0]), ["0", "10", "20", "30", "40"]);
-        assert_eq!(ticks(Scale::Linear, &[0.31, 0.352]), ["0.31", "0.32", "0.33", "0.34", "0.35", "0.36"]);
-        assert_eq!(ticks(Scale::Log10, &[0.0012, 0.96]), ["0.001", "0.01", "0.1", "1"]);
-        assert_eq!(ticks(Scale::Log10, &[4e-6, 0.03]), ["10⁻⁶", "10⁻⁵", "10⁻⁴", "10⁻³", "10⁻²", "10⁻¹"]);
-        assert_eq!(ticks(Scale::Log10, &[3.0, 40.0]), ["2", "5", "10", "20", "50"]);
-        assert_eq!(ticks(Scale::Log2, &[1024.0, 1_048_576.0]), ["2¹⁰", "2¹²", "2¹⁴", "2¹⁶", "2¹⁸", "2²⁰"]);
-    }
-
-    #[test]
-    fn values_map_into_the_axis_unless_unrepresentable() {
-        let layout = AxisLayout::fit(Scale::Log10, [0.001, 1.0].into_iter(), 6);
-        assert_eq!((layout.at(0.001), layout.at(1.0), layout.at(0.0)), (Some(0.0), Some(1.0), None));
-        for scale in [Scale::Linear, Scale::Log10, Scale::Log2] {
-            let layout = AxisLayout::fit(scale, [4.0].into_iter(), 6);
-            assert!(layout.at(4.0).is_some_and(|share| (0.0..=1.0).contains(&share)) && layout.ticks.len() > 1, "{layout:?}");
-            assert!(!AxisLayout::fit(scale, std::iter::empty(), 6).ticks.is_empty());
-        }
-    }
 }

@@ -1,6 +1,6 @@
 /// A terminal drawing surface of braille characters, each with two by four dots.
 #[derive(Debug)]
-pub(super) struct Canvas {
+pub struct Canvas {
     width: usize,
     height: usize,
     /// The dots set in each cell, as the bits of a Unicode braille pattern.
@@ -11,7 +11,7 @@ pub(super) struct Canvas {
 
 impl Canvas {
     /// Creates an empty canvas of `width` by `height` characters.
-    pub(super) fn new(width: usize, height: usize) -> Canvas {
+    pub fn new(width: usize, height: usize) -> Canvas {
         Canvas { width, height, dots: vec![0; width * height], marks: vec![None; width * height] }
     }
 
@@ -22,7 +22,7 @@ impl Canvas {
     }
 
     /// Draws a line between two points. A `dashed` line omits every other pair of dots.
-    pub(super) fn line(&mut self, from: [f64; 2], to: [f64; 2], dashed: bool) {
+    pub fn line(&mut self, from: [f64; 2], to: [f64; 2], dashed: bool) {
         let ((x0, y0), (x1, y1)) = (self.dot(from[0], from[1]), self.dot(to[0], to[1]));
         let steps = x0.abs_diff(x1).max(y0.abs_diff(y1)).max(1);
         for step in 0..=steps {
@@ -36,34 +36,18 @@ impl Canvas {
     }
 
     /// Places a marker character at a point.
-    pub(super) fn mark(&mut self, [x, y]: [f64; 2], mark: char) {
+    pub fn mark(&mut self, [x, y]: [f64; 2], mark: char) {
         let (x, y) = self.dot(x, y);
         self.marks[y / 4 * self.width + x / 2] = Some(mark);
     }
 
     /// Returns the lines of text, from top to bottom.
-    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         let cell = |i: usize| match (self.marks[i], self.dots[i]) {
             (Some(mark), _) => mark,
             (None, 0) => ' ',
             (None, dots) => char::from_u32(0x2800 + u32::from(dots)).unwrap_or(' '),
         };
         (0..self.height).map(move |row| (row * self.width..(row + 1) * self.width).map(cell).collect())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn draws_lines_and_markers() {
-        let mut canvas = Canvas::new(4, 2);
-        canvas.line([0.0, 0.0], [1.0, 1.0], false);
-        canvas.mark([1.0, 0.0], '●');
-        assert_eq!(canvas.lines().collect::<Vec<_>>(), ["  ⡠⠊", "⡠⠊ ●"]);
-        let mut canvas = Canvas::new(4, 1);
-        canvas.line([0.0, 0.0], [1.0, 0.0], true);
-        assert_eq!(canvas.lines().collect::<Vec<_>>(), ["⣀ ⣀ "]);
     }
 }

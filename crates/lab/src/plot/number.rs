@@ -34,35 +34,7 @@ fn grouped(x: f64) -> String {
 }
 
 /// Formats an integer in superscript: `-4` becomes `⁻⁴`.
-pub(super) fn superscript(exponent: i32) -> String {
+pub fn superscript(exponent: i32) -> String {
     const DIGITS: [char; 10] = ['⁰', '¹', '²', '³', '⁴', '⁵', '⁶', '⁷', '⁸', '⁹'];
     exponent.to_string().chars().map(|c| c.to_digit(10).map_or('⁻', |digit| DIGITS[digit as usize])).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_formatted_compactly() {
-        let cases = [
-            (0.0, "0"),
-            (0.175_734, "0.1757"),
-            (0.5, "0.5"),
-            (16.918, "16.92"),
-            (1.0, "1"),
-            (999.96, "1000"),
-            (12_345.4, "12,345"),
-            (-1_930.0, "-1,930"),
-            (3.62e-6, "3.6e-6"),
-            (1e-6, "1e-6"),
-            (0.001_25, "0.00125"),
-            (f64::INFINITY, "∞"),
-            (f64::NAN, "none"),
-        ];
-        for (x, text) in cases {
-            assert_eq!(format_number(x), text);
-        }
-        assert_eq!(superscript(-14), "⁻¹⁴");
-    }
 }

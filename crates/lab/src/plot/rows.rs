@@ -18,7 +18,7 @@ const TRACK: f64 = 2.0;
 impl Row {
     /// Returns the position of the value on the track, where -1 is the lower bound and 1 is the upper bound. Without an upper
     /// bound, the position reflects the value's relative excess over the lower bound.
-    pub(super) fn position(&self) -> f64 {
+    pub fn position(&self) -> f64 {
         let Some((measured, [low, high])) = self.values else { return 0.0 };
         let position = if measured.is_nan() {
             TRACK
@@ -104,7 +104,7 @@ fn dot(row: &Row, svg: &mut Svg, y: f64, at: impl Fn(f64) -> f64) {
 }
 
 /// Renders the rows as text. `├` and `┤` mark the bounds, `●` a value within them and `◆` a value outside.
-pub(super) fn text(rows: &[Row]) -> Vec<String> {
+pub fn text(rows: &[Row]) -> Vec<String> {
     const CELLS: usize = 33;
     let label_width = rows.iter().map(|row| row.claim.chars().count()).max().unwrap_or(0);
     let cell = |position: f64| ((position + TRACK) / (2.0 * TRACK) * (CELLS - 1) as f64).round() as usize;
@@ -122,31 +122,4 @@ pub(super) fn text(rows: &[Row]) -> Vec<String> {
         format!("{claim}{fill}  {track}  {:>12}  {}", row.measured(), row.bound())
     };
     rows.iter().map(line).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn row(measured: f64, low: f64, high: f64) -> Row {
-        Row { claim: "c".into(), values: Some((measured, [low, high])), ok: (low..=high).contains(&measured) }
-    }
-
-    #[test]
-    fn position_is_relative_to_the_bounds() {
-        let position = |measured, low, high| row(measured, low, high).position();
-        assert_eq!((position(1.0, 1.0, 3.0), position(2.0, 1.0, 3.0), position(3.0, 1.0, 3.0)), (-1.0, 0.0, 1.0));
-        assert_eq!((position(9.0, 1.0, 3.0), position(f64::NAN, 1.0, 3.0)), (2.0, 2.0));
-        assert_eq!((position(0.0, 0.0, 0.0), position(1.0, 0.0, 0.0), position(-1.0, 0.0, 0.0)), (0.0, 2.0, -2.0));
-        assert_eq!(position(1.0, 1.0, f64::INFINITY), -1.0);
-        assert!(position(2.0, 1.0, f64::INFINITY) > -1.0 && position(1e9, 1.0, f64::INFINITY) <= 1.0);
-    }
-
-    #[test]
-    fn text_marks_failed_claims() {
-        let lines = text(&[row(2.0, 1.0, 3.0), row(9.0, 1.0, 3.0), row(0.0, 0.0, 0.0)]);
-        assert_eq!(lines[0], "c  ········├───────●───────┤········             2  1 to 3");
-        assert_eq!(lines[1], "c  ········├───────────────┤·······◆             9  1 to 3");
-        assert_eq!(lines[2], "c  ················●················             0  0");
-    }
 }

@@ -67,20 +67,3 @@ impl Generator {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::case::Act;
-    use crate::swarm::generate;
-
-    #[test]
-    fn half_of_the_cases_use_the_kv_store() {
-        let cases: Vec<_> = (0..200).map(generate).collect();
-        let with = cases.iter().filter(|case| case.kv).count();
-        assert!((70..130).contains(&with), "{with}");
-        let writes = |e: &crate::case::Entry| matches!(e.act, Act::Write { .. });
-        assert!(cases.iter().all(|case| case.kv == case.script.iter().any(writes)));
-        let full = |e: &crate::case::Entry| matches!(e.act, Act::Disk { full: true, .. });
-        assert!((20..90).contains(&cases.iter().filter(|case| case.script.iter().any(full)).count()));
-    }
-}

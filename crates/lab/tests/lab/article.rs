@@ -68,3 +68,9 @@ fn claim_names_are_unique_and_results_are_independent_of_thread_count() {
     let run = |threads| claim("rumor-residue").run(Effort { quick: true, threads });
     assert_eq!(run(1), run(3));
 }
+
+#[test]
+fn claim_without_verdicts_does_not_hold() {
+    let empty = Claim { measure: |_| Vec::new(), ..*claim("rumor-ends") };
+    assert!(!empty.run(Effort { quick: true, threads: 1 }).ok);
+}

@@ -33,6 +33,42 @@ mod beside {
     }
 }
 
+mod figures {
+    use bruit_lab::bench::{Figures, Spread, Trial};
+
+    #[test]
+    fn timeout_sorts_last_and_becomes_none() {
+        let spread = Spread::of([3.0, f64::INFINITY, 1.0]);
+        assert_eq!(spread, Spread { min: Some(1.0), median: Some(3.0), max: None });
+        assert_eq!(Spread::of([]), Spread::default());
+    }
+
+    #[test]
+    fn figures_round_trip_through_json() {
+        let figures = Figures::of(3, &[Trial::default()]);
+        let text = serde_json::to_string(&figures).unwrap();
+        assert!(!text.contains("cpu"), "{text}");
+        assert_eq!(serde_json::from_str::<Figures>(&text).unwrap(), figures);
+    }
+}
+
+mod push {
+    use bruit_lab::bench::push::*;
+
+    /// The two implementations process as many events and reach as many nodes, up to random variation.
+    #[test]
+    fn baseline_does_the_same_work_as_the_rumor_crate() {
+        let nodes = 20_000;
+        let run_to_end = |run: &mut dyn Run| {
+            while run.advance() {}
+            (run.events() as f64 / f64::from(nodes), run.known() as f64 / f64::from(nodes))
+        };
+        let (simulated, baseline) = (run_to_end(&mut Simulated::new(nodes, 1)), run_to_end(&mut Baseline::new(nodes, 1)));
+        assert!((simulated.0 / baseline.0 - 1.0).abs() < 0.02, "{simulated:?} {baseline:?}");
+        assert!((simulated.1 - baseline.1).abs() < 0.004 && simulated.1 > 0.98, "{simulated:?} {baseline:?}");
+    }
+}
+
 mod quiet {
     use bruit_lab::bench::quiet::*;
 

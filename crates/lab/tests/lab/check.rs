@@ -74,3 +74,30 @@ fn replay_reports_the_verdict_of_the_case() {
     assert_eq!(violation, None);
     assert!(output.ends_with("every invariant held\n") && output.contains("change: Up"), "{output}");
 }
+
+mod violation {
+    use bruit_lab::check::{DESCRIPTIONS, Invariant, Violation};
+    use std::time::Duration;
+
+    #[test]
+    fn every_invariant_is_described_in_output_and_manual() {
+        let manual = include_str!("../../../../docs/simulator.md");
+        for &(invariant, description) in DESCRIPTIONS {
+            assert!(
+                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }.to_string().contains(description)
+            );
+            assert!(manual.contains(&format!("| {invariant:?} | {description} |")), "{invariant:?}");
+        }
+    }
+
+    #[test]
+    fn similarity_ignores_ids_but_not_wording_or_invariant() {
+        let violation =
+            |invariant, message: &str| Violation { at: Duration::ZERO, invariant, node: None, message: message.into() };
+        let stop = violation(Invariant::M7, "both processes with the same name had to stop");
+        assert!(!stop.is_similar(&violation(Invariant::M7, "two processes have the id 24115845fe5ac2fb")));
+        let dead = violation(Invariant::M4, "24115845fe5ac2fb is alive but was declared dead");
+        assert!(dead.is_similar(&violation(Invariant::M4, "7fdde2311b350f20 is alive but was declared dead")));
+        assert!(!dead.is_similar(&violation(Invariant::M5, &dead.message)));
+    }
+}

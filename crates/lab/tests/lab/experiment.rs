@@ -4,6 +4,7 @@ use bruit_lab::antientropy::spread;
 use bruit_lab::epidemic::simulate;
 use bruit_lab::experiment::*;
 use bruit_rumor::{Config, Exchange, Stop};
+use std::collections::BTreeMap;
 
 pub(super) const FAULT_FREE: Experiment =
     Experiment { nodes: 300, seed: 7, loss_ppm: 0, crash: None, churn_ppm: 0, cut: None, latency: None, horizon: 1000 };
@@ -521,4 +522,45 @@ mod catalog {
             assert_eq!((setup.to_string().as_str(), setup.display_name().as_str()), (expanded, typed));
         }
     }
+}
+
+#[test]
+fn latency_round_trips_through_text() {
+    for text in ["50ms", "20ms..80ms", "pairs:10ms..50ms", "exponential:1ms+20ms", "log-normal:5ms+300ms", "regions"] {
+        assert_eq!(text.parse::<Latency>().map(|latency| latency.to_string()), Ok(text.to_owned()));
+    }
+    assert_eq!("1s..2s".parse::<Latency>().map(|latency| latency.to_string()), Ok("1000ms..2000ms".into()));
+    for invalid_value in ["", "20", "0ms", "80ms..20ms", "11s", "exponential:20ms", "normal:1ms+1ms", "99999999999s", "1ms+1ms"] {
+        assert!(invalid_value.parse::<Latency>().is_err(), "{invalid_value}");
+    }
+}
+
+#[test]
+fn churn_keeps_the_size_constant_and_delays_slot_reuse() {
+    // 0.5% of 300 nodes is three departures every two cycles.
+    let experiment = Experiment { churn_ppm: 5_000, ..FAULT_FREE };
+    assert_eq!(experiment.slots(), 315);
+    let (mut population, mut left) = (Population::new(&experiment), BTreeMap::new());
+    let mut all = 0;
+    for cycle in 1..=200 {
+        for (leaves, joins) in population.apply_churn(cycle) {
+            all += 1;
+            let since = left.remove(&joins).unwrap_or(0);
+            assert!(
+                cycle - since >= u64::from(STALE_CYCLES) || since == 0,
+                "slot {joins} was vacated in {since} and reused in {cycle}"
+            );
+            assert_eq!(left.insert(leaves, cycle), None, "a node left twice");
+        }
+        let present: std::collections::BTreeSet<u32> = population.present.iter().copied().collect();
+        assert_eq!((present.len(), population.departed().count()), (300, 15));
+        assert!(population.departed().all(|slot| !present.contains(&slot)));
+    }
+    assert_eq!(all, 300);
+}
+
+#[test]
+fn no_node_leaves_without_churn() {
+    let mut population = Population::new(&FAULT_FREE);
+    assert!((0..100).all(|cycle| population.apply_churn(cycle).is_empty()) && population.departed().next().is_none());
 }

@@ -1,11 +1,12 @@
 //! Integration tests of `bruit-lab`.
 //!
-//! A test that runs a simulation belongs here. As a unit test it would make the compiler generate and optimise that
-//! simulation a second time, which takes as long as building the library.
+//! Every test of the crate belongs here. Unit tests would make the compiler build the library a second time, so it sets
+//! `test = false`, and a test in `src/` would not run.
 
 mod antientropy;
 mod article;
 mod bench;
+mod case;
 mod check;
 mod compare;
 mod crossover;
@@ -16,10 +17,13 @@ mod group;
 mod miss;
 mod multicast;
 mod mutants;
+mod overlay;
 mod overload;
 mod paper;
+mod plot;
 mod rounds;
 mod shrink;
 mod solo;
+mod swarm;
 mod sweep;
 mod timed;

@@ -18,3 +18,11 @@ fn unmet_target_is_not_confirmed() {
     let stricter = Proof { miss: proof.seen / 2.0, ..proof };
     assert!(!stricter.holds(), "{stricter:?}");
 }
+
+/// The reference values are the one-sided 99 % limits of Garwood 1936. At 100 the limit is close to the normal approximation.
+#[test]
+fn upper_limit_matches_published_tables() {
+    for (seen, limit) in [(0, 4.605), (1, 6.638), (10, 20.14), (100, 125.84)] {
+        assert!((poisson_upper_limit(seen) / limit - 1.0).abs() < 2e-3, "{seen}: {}", poisson_upper_limit(seen));
+    }
+}

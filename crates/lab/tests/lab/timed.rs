@@ -123,3 +123,22 @@ fn callback_can_stop_the_run() {
     });
     assert_eq!((seen, outcome.over), (3, false));
 }
+
+mod delays {
+    use bruit_lab::experiment::timed::{CRASHED, Change};
+    use bruit_lab::experiment::{Delays, Outcome, State};
+
+    #[test]
+    fn percentiles_count_only_live_nodes() {
+        let mut delays = Delays::new(4);
+        let (informed, removed) = (State::Infective as u8, State::Removed as u8);
+        for (at_us, node, now) in
+            [(0, 0, informed), (5_000, 1, CRASHED), (20_000, 2, informed), (25_000, 0, removed), (31_000, 3, informed)]
+        {
+            delays.record(&Change { at_us, node, now, from: None });
+        }
+        let mut outcome = Outcome::default();
+        delays.write_to(&mut outcome);
+        assert_eq!((outcome.t50, outcome.t99, outcome.last), (Some(0.02), Some(0.031), 0.031));
+    }
+}

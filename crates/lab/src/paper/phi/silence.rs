@@ -45,7 +45,7 @@ impl Observer {
 
 /// The observations of a crash by nodes that gossip once per second.
 #[derive(Debug)]
-pub(super) struct Silence {
+pub struct Silence {
     observers: Vec<Observer>,
     crashed: Time,
     every: Duration,
@@ -53,7 +53,7 @@ pub(super) struct Silence {
 
 impl Silence {
     /// Starts a cluster, lets it gossip for `gossip`, then crashes one node and records its detection.
-    pub(super) fn measure(gossip: Duration) -> Silence {
+    pub fn measure(gossip: Duration) -> Silence {
         let config = Arc::new(Config::phi());
         let every = config.every;
         let mut net = Harness::new(NODES, 1, Links::default(), |me| {
@@ -70,7 +70,8 @@ impl Silence {
         Silence { observers, crashed, every }
     }
 
-    pub(super) fn verdicts(&self) -> [Verdict; 2] {
+    /// Checks the measured silences against the 18.42 mean intervals at which phi reaches 8.
+    pub fn verdicts(&self) -> [Verdict; 2] {
         let excess_rounds = self.observers.iter().map(|observer| observer.excess_rounds(self.every).unwrap_or(f64::INFINITY));
         let (min, max) = excess_rounds.fold((f64::INFINITY, f64::NEG_INFINITY), |(a, b), x| (a.min(x), b.max(x)));
         let claim =

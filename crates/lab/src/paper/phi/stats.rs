@@ -13,20 +13,20 @@ const MAX_SILENCE_US: u64 = 1 << 30;
 
 /// The results of running the detector with the normal distribution over a trace.
 #[derive(Clone, Debug)]
-pub(super) struct Stats {
+pub struct Stats {
     lost: f64,
     mean: f64,
     deviation: f64,
     delay: (f64, f64),
     /// For each threshold, the mistakes per second and the detection time in seconds. The detection time is the mean one-way
     /// delay plus the mean silence that convicts.
-    pub(super) points: Vec<(f64, f64)>,
+    pub points: Vec<(f64, f64)>,
 }
 
 impl Stats {
     /// Runs the detector over `trace`. Every interval enters the window, including outages. Counting starts
     /// when the window is full.
-    pub(super) fn of(trace: &Trace, window: usize, thresholds: &[f64]) -> Stats {
+    pub fn of(trace: &Trace, window: usize, thresholds: &[f64]) -> Stats {
         let (mut mistakes, mut silences, mut samples) = (vec![0u32; thresholds.len()], vec![0u64; thresholds.len()], 0u64);
         let mut arrivals = ArrivalWindow::new(window);
         let mut began = Time::ZERO;
@@ -58,7 +58,7 @@ impl Stats {
     }
 
     /// Checks that the statistics of the trace match the published ones.
-    pub(super) fn trace_verdicts(&self) -> [Verdict; 5] {
+    pub fn trace_verdicts(&self) -> [Verdict; 5] {
         [
             Verdict::near("trace: loss rate, published .40 %", self.lost, PUBLISHED_LOSS, TOLERANCE),
             Verdict::near("trace: mean inter-arrival time, ms, published 103.9", self.mean, PUBLISHED_MEAN, TOLERANCE),

@@ -48,7 +48,7 @@ const SPIKE: (f64, f64) = (6.8, 0.4);
 
 /// A synthetic heartbeat trace.
 #[derive(Clone, Debug)]
-pub(super) struct Trace {
+pub struct Trace {
     /// The arrival times in ms, in ascending order.
     pub(super) arrivals: Vec<f64>,
     /// The mean and the standard deviation of the one-way delay, in ms.
@@ -63,7 +63,7 @@ pub(super) const PUBLISHED_DELAY: (f64, f64) = (DELAY_MEAN, DELAY_DEVIATION);
 
 impl Trace {
     /// Generates a trace with the published bursts, intervals and delay moments.
-    pub(super) fn published() -> Trace {
+    pub fn published() -> Trace {
         let mut rng = Rng::seeded(1);
         let lost = losses(&mut rng);
         let mut link = Link::default();

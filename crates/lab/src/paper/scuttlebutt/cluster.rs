@@ -14,15 +14,17 @@ const SETTLE_TIMEOUT_SECS: usize = 600;
 
 /// The size and the schedule of the experiment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Setup {
-    pub(super) participants: u32,
-    pub(super) keys: u32,
+pub struct Setup {
+    /// The number of nodes.
+    pub participants: u32,
+    /// The number of keys that each participant owns.
+    pub keys: u32,
     /// The maximum number of values per message.
-    pub(super) values: usize,
+    pub values: usize,
     /// The start and the end of the phase with a doubled update rate, in seconds.
-    pub(super) overload: (u32, u32),
+    pub overload: (u32, u32),
     /// The second at which updates stop.
-    pub(super) end: u32,
+    pub end: u32,
 }
 
 impl Setup {
@@ -41,7 +43,7 @@ impl Setup {
 
 /// The staleness at one moment, averaged over participants.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Staleness {
+pub struct Staleness {
     /// The maximum time since a held value was overwritten at its owner, in seconds.
     pub(super) longest: f64,
     /// The number of held values that have been overwritten at their owners.

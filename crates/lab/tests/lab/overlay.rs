@@ -1,6 +1,13 @@
-use super::*;
-use bruit_proto::Peers;
+//! Overlay nodes: connectivity after mass joins, and conformance.
+
+use bruit_hyparview::HyParView;
+use bruit_kit::Roster;
+use bruit_lab::overlay::*;
 use bruit_proto::laws::ConformanceTest;
+use bruit_proto::{PeerId, Peers, Record};
+use bruit_sim::{Links, Solo};
+use std::sync::Arc;
+use std::time::Duration;
 
 fn hyparview(record: &Arc<Record>) -> HyParView {
     HyParView::new(Arc::default(), record.clone()).expect("default config is valid")
@@ -34,7 +41,7 @@ fn node_passes_composition_conformance_tests() {
             Node::new(ids[i], 1, hyparview(&records[i]), Flood::new(FANOUT, Some(Duration::from_millis(20))))
         },
         greet: &|site, node: &mut Node<HyParView, Flood>, cx| node.join(cx, PeerId::contact(u64::from(site % 5) + 1)),
-        arbitrary: &|rng| node::Message::Items(flood::Message::Item(rng.below(50), 1)),
+        arbitrary: &|rng| NodeMessage::Items(FloodMessage::Item(rng.below(50), 1)),
         timers: 4,
         holds: &|node| node.view.memory(),
         most: 16 << 10,

@@ -1,0 +1,50 @@
+//! Generation of random cases from a seed.
+
+use bruit_lab::case::{Act, Case, Entry};
+use bruit_lab::swarm::generate;
+use std::time::Duration;
+
+#[test]
+fn every_seed_generates_a_valid_case() {
+    for seed in 0..300 {
+        let case = generate(seed);
+        assert_eq!(Case::parse(&case.text()), Ok(case.clone()));
+        assert!(case.end() >= Duration::from_secs(600) && (5..=41).contains(&case.nodes));
+        assert_eq!(generate(seed), case);
+    }
+}
+
+#[test]
+fn each_class_of_fault_is_in_some_cases_and_absent_from_others() {
+    let count = |f: fn(&Act) -> bool| (0..200).filter(|s| generate(*s).script.iter().any(|e| f(&e.act))).count();
+    let classes: [fn(&Act) -> bool; 10] = [
+        |a| matches!(a, Act::Cut { .. }),
+        |a| matches!(a, Act::OneWay { .. }),
+        |a| matches!(a, Act::Kill { unplug: true, .. }),
+        |a| matches!(a, Act::Pause { .. }),
+        |a| matches!(a, Act::Slow { .. }),
+        |a| matches!(a, Act::Clog { .. }),
+        |a| matches!(a, Act::Clock { .. }),
+        |a| matches!(a, Act::Leave { .. }),
+        |a| matches!(a, Act::Links { .. }),
+        |a| matches!(a, Act::Claim { .. }),
+    ];
+    for class in classes {
+        assert!((60..180).contains(&count(class)), "{}", count(class));
+    }
+    let benign: Vec<Case> = (0..400).map(generate).filter(Case::is_benign).collect();
+    assert!((12..60).contains(&benign.len()), "{}", benign.len());
+    assert!(benign.iter().any(|case| case.script.iter().any(|e| matches!(e.act, Act::Slow { .. }))));
+    assert!((30..70).contains(&(0..200).filter(|s| generate(*s).sealed).count()));
+}
+
+#[test]
+fn half_of_the_cases_use_the_kv_store() {
+    let cases: Vec<_> = (0..200).map(generate).collect();
+    let with = cases.iter().filter(|case| case.kv).count();
+    assert!((70..130).contains(&with), "{with}");
+    let writes = |e: &Entry| matches!(e.act, Act::Write { .. });
+    assert!(cases.iter().all(|case| case.kv == case.script.iter().any(writes)));
+    let full = |e: &Entry| matches!(e.act, Act::Disk { full: true, .. });
+    assert!((20..90).contains(&cases.iter().filter(|case| case.script.iter().any(full)).count()));
+}
