@@ -53,10 +53,16 @@ impl fmt::Debug for KeyHash {
 mod tests {
     use super::*;
 
+    /// Hashes are stored on disk and sent to peers, so they must never change. Each expected value is the output of
+    /// `printf KEY | openssl mac -macopt hexkey:00000000000000000000000000000000 SIPHASH`, read as a little-endian integer.
     #[test]
-    fn hash_is_deterministic_and_round_trips_through_a_mark() {
-        assert_eq!(format!("{:?}", KeyHash::of("bucket/photos")), format!("{:?}", KeyHash::of("bucket/photos")));
-        assert_ne!(KeyHash::of("a"), KeyHash::of("b"));
+    fn hash_matches_known_values() {
+        assert_eq!(KeyHash::of("a"), KeyHash(0x2573_cd0e_8904_c4e6_bea0_379c_744e_ccff));
+        assert_eq!(KeyHash::of("bucket/photos"), KeyHash(0xaf57_71ea_24d9_8c94_2a3e_068c_3ef1_4c5e));
+    }
+
+    #[test]
+    fn hash_round_trips_through_a_position() {
         let hash = KeyHash::of("a");
         assert_eq!(KeyHash::at(hash.position()), hash);
     }
