@@ -244,7 +244,7 @@ fn setups_parse_and_invalid_ones_are_rejected_with_a_reason() {
         ("push-pull-averaging:accuracy=0", "accuracy must be between 0.0001% and 100%"),
         ("membership:k=2", "membership has no setting k"),
         ("events:spread=glue", "invalid spread \"glue\": expected backlog, rumor, mail, tree or plumtree"),
-        ("endpoint-state:live=4", "4 live peers a round; give 1, 2 or 3"),
+        ("endpoint-state:live=4", "invalid number of live peers per round 4: must be 1, 2 or 3"),
     ] {
         let setup = invalid.parse().expect("well formed");
         assert_eq!(run(&setup, &FAULT_FREE, |_| panic!("an invalid setup must not run")), Err(error.into()));
