@@ -364,7 +364,8 @@ impl<S: Spread> Protocol for Events<S> {
     }
 
     /// Records the start of membership when the first peer comes up.
-    fn on_peer(&mut self, cx: &mut Context<'_, Self>, _: PeerId, change: Change) {
+    fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        self.loss_detection.on_peer_change(peer);
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
             self.member_since = cx.now;
         }

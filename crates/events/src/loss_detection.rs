@@ -29,6 +29,13 @@ pub(crate) struct LossDetection {
     clock_shared_with: Option<PeerId>,
 }
 
+impl LossDetection {
+    /// The peer may have restarted without its disk, in which case it needs the restored clock again.
+    pub(crate) fn on_peer_change(&mut self, peer: PeerId) {
+        self.clock_shared_with.take_if(|shared_with| *shared_with == peer);
+    }
+}
+
 impl<S: Spread> Events<S> {
     /// Handles the runs of a peer's ledger.
     pub(crate) fn on_runs(&mut self, cx: &mut Context<'_, Self>, runs: impl Iterator<Item = Run>) {

@@ -31,7 +31,7 @@ pub(crate) struct WaitOptions {
     /// At least N members are alive, including the agent.
     ///
     /// With partial membership, this uses the agent's estimate of the cluster size.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) members: Option<u64>,
     /// This member is alive, or has the --status. Can be repeated.
     ///
@@ -58,10 +58,10 @@ pub(crate) struct WaitOptions {
     #[arg(long, help_heading = CONDITIONS, requires = "entries", conflicts_with = "value")]
     pub(crate) absent: bool,
     /// The key-value store has at least N replicas, including the agent.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) replicas: Option<u64>,
     /// At least N members of the hash ring are ready.
-    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, help_heading = CONDITIONS, value_name = "N", value_parser = value_parser!(u64).range(1..=1_000_000))]
     pub(crate) ring_members: Option<u64>,
 }
 

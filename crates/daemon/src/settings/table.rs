@@ -97,7 +97,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
         .help("Tag for this node. Tags are visible to all members and can select the recipients of an event"),
     Setting::new("events.spread", Word, |s, v| choice(v, &events::DISSEMINATIONS).map(|x| s.events.dissemination = x))
         .flag("--events-spread", "WAY").default("backlog").takes("`backlog`, `rumor`, `mail`, `tree`")
-        .help("Dissemination protocol for events: backlog, rumor, mail or tree. Must be the same on all nodes"),
+        .help("Dissemination protocol for events: backlog, rumor, mail or tree. Should be the same on all nodes"),
     Setting::new("events.rumor_every", Text, events::rumor_every)
         .takes("a duration above zero")
         .help("Interval between a node's rumor rounds, with `spread = \"rumor\"`. Defaults to 100ms, or 500ms with the `wan` \

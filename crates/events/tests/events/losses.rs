@@ -2,7 +2,7 @@
 
 use crate::common::Cluster;
 use bruit_events::Config;
-use bruit_proto::Duration;
+use bruit_proto::{Change, Duration, PeerId, Protocol};
 use std::collections::BTreeMap;
 
 /// Members with disks and a window of 64 events.
@@ -135,4 +135,21 @@ fn events_of_a_sender_whose_clock_is_below_everyones_join_are_counted() {
     cluster.net.heal();
     cluster.run(60);
     assert_eq!([1, 2, 3, 4, 5, 6].map(|i| cluster.events(i).missed()), [3, 3, 3, 3, 3, 0]);
+}
+
+#[test]
+fn a_member_that_lost_its_disk_after_a_full_restart_has_missed_nothing() {
+    let mut cluster = cluster(2, 6);
+    send(&mut cluster, &[1], 20);
+    cluster.run(3);
+    (1..=2).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
+    cluster.run(10);
+    cluster.restart_with(2, 80, BTreeMap::new());
+    cluster.net.turn(1, |node, cx| node.on_peer(cx, PeerId(2), Change::Changed));
+    cluster.run(5);
+    send(&mut cluster, &[1], 2);
+    cluster.run(3);
+    cluster.restart_from_disk(2, 81);
+    cluster.run(10);
+    assert_eq!(cluster.events(2).missed(), 0);
 }
