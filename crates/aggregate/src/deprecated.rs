@@ -31,19 +31,19 @@ pub type Sketch = QuantileSketch;
 
 /// Former name of [`MAX_QUERIES`].
 #[deprecated(since = "0.2.0", note = "renamed to `MAX_QUERIES`")]
-pub const MAX_ASKED: usize = MAX_QUERIES;
+pub const MAX_ASKED: usize = 32;
 
 /// Former name of [`MAX_STANDING_QUERIES`].
 #[deprecated(since = "0.2.0", note = "renamed to `MAX_STANDING_QUERIES`")]
-pub const MAX_KEPT: usize = MAX_STANDING_QUERIES;
+pub const MAX_KEPT: usize = 32;
 
 /// Former name of [`MAX_GAUGES`].
 #[deprecated(since = "0.2.0", note = "renamed to `MAX_GAUGES`")]
-pub const MAX_NUMBERS: usize = MAX_GAUGES;
+pub const MAX_NUMBERS: usize = 64;
 
 /// Former name of [`MAX_VALUE`].
 #[deprecated(since = "0.2.0", note = "renamed to `MAX_VALUE`")]
-pub const MOST: f64 = MAX_VALUE;
+pub const MOST: f64 = 1e100;
 
 impl Aggregate {
     /// Former name of [`query`](Aggregate::query).
@@ -110,3 +110,11 @@ impl Query {
         self.gauge()
     }
 }
+
+const _: () = assert!(MAX_QUERIES == 32, "`MAX_ASKED` must keep the same value");
+
+const _: () = assert!(MAX_STANDING_QUERIES == 32, "`MAX_KEPT` must keep the same value");
+
+const _: () = assert!(MAX_GAUGES == 64, "`MAX_NUMBERS` must keep the same value");
+
+const _: () = assert!(MAX_VALUE == 1e100, "`MOST` must keep the same value");

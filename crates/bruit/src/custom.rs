@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct Factory(Arc<MakeProtocol>);
 
-type MakeProtocol = dyn Fn(&Local) -> (guest::CustomProtocol, Listeners) + Send + Sync;
+type MakeProtocol = dyn Fn(&Local) -> (guest::Guest, Listeners) + Send + Sync;
 
 /// A type-erased [`TypedSubscribers`], since [`Node`](crate::Node) is not generic over the custom protocol.
 pub(crate) type Listeners = Arc<dyn Any + Send + Sync>;
@@ -48,11 +48,11 @@ impl Factory {
             let typed = Arc::new(TypedSubscribers::<P> { subscribers: Subscribers::default(), protocol: PhantomData });
             let sender = EventSender(Arc::clone(&typed));
             let publish = move |event| sender.0.subscribers.publish(&Notification::Event(event));
-            (guest::CustomProtocol::new(Arc::clone(&name), make(local), publish), typed)
+            (guest::Guest::new(Arc::clone(&name), make(local), publish), typed)
         }))
     }
 
-    pub(crate) fn make(&self, local: &Local) -> (guest::CustomProtocol, Listeners) {
+    pub(crate) fn make(&self, local: &Local) -> (guest::Guest, Listeners) {
         (self.0)(local)
     }
 }

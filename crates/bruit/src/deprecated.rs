@@ -47,7 +47,7 @@ pub type Recent = crate::RecentEvents;
 
 /// Former name of [`EVENT_QUEUE_CAPACITY`](crate::EVENT_QUEUE_CAPACITY).
 #[deprecated(since = "0.2.0", note = "renamed to `EVENT_QUEUE_CAPACITY`")]
-pub const EVENTS_KEPT: usize = crate::EVENT_QUEUE_CAPACITY;
+pub const EVENTS_KEPT: usize = 4096;
 
 impl Node {
     /// Former name of [`send_to`](Self::send_to).
@@ -344,3 +344,5 @@ pub(crate) mod testkit {
         }
     }
 }
+
+const _: () = assert!(crate::EVENT_QUEUE_CAPACITY == 4096, "`EVENTS_KEPT` must keep the same value");

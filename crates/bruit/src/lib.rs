@@ -137,6 +137,7 @@ mod write_ahead;
 pub use aggregate::{Aggregates, NodeValue, StandingResult, Summary, Watch};
 pub use bruit_node::{
     BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
+    TransportCounters,
 };
 /// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;
@@ -196,7 +197,7 @@ pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Sealin
 
 // Former names of re-exported items.
 #[allow(deprecated)]
-pub use bruit_node::TAPPED;
+pub use bruit_node::{Lane, TAPPED};
 #[cfg(feature = "aggregate")]
 #[allow(deprecated)]
 pub use bruit_stacks::aggregate::{Question, Sketch};

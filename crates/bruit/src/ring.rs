@@ -113,7 +113,7 @@ impl RingHandle<'_> {
     pub fn watch(&self) -> Result<Watch, CallError> {
         let mut state = self.state()?.clone();
         state.snapshot.mark_changed();
-        Ok(Watch { state, change_waiter: ChangeWaiter::default() })
+        Ok(Watch(state, ChangeWaiter::default()))
     }
 
     /// Sets this node's ring status. A node starts as [`Joining`](RingStatus::Joining), while [`RingSnapshot::moves`] lists the
@@ -230,15 +230,12 @@ impl RingHandle<'_> {
 }
 
 /// A [`Stream`] of ring snapshots, returned by [`RingHandle::watch`].
-pub struct Watch {
-    state: RingState,
-    change_waiter: ChangeWaiter,
-}
+pub struct Watch(RingState, ChangeWaiter);
 
 impl Watch {
     /// Returns the current snapshot without waiting. It is empty once the node has left the cluster or stopped.
     pub fn now(&self) -> Arc<RingSnapshot> {
-        self.state.current()
+        self.0.current()
     }
 
     /// Returns the current ring: at once on the first call, and then after each change. Changes that occur between two calls are
@@ -255,7 +252,7 @@ impl Stream for Watch {
     type Item = Arc<RingSnapshot>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Arc<RingSnapshot>>> {
-        let Watch { state, change_waiter } = self.get_mut();
+        let Watch(state, change_waiter) = self.get_mut();
         let Ok(()) = ready!(change_waiter.poll(&state.snapshot, cx)) else { return Poll::Ready(None) };
         let snapshot = Arc::clone(&state.snapshot.borrow_and_update());
         Poll::Ready((!state.has_departed()).then_some(snapshot))
@@ -264,6 +261,6 @@ impl Stream for Watch {
 
 impl std::fmt::Debug for Watch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Watch").field(&self.state).finish()
+        f.debug_tuple("Watch").field(&self.0).finish()
     }
 }

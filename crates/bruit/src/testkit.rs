@@ -32,7 +32,9 @@ use std::time::Duration;
 
 #[allow(deprecated)]
 pub use crate::deprecated::testkit::PATIENCE;
-pub use bruit_sim::{Links, Traffic, World};
+#[allow(deprecated)]
+pub use bruit_sim::{Birth, Told};
+pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
 
 /// The virtual time after which [`Cluster::run_until`] gives up.
 pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -83,7 +85,7 @@ impl Cluster<Full> {
         self.make = Some(Box::new(move |local| {
             let (events, node) = (Arc::clone(&events), local.record.name().to_owned());
             let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
-            full(local).with_guest(guest::CustomProtocol::new(name, make(local), publish))
+            full(local).with_guest(guest::Guest::new(name, make(local), publish))
         }));
         self
     }

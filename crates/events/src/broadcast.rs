@@ -30,7 +30,7 @@ impl<S: Spread> Events<S> {
     /// Broadcasts an event like [`event`](Events::event), and tracks its coverage: the set of nodes that have delivered it.
     ///
     /// [`Event::Covered`](crate::Event::Covered) is emitted whenever the coverage grows, and [`covered`](Events::covered) returns
-    /// it. Tracking ends with [`cancel_coverage`](Events::cancel_coverage) or after [`Events::COVERAGE_TIMEOUT`].
+    /// it. Tracking ends with [`cancel_coverage`](Events::cancel_coverage) or after [`Events::COVERED_FOR`].
     ///
     /// # Errors
     /// Returns [`Refused`] in the same cases as [`event`](Events::event).

@@ -42,7 +42,7 @@ pub enum BadConfig {
     /// `payload` is above [`UserEvent::MAX_PAYLOAD`].
     Payload(usize),
     /// `window` is zero or above [`Config::MAX_WINDOW`].
-    DedupWindow(usize),
+    Window(usize),
     /// `window_bytes` is below [`UserEvent::MAX_SIZE`] or above [`Config::MAX_WINDOW_BYTES`].
     WindowBytes(usize),
 }
@@ -53,7 +53,7 @@ impl fmt::Display for BadConfig {
             BadConfig::Payload(n) => {
                 write!(f, "invalid event payload limit of {n} bytes: must be at most {}", UserEvent::MAX_PAYLOAD)
             }
-            BadConfig::DedupWindow(n) => {
+            BadConfig::Window(n) => {
                 write!(f, "invalid event window of {n} events: must be between 1 and {}", Config::MAX_WINDOW)
             }
             BadConfig::WindowBytes(n) => {
@@ -85,7 +85,7 @@ impl Config {
             return Err(BadConfig::Payload(self.payload));
         }
         if !(1..=Config::MAX_WINDOW).contains(&self.window) {
-            return Err(BadConfig::DedupWindow(self.window));
+            return Err(BadConfig::Window(self.window));
         }
         if !(UserEvent::MAX_SIZE..=Config::MAX_WINDOW_BYTES).contains(&self.window_bytes) {
             return Err(BadConfig::WindowBytes(self.window_bytes));

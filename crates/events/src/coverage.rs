@@ -34,7 +34,7 @@ pub enum Covered {
 
 impl<S: Spread> Events<S> {
     /// The time for which coverage is tracked, and thus the longest that a caller can wait for it.
-    pub const COVERAGE_TIMEOUT: Duration = Duration::from_secs(60);
+    pub const COVERED_FOR: Duration = Duration::from_secs(60);
 
     /// Returns the nodes that have delivered an event, or `None` unless the event is local and its coverage is being tracked.
     pub fn covered(&self, id: EventId) -> Option<Covered> {
@@ -214,7 +214,7 @@ impl<S: Spread> Events<S> {
     }
 
     fn expire(&mut self, now: Time) {
-        self.trackers.retain(|tracker| now.since(tracker.started) < Self::COVERAGE_TIMEOUT);
+        self.trackers.retain(|tracker| now.since(tracker.started) < Self::COVERED_FOR);
     }
 
     fn schedule_reports(&self, cx: &mut Context<'_, Self>) {

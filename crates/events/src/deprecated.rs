@@ -49,10 +49,6 @@ impl Events {
 }
 
 impl<S: Spread> Events<S> {
-    /// Former name of [`COVERAGE_TIMEOUT`](Self::COVERAGE_TIMEOUT).
-    #[deprecated(since = "0.2.0", note = "renamed to `COVERAGE_TIMEOUT`")]
-    pub const COVERED_FOR: Duration = Self::COVERAGE_TIMEOUT;
-
     /// Former name of [`with_persistence`](Self::with_persistence).
     #[deprecated(since = "0.2.0", note = "renamed to `with_persistence`")]
     pub fn keep(self, restored: &Restored) -> Self {

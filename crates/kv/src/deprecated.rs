@@ -41,7 +41,7 @@ pub use crate::KeyHash as Name;
 
 /// Former name of [`SHARED_PREFIX`].
 #[deprecated(since = "0.2.0", note = "renamed to `SHARED_PREFIX`")]
-pub const SHARED: &str = SHARED_PREFIX;
+pub const SHARED: &str = "state/";
 
 impl Kv {
     /// Former name of [`conflicting_peers`](Kv::conflicting_peers).
@@ -120,3 +120,5 @@ impl Table {
         self.received_from(row)
     }
 }
+
+const _: () = assert!(matches!(SHARED_PREFIX.as_bytes(), b"state/"));

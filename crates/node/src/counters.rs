@@ -6,7 +6,7 @@ pub const MAX_REASONS: usize = 64;
 
 /// Traffic counters for one transport: datagrams or streams. Byte counts are UDP or TCP payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct TransportCounters {
     /// Datagrams or frames received, including invalid ones.
     pub received: u64,
     /// Bytes received.
@@ -92,9 +92,9 @@ impl Reasons {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Datagram (UDP) traffic.
-    pub datagrams: Traffic,
+    pub datagrams: TransportCounters,
     /// Stream (TCP) traffic.
-    pub streams: Traffic,
+    pub streams: TransportCounters,
     errors: Option<Box<ErrorCounters>>,
 }
 

@@ -1,17 +1,17 @@
 //! Deprecated aliases of renamed items.
 
-use crate::{Directory, EncryptionConfig, Node, Now, PAUSE_THRESHOLD, Scratch, TAP_CAPACITY, Tally, Traffic};
+use crate::{Directory, EncryptionConfig, Node, Now, PAUSE_THRESHOLD, Scratch, TAP_CAPACITY, Tally, TransportCounters};
 use bruit_proto::{PeerId, Protocol};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Former name of [`Traffic`].
-#[deprecated(since = "0.2.0", note = "renamed to `Traffic`")]
-pub type Lane = Traffic;
+/// Former name of [`TransportCounters`].
+#[deprecated(since = "0.2.0", note = "renamed to `TransportCounters`")]
+pub type Lane = TransportCounters;
 
 /// Former name of [`TAP_CAPACITY`].
 #[deprecated(since = "0.2.0", note = "renamed to `TAP_CAPACITY`")]
-pub const TAPPED: usize = TAP_CAPACITY;
+pub const TAPPED: usize = 20;
 
 /// Former name of [`PAUSE_THRESHOLD`].
 #[deprecated(since = "0.2.0", note = "renamed to `PAUSE_THRESHOLD`")]
@@ -60,3 +60,5 @@ impl<P: Protocol> Node<P> {
         self.set_directory(directory)
     }
 }
+
+const _: () = assert!(TAP_CAPACITY == 20, "`TAPPED` must keep the same value");

@@ -48,7 +48,7 @@ pub use bruit_wire::Mismatch;
 pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, Mode, Tally};
 /// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
-pub use counters::{Counters, Dropped, Group, MAX_REASONS, Traffic};
+pub use counters::{Counters, Dropped, Group, MAX_REASONS, TransportCounters};
 #[allow(deprecated)]
 pub use deprecated::*;
 pub use failures::Failure;

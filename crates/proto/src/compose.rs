@@ -38,19 +38,19 @@ pub trait Part {
 /// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, Said<F::Event>)`.
 #[macro_export]
 macro_rules! part {
-    ([$($bound:tt)*], $marker:ty, $outer:ty, $of:ty, $variant:ident, $lane:expr, $said:ty) => {
+    ([$($bound:tt)*], $marker:ty, $whole:ty, $of:ty, $variant:ident, $lane:expr, $said:ty) => {
         impl<$($bound)*> $crate::Part for $marker {
-            type Whole = $outer;
+            type Whole = $whole;
             type Of = $of;
             type Said = $said;
             const LANE: u8 = $lane;
-            fn message(message: <$of as $crate::Protocol>::Message) -> <$outer as $crate::Protocol>::Message {
+            fn message(message: <$of as $crate::Protocol>::Message) -> <$whole as $crate::Protocol>::Message {
                 Message::$variant(message)
             }
-            fn back(message: <$outer as $crate::Protocol>::Message) -> Option<<$of as $crate::Protocol>::Message> {
+            fn back(message: <$whole as $crate::Protocol>::Message) -> Option<<$of as $crate::Protocol>::Message> {
                 if let Message::$variant(message) = message { Some(message) } else { None }
             }
-            fn timer(timer: <$of as $crate::Protocol>::Timer) -> <$outer as $crate::Protocol>::Timer {
+            fn timer(timer: <$of as $crate::Protocol>::Timer) -> <$whole as $crate::Protocol>::Timer {
                 Timer::$variant(timer)
             }
             fn said(event: <$of as $crate::Protocol>::Event) -> $said {
@@ -58,8 +58,8 @@ macro_rules! part {
             }
         }
     };
-    ($marker:ty, $outer:ty, $of:ty, $variant:ident, $lane:literal) => {
-        $crate::part!([], $marker, $outer, $of, $variant, $lane, Said);
+    ($marker:ty, $whole:ty, $of:ty, $variant:ident, $lane:literal) => {
+        $crate::part!([], $marker, $whole, $of, $variant, $lane, Said);
     };
 }
 

@@ -32,13 +32,6 @@ pub(crate) mod root {
     pub type Except<'a> = crate::PeerRangeExcept<'a>;
 }
 
-/// Re-exported in [`crate::guest`].
-pub(crate) mod guest {
-    /// Former name of [`CustomProtocol`](crate::guest::CustomProtocol).
-    #[deprecated(since = "0.2.0", note = "renamed to `CustomProtocol`")]
-    pub type Guest = crate::guest::CustomProtocol;
-}
-
 /// Re-exported in [`crate::laws`].
 pub(crate) mod laws {
     use crate::Wire;

@@ -1,10 +1,9 @@
 //! Custom protocols: user-defined protocols that run alongside a node's built-in ones.
 //!
-//! The composition cannot name the protocol's type, so [`CustomProtocol`] erases it. Messages pass through the composition as
+//! The composition cannot name the protocol's type, so [`Guest`] erases it. Messages pass through the composition as
 //! bytes and timers as indices. Events go directly to a callback that the user supplies.
 
 use crate::context::{Batch, Context, PersistError, Receipt, Sink};
-pub use crate::deprecated::guest::*;
 use crate::notation::Notation;
 use crate::peer::{Change, PeerId};
 use crate::protocol::Protocol;
@@ -20,7 +19,7 @@ use std::time::Duration;
 pub const FIRST_TAG: u8 = 128;
 
 /// A type-erased protocol, with the name that nodes use to find the peers that also run it.
-pub struct CustomProtocol {
+pub struct Guest {
     name: Arc<str>,
     host: Box<dyn ErasedProtocol>,
 }
@@ -37,13 +36,13 @@ pub struct Timer(usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {}
 
-impl CustomProtocol {
+impl Guest {
     /// Wraps `protocol`, whose message tags must be at least [`FIRST_TAG`]. Its events go to `on_event` during the turn.
-    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> CustomProtocol
+    pub fn new<P>(name: impl Into<Arc<str>>, protocol: P, on_event: impl FnMut(P::Event) + Send + 'static) -> Guest
     where
         P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
     {
-        CustomProtocol { name: name.into(), host: Box::new(Host { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
+        Guest { name: name.into(), host: Box::new(Host { protocol, timers: Vec::new(), on_event: Box::new(on_event) }) }
     }
 
     /// Returns the protocol's name.
@@ -78,7 +77,7 @@ enum Callback<'a, 'b> {
 }
 
 trait ErasedProtocol: Send {
-    fn dispatch(&mut self, cx: &mut Context<'_, CustomProtocol>, callback: Callback<'_, '_>);
+    fn dispatch(&mut self, cx: &mut Context<'_, Guest>, callback: Callback<'_, '_>);
     fn any(&self) -> &dyn Any;
     fn any_mut(&mut self) -> &mut dyn Any;
 }
@@ -91,7 +90,7 @@ struct Host<P: Protocol> {
 }
 
 impl<P: Protocol<Message: Wire>> Host<P> {
-    fn turn<R>(&mut self, cx: &mut Context<'_, CustomProtocol>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
+    fn turn<R>(&mut self, cx: &mut Context<'_, Guest>, f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R) -> R {
         let Host { protocol, timers, on_event } = self;
         let mut sink = EncodingSink::<P> { outer: &mut *cx.sink, timers, on_event };
         f(protocol, &mut Context { now: cx.now, wall: cx.wall, rng: &mut *cx.rng, peers: cx.peers, sink: &mut sink })
@@ -102,7 +101,7 @@ impl<P> ErasedProtocol for Host<P>
 where
     P: Protocol<Message: Wire, Timer: Send> + Send + 'static,
 {
-    fn dispatch(&mut self, cx: &mut Context<'_, CustomProtocol>, callback: Callback<'_, '_>) {
+    fn dispatch(&mut self, cx: &mut Context<'_, Guest>, callback: Callback<'_, '_>) {
         match callback {
             Callback::Start => self.turn(cx, |p, cx| p.on_start(cx)),
             Callback::Message(from, Message(bytes)) => match P::Message::decode(&mut Reader::new(&bytes)) {
@@ -133,7 +132,7 @@ where
 
 /// The sink of a wrapped protocol. It encodes messages and maps timers to indices.
 struct EncodingSink<'a, P: Protocol> {
-    outer: &'a mut dyn Sink<CustomProtocol>,
+    outer: &'a mut dyn Sink<Guest>,
     timers: &'a mut Vec<Option<P::Timer>>,
     on_event: &'a mut (dyn FnMut(P::Event) + Send),
 }
@@ -215,7 +214,7 @@ impl<M: Wire> Offer<M> for EncodingRoom<'_, '_> {
     }
 }
 
-impl Protocol for CustomProtocol {
+impl Protocol for Guest {
     type Message = Message;
     type Timer = Timer;
     type Event = Event;

@@ -20,7 +20,7 @@
 //! * A **turn** is one callback or command.
 //! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data and emitting events.
 //! * A **composition** combines several protocols, its *parts*, and is itself a protocol. [`compose!`] generates one from a
-//!   table. [`guest::CustomProtocol`] is a part that wraps a protocol of any type.
+//!   table. [`guest::Guest`] is a part that wraps a protocol of any type.
 //! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`laws`] holds the conformance tests.
 //!
 //! # Writing a protocol

@@ -49,9 +49,8 @@ macro_rules! compose {
         fills [$($first:ident),*] $(, on the $wire:ident)?;
         $(
             $(#[$doc:meta])*
-            $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $accessor:ident,
-            [$($field:tt)+], [$($rng:tt)+], [$($peers:tt)+], [$($tag:pat)?],
-            $lane:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
+            $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $lend:ident,
+            [$($field:tt)+], [$($dice:tt)+], [$($peers:tt)+], [$($tag:pat)?], $lane:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
         )+
     ) => {
         /// A message of one of the parts. On the wire, its tag identifies the part.
@@ -93,7 +92,7 @@ macro_rules! compose {
             const KEYS: &'static [(u8, &'static [u8])] = &[$($(($lane, &[$($key),+]),)?)+];
 
             $($crate::compose! {
-                @accessor [$($how)?] $accessor, $($of)? $($open_of)?, $seats::$part<Self>, [$($field)+], [$($rng)+], [$($peers)+]
+                @lend [$($how)?] $lend, $($of)? $($open_of)?, $seats::$part<Self>, [$($field)+], [$($dice)+], [$($peers)+]
             })+
         }
 
@@ -103,7 +102,7 @@ macro_rules! compose {
             type Event = $event;
 
             fn on_start(&mut self, cx: &mut $crate::Context<'_, Self>) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_start(cx));)+
+                $(_ = self.$lend(cx, |part, cx| part.on_start(cx));)+
                 self.drain(cx);
             }
 
@@ -111,7 +110,7 @@ macro_rules! compose {
                 match message {
                     $(Message::$part(message) => {
                         self.wiring.claim(from.path, $lane);
-                        $crate::compose!(@receive [$($how $(by $hook)?)?] self, cx, from, message, $accessor);
+                        $crate::compose!(@hear [$($how $(by $hook)?)?] self, cx, from, message, $lend);
                     })+
                 }
                 self.drain(cx);
@@ -119,19 +118,19 @@ macro_rules! compose {
 
             fn on_timer(&mut self, cx: &mut $crate::Context<'_, Self>, timer: Self::Timer) {
                 match timer {
-                    $(Timer::$part(timer) => _ = self.$accessor(cx, |part, cx| part.on_timer(cx, timer)),)+
+                    $(Timer::$part(timer) => _ = self.$lend(cx, |part, cx| part.on_timer(cx, timer)),)+
                 }
                 self.drain(cx);
             }
 
             fn on_peer(&mut self, cx: &mut $crate::Context<'_, Self>, peer: $crate::PeerId, change: $crate::Change) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_peer(cx, peer, change));)+
+                $(_ = self.$lend(cx, |part, cx| part.on_peer(cx, peer, change));)+
                 self.drain(cx);
             }
 
             fn on_stream(&mut self, cx: &mut $crate::Context<'_, Self>, stream: $crate::StreamId, event: $crate::StreamEvent) {
                 match self.wiring.stream(stream, event) {
-                    $(Some($lane) => _ = self.$accessor(cx, |part, cx| part.on_stream(cx, stream, event)),)+
+                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stream(cx, stream, event)),)+
                     _ => {}
                 }
                 self.drain(cx);
@@ -144,14 +143,14 @@ macro_rules! compose {
                 outcome: Result<(), $crate::PersistError>,
             ) {
                 match self.wiring.receipt(receipt) {
-                    $(Some($lane) => _ = self.$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
+                    $(Some($lane) => _ = self.$lend(cx, |part, cx| part.on_stored(cx, receipt, outcome)),)+
                     _ => {}
                 }
                 self.drain(cx);
             }
 
             fn on_pause(&mut self, cx: &mut $crate::Context<'_, Self>, lost: $crate::Duration) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_pause(cx, lost));)+
+                $(_ = self.$lend(cx, |part, cx| part.on_pause(cx, lost));)+
                 self.drain(cx);
             }
 
@@ -166,7 +165,7 @@ macro_rules! compose {
                     }
                     match index {
                         $($lane => room.with_part::<$seats::$part<Self>, _>(|room| {
-                            _ = self.$accessor(cx, |part, cx| part.fill(cx, to, room));
+                            _ = self.$lend(cx, |part, cx| part.fill(cx, to, room));
                         }),)+
                         _ => {}
                     }
@@ -233,18 +232,18 @@ macro_rules! compose {
         }
     };
 
-    (@receive [] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
-        $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message))
+    (@hear [] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
+        $me.$lend($cx, |part, cx| part.on_message(cx, $from, $message))
     };
-    (@receive [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
-        if $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
+    (@hear [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
+        if $me.$lend($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
             $cx.reject($from, "for a protocol that is not here");
             if let Some(stream) = $from.path.stream() {
                 $cx.close(stream);
             }
         }
     };
-    (@receive [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+    (@hear [$how:ident by $hook:ident] $me:tt, $cx:ident, $from:ident, $message:ident, $lend:ident) => {
         $me.$hook($cx, $from, $message)
     };
 
@@ -261,25 +260,25 @@ macro_rules! compose {
     };
     (@peers $me:tt, $cx:ident, [$($field:tt)+]) => { &$me.$($field)+ };
 
-    (@accessor [optional] $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
-        fn $accessor<T>(
+    (@lend [optional] $lend:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($dice:tt)+], $peers:tt) => {
+        fn $lend<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> Option<T> {
             let part = self.$($field)+.as_mut()?;
             let peers = $crate::compose!(@peers self, cx, $peers);
-            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(part, cx)))
+            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(part, cx)))
         }
     };
-    (@accessor $how:tt $accessor:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($rng:tt)+], $peers:tt) => {
-        fn $accessor<T>(
+    (@lend $how:tt $lend:ident, $of:ty, $seat:ty, [$($field:tt)+], [$($dice:tt)+], $peers:tt) => {
+        fn $lend<T>(
             &mut self,
             cx: &mut $crate::Context<'_, Self>,
             f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
         ) -> T {
             let peers = $crate::compose!(@peers self, cx, $peers);
-            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| f(&mut self.$($field)+, cx))
+            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($dice)+, peers, |cx| f(&mut self.$($field)+, cx))
         }
     };
 }

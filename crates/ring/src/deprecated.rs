@@ -15,7 +15,7 @@ pub use crate::UnknownStatus as Unknown;
 
 /// Former name of [`BALANCED_OWNERS`].
 #[deprecated(since = "0.2.0", note = "renamed to `BALANCED_OWNERS`")]
-pub const EVEN: usize = BALANCED_OWNERS;
+pub const EVEN: usize = 3;
 
 impl Ring {
     /// Former name of [`slot_counts`](Self::slot_counts).
@@ -32,3 +32,5 @@ impl Agreement {
         self.request_version(cx, peer)
     }
 }
+
+const _: () = assert!(BALANCED_OWNERS == 3, "`EVEN` must keep the same value");

@@ -12,7 +12,7 @@ use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
-use bruit_proto::guest::CustomProtocol;
+use bruit_proto::guest::Guest;
 use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring, compose};
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::Control;
@@ -33,7 +33,7 @@ pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
     own: Q,
     also: Option<R>,
-    pub(crate) guest: Option<CustomProtocol>,
+    pub(crate) guest: Option<Guest>,
     /// The members that run the same custom protocol.
     guest_peers: Participants,
     aggregate: Option<Aggregate>,
@@ -133,7 +133,7 @@ compose! {
     /// The protocol `R`: endpoint state.
     Also: <Also = R> = call_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
     /// A type-erased custom protocol.
-    Guest: CustomProtocol = call_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
+    Guest: Guest = call_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
     /// Cluster-wide aggregation.
     Aggregate: Aggregate = call_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
     /// The key-value store.
@@ -237,7 +237,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// The protocol's peers are the members that announce it in endpoint state, or all members if the stack has no endpoint
     /// state.
     #[must_use]
-    pub fn with_guest(mut self, guest: CustomProtocol) -> Self {
+    pub fn with_guest(mut self, guest: Guest) -> Self {
         self.guest_peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
         self.guest = Some(guest);
         self

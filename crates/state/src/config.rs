@@ -96,7 +96,7 @@ pub enum BadConfig {
     /// `value` is above [`Value::MAX`].
     Value(usize),
     /// `nodes` is zero or above [`Config::MAX_NODES`].
-    NodeMap(usize),
+    Nodes(usize),
 }
 
 impl fmt::Display for BadConfig {
@@ -108,7 +108,7 @@ impl fmt::Display for BadConfig {
             BadConfig::Threshold(x) => write!(f, "invalid phi threshold {x}: must be between 0.1 and 100"),
             BadConfig::Window(n) => write!(f, "invalid heartbeat window {n}: must be between 1 and 10000"),
             BadConfig::Value(n) => write!(f, "invalid state value limit {n}: must be at most {} bytes", Value::MAX),
-            BadConfig::NodeMap(n) => write!(f, "invalid state node limit {n}: must be between 1 and {}", Config::MAX_NODES),
+            BadConfig::Nodes(n) => write!(f, "invalid state node limit {n}: must be between 1 and {}", Config::MAX_NODES),
         }
     }
 }
@@ -133,7 +133,7 @@ impl Config {
             ((0.1..=100.0).contains(&self.threshold), BadConfig::Threshold(self.threshold)),
             ((1..=10_000).contains(&self.window), BadConfig::Window(self.window)),
             (self.value <= Value::MAX, BadConfig::Value(self.value)),
-            ((1..=Config::MAX_NODES).contains(&self.nodes), BadConfig::NodeMap(self.nodes)),
+            ((1..=Config::MAX_NODES).contains(&self.nodes), BadConfig::Nodes(self.nodes)),
         ];
         bounds.into_iter().find(|(is_valid, _)| !is_valid).map_or(Ok(()), |(_, bad)| Err(bad))
     }
@@ -185,7 +185,7 @@ mod tests {
         assert_eq!(Config { packet: 900, ..Config::default() }.check(), Err(BadConfig::Packet(900)));
         assert_eq!(Config { value: 801, ..Config::default() }.check(), Err(BadConfig::Value(801)));
         assert!(Config { threshold: f64::NAN, ..Config::default() }.check().is_err());
-        assert_eq!(Config { nodes: 0, ..Config::default() }.check(), Err(BadConfig::NodeMap(0)));
+        assert_eq!(Config { nodes: 0, ..Config::default() }.check(), Err(BadConfig::Nodes(0)));
         let dozen = Round { live: 12, others: true };
         assert_eq!(Config { round: dozen, ..Config::default() }.check(), Err(BadConfig::Live(12)));
     }

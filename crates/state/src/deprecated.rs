@@ -40,7 +40,7 @@ pub fn news(delta: &Delta, name: &dyn Fn(PeerId) -> String) -> String {
 impl HeartBeat {
     /// Former name of [`MAX_GENERATION_JUMP`](HeartBeat::MAX_GENERATION_JUMP).
     #[deprecated(since = "0.2.0", note = "renamed to `MAX_GENERATION_JUMP`")]
-    pub const JUMP: u64 = HeartBeat::MAX_GENERATION_JUMP;
+    pub const JUMP: u64 = 1 << 33;
 
     /// Former name of [`next_generation`](HeartBeat::next_generation).
     #[deprecated(since = "0.2.0", note = "renamed to `next_generation`")]
@@ -129,3 +129,5 @@ impl<S: Spread> State<S> {
         self.heartbeat_stats(node, now)
     }
 }
+
+const _: () = assert!(HeartBeat::MAX_GENERATION_JUMP == 1 << 33, "`JUMP` must keep the same value");

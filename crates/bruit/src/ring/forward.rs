@@ -113,7 +113,7 @@ impl Forward {
             name: node.name().into(),
             cluster: PeerId::named(node.handle().cluster_label()),
             addresses: node.advertised().iter().map(|at| at.ip()).collect(),
-            ring: node.ring().watch()?.state,
+            ring: node.ring().watch()?.0,
             started: Instant::now(),
             counts: Default::default(),
         };

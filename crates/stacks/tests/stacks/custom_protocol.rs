@@ -1,6 +1,6 @@
 //! Tests of a custom protocol that runs next to the full stack.
 
-use bruit_proto::guest::CustomProtocol;
+use bruit_proto::guest::Guest;
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::laws::{ConformanceTest, corrupted};
 use bruit_proto::{Change, Context, Duration, Malformed, Origin, PeerId, Protocol, Reader, Record, Restored, Rng, Tags, Wire};
@@ -78,7 +78,7 @@ fn record(site: u32) -> Arc<Record> {
     Arc::new(Record::new(&format!("n{site}"), site.into(), vec![at], Tags::default()).unwrap())
 }
 
-fn node(site: u32, guest: Option<CustomProtocol>) -> Full {
+fn node(site: u32, guest: Option<Guest>) -> Full {
     let restored = Restored::new(BTreeMap::new());
     let full = Full::full(site.into(), CoreConfig::default(), history::Config::default(), record(site), &restored);
     #[cfg(feature = "state")]
@@ -89,8 +89,8 @@ fn node(site: u32, guest: Option<CustomProtocol>) -> Full {
     }
 }
 
-fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> CustomProtocol {
-    CustomProtocol::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
+fn oldest(site: u32, listener: impl FnMut(u8) + Send + 'static) -> Guest {
+    Guest::new("oldest", Oldest { version: 10 + site as u8, seconds: 0, peers: Vec::new(), stored: 0 }, listener)
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
