@@ -89,7 +89,7 @@ impl Aggregate {
     pub fn with_id(me: PeerId, record: Arc<Record>, config: Arc<Config>) -> Result<Aggregate, Invalid> {
         config.check()?;
         let gauges = Gauges::new(config.schemas.clone());
-        let task_cx = TaskContext::new(me, config);
+        let task_cx = TaskContext::new(me, record.session(), config);
         let (tasks, standing, counters) = (Vec::new(), Vec::new(), Counters::default());
         Ok(Aggregate { task_cx, record, gauges, tasks, replies: VecDeque::new(), standing, waves: None, counters, armed: None })
     }
@@ -264,7 +264,7 @@ impl Aggregate {
             }
         }
         // A retransmitted request may be answered twice.
-        if (1..=self.task_cx.last_id).contains(&id) {
+        if self.task_cx.has_assigned(id) {
             self.counters.late += 1;
         } else {
             self.counters.rejected += 1;

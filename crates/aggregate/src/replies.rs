@@ -44,7 +44,7 @@ impl Reply {
         self.wave.is_some_and(|own| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
-    /// Returns `true` if this is the report for the request. A restarted peer reuses its ids, so the query is compared too.
+    /// Returns `true` if this is the report for the request. A restarted peer of release 0.1.0 reuses its ids, so the query is compared too.
     fn answers(&self, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);
         (self.peer, self.id) == (peer, ask.id) && self.query == ask.question && self.wave.as_ref().map(number) == wave.map(number)

@@ -89,6 +89,8 @@ struct Outstanding {
 pub(crate) struct TaskContext {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
+    /// The value of `last_id` at the start.
+    base_id: u32,
     /// The last id assigned to a query or request.
     pub(crate) last_id: u32,
     /// The number of outstanding requests over all tasks.
@@ -104,17 +106,26 @@ pub(crate) struct TaskContext {
 }
 
 impl TaskContext {
-    pub(crate) fn new(me: PeerId, config: Arc<Config>) -> TaskContext {
+    /// Ids start at a number that depends on the process's random `session`. Otherwise a restarted node would repeat the ids of
+    /// its predecessor, and peers would answer with the reports that they cached for it. Twenty bits keep an id within three bytes.
+    pub(crate) fn new(me: PeerId, session: u64, config: Arc<Config>) -> TaskContext {
+        let base_id = (session >> 44) as u32;
         TaskContext {
             me,
             config,
-            last_id: 0,
+            base_id,
+            last_id: base_id,
             outstanding: 0,
             round_trip: Duration::ZERO,
             unresponsive: BTreeSet::new(),
             retries: RetryBudget::default(),
             sent: 0,
         }
+    }
+
+    /// Returns whether this process has assigned `id`.
+    pub(crate) fn has_assigned(&self, id: u32) -> bool {
+        (1..=self.last_id.wrapping_sub(self.base_id)).contains(&id.wrapping_sub(self.base_id))
     }
 
     /// Returns the base retry interval: the configured minimum, or two round trips on slow links.

@@ -1,9 +1,10 @@
 //! One-off queries.
 
 use crate::common::{Cluster, load, millis, node};
-use bruit_aggregate::{MAX_QUERIES, MAX_WAIT, Query, Refused, Sample};
+use bruit_aggregate::{Aggregate, MAX_QUERIES, MAX_WAIT, Query, Refused, Sample};
 use bruit_kit::Filter;
-use bruit_proto::PeerId;
+use bruit_proto::{PeerId, Record, Tags};
+use std::sync::Arc;
 
 #[test]
 fn query_covers_every_node() {
@@ -138,6 +139,17 @@ fn a_restarted_node_gets_no_cached_report_of_another_query() {
     cluster.h.kill(1);
     cluster.h.restart(1, node(1, &Default::default()));
     assert_eq!(cluster.query(load()).totals.sum, 3.0);
+}
+
+#[test]
+fn a_restarted_node_gets_no_cached_report_of_the_same_query() {
+    let mut cluster = Cluster::new(2, 1, 0);
+    for (session, value) in [(0x1234_5678_9abc_def0, 10.0), (0xfedc_ba98_7654_3210, 20.0)] {
+        let record = Record::new("n1", session, vec!["127.0.0.1:1".parse().unwrap()], Tags::default()).unwrap();
+        cluster.h.restart(1, Aggregate::with_id(PeerId(1), Arc::new(record), Arc::default()).unwrap());
+        cluster.h.turn(2, |node, cx| node.set(cx.now, "load", value)).unwrap();
+        assert_eq!(cluster.query_with_timeout(load(), MAX_WAIT).totals.sum, value);
+    }
 }
 
 #[test]
