@@ -65,6 +65,13 @@ impl Directory {
     }
 }
 
+impl Drop for Directory {
+    /// Closing the file is not enough: a child that another thread has just forked shares the lock until it executes its program.
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
+}
+
 /// The error for a file that was deleted, moved, replaced or overwritten while it was in use.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -144,5 +151,20 @@ pub(crate) fn sync(dir: &Path) -> io::Result<()> {
             Ok(())
         }
         done => done,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_is_released_while_a_child_process_still_has_the_file_open() {
+        let path = std::env::temp_dir().join(format!("bruit-lock-{}", std::process::id()));
+        let directory = Directory::lock(path.clone()).unwrap();
+        let _inherited = directory.lock.try_clone().unwrap();
+        drop(directory);
+        drop(Directory::lock(path.clone()).unwrap());
+        let _ = fs::remove_dir_all(path);
     }
 }
