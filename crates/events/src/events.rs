@@ -365,7 +365,7 @@ impl<S: Spread> Protocol for Events<S> {
 
     /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        self.loss_detection.on_peer_change(peer);
+        self.loss_detection.forget_peer(peer);
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
             self.member_since = cx.now;
         }

@@ -25,13 +25,13 @@ pub(crate) struct LossDetection {
     shared_count: u64,
     /// Whether an exchange is due with the next and with the previous ring neighbour.
     exchange_due: [bool; 2],
-    /// The last peer that was given the restored clock.
+    /// The last peer that was given the restored clock and ledger.
     clock_shared_with: Option<PeerId>,
 }
 
 impl LossDetection {
-    /// The peer may have restarted without its disk, in which case it needs the restored clock again.
-    pub(crate) fn on_peer_change(&mut self, peer: PeerId) {
+    /// Offers the restored state to a peer again, because it may have lost its disk or a session with it has failed.
+    pub(crate) fn forget_peer(&mut self, peer: PeerId) {
         self.clock_shared_with.take_if(|shared_with| *shared_with == peer);
     }
 }
@@ -83,7 +83,8 @@ impl<S: Spread> Events<S> {
 
     /// Starts the next exchange that is due, if a session may start.
     fn exchange_ledgers(&mut self, cx: &mut Context<'_, Self>) {
-        let has_restored_clock = self.store.is_empty() && self.clock.now() > 0;
+        // No digest shows what an earlier process knew, so the next neighbour is always given it.
+        let has_restored_clock = self.clock.now() > 0 && (self.store.is_empty() || self.was_member_before());
         if !has_restored_clock && self.loss_detection.exchange_due == [false; 2] {
             return;
         }

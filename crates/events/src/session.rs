@@ -163,8 +163,11 @@ impl<S: Spread> Events<S> {
     }
 
     pub(crate) fn on_closed(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, reason: CloseReason) {
-        if self.sessions.closed(cx.now, stream, cx.rng).is_some_and(|session| session.is_outbound()) {
+        if let Some(session) = self.sessions.closed(cx.now, stream, cx.rng).filter(|session| session.is_outbound()) {
             self.counters.failed += u64::from(reason != CloseReason::Done);
+            if let Some(peer) = session.peer.filter(|_| reason != CloseReason::Done) {
+                self.loss_detection.forget_peer(peer);
+            }
             self.matched_since_session = false;
             self.mismatches = 0;
             (self.mismatch_since, self.mismatch_peer) = (None, None);

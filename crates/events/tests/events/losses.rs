@@ -153,3 +153,16 @@ fn a_member_that_lost_its_disk_after_a_full_restart_has_missed_nothing() {
     cluster.run(10);
     assert_eq!(cluster.events(2).missed(), 0);
 }
+
+#[test]
+fn losses_from_a_partition_are_counted_after_a_full_restart_during_which_events_continue() {
+    let mut cluster = cluster(3, 7);
+    cluster.isolate(3);
+    send(&mut cluster, &[1, 3], 3);
+    cluster.run(1);
+    (1..=3).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
+    cluster.net.heal();
+    send(&mut cluster, &[1, 3], 2);
+    cluster.run(30);
+    assert_eq!([1, 2, 3].map(|i| cluster.events(i).missed()), [3, 3, 3]);
+}
