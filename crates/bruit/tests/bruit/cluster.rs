@@ -1,6 +1,6 @@
 //! Membership and events of the default stack, on real sockets.
 
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, restart};
 use bruit::{CallError, Coverage, Event, Events, Filter, JoinError, Member, Node, StartError, Status};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -63,7 +63,7 @@ async fn seeds_are_joined_in_the_background_and_may_include_the_node_itself() {
     let b = Node::bind("127.0.0.1:0").name("b").seeds([at.clone(), "localhost:1".into()]).start().await.unwrap();
     up(&mut events, "b").await;
     a.stop().await;
-    let a = Node::bind(&at).name("a").seeds([at.clone(), b.local_addr().to_string()]).start().await.unwrap();
+    let a = restart(|| Node::bind(&at).name("a").seeds([at.clone(), b.local_addr().to_string()])).await;
     let mut events = b.events();
     wait(&mut events, |e| if let Event::Up(m) | Event::Changed(m) = e { if_named("a", m) } else { None }).await;
     assert!(a.is_running());
@@ -157,7 +157,7 @@ async fn crash_and_restart_are_detected() {
     let at = b.local_addr().to_string();
     b.stop().await;
     down(&mut events, "b").await;
-    let b = Node::bind(at).name("b").start().await.unwrap();
+    let b = restart(|| Node::bind(&at).name("b")).await;
     join(&b, &a).await;
     let after = up(&mut events, "b").await;
     assert_ne!(before.record.session(), after.record.session());

@@ -1,7 +1,7 @@
 //! Restarts, locking and corruption of a node's data directory.
 
 use crate::programs::example;
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, restart};
 use bruit::{Event, Events, Node, Operation, StartError, Status};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -142,7 +142,7 @@ async fn full_cluster_restart_needs_no_seeds() {
     }
     let mut restarted = Vec::new();
     for (name, at) in ["a", "b", "c"].into_iter().zip(at) {
-        restarted.push(Node::bind(at.to_string()).name(name).data_dir(dir.of(name)).start().await.expect("the node starts"));
+        restarted.push(restart(|| Node::bind(at.to_string()).name(name).data_dir(dir.of(name))).await);
     }
     for node in &restarted {
         until("the cluster converges", || async { alive(node).await == 3 }).await;
