@@ -4,7 +4,7 @@ use crate::message::{Ask, Message, Round, Subtree, Wave};
 use crate::overload::RetryBudget;
 use crate::query::Query;
 use crate::totals::Totals;
-use bruit_kit::{Segment, SpanningTree};
+use bruit_kit::{Backoff, Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +14,8 @@ pub(crate) const MAX_OUTSTANDING: usize = 2048;
 /// The number of unanswered attempts after which a node is bypassed and its children are queried directly. At 20% loss each way
 /// this happens to a live node once in 3,000 times, and costs only extra packets.
 const MAX_ATTEMPTS: u32 = 8;
+/// The maximum number of times that the delay between attempts doubles.
+const MAX_DOUBLINGS: u32 = 10;
 /// Retries of an unacknowledged request that need no budget, so that a busy link still recovers from a lost packet.
 const FREE_RETRIES: u32 = 2;
 /// The minimum timeout of a round of a standing query. At 20% loss each way, a node three levels down has been tried eleven
@@ -173,9 +175,9 @@ impl TaskContext {
         match request.attempts {
             _ if request.acked => 3,
             // Back off quickly from a peer that was already unresponsive.
-            attempts if was_unresponsive => 1 << (2 * attempts).min(10),
+            attempts if was_unresponsive => Backoff::with_doublings(1, MAX_DOUBLINGS).delay(2 * attempts),
             attempts if attempts < MAX_ATTEMPTS => (1 + attempts / 3).min(3),
-            attempts => 3 << (attempts - MAX_ATTEMPTS).min(10),
+            attempts => Backoff::with_doublings(3, MAX_DOUBLINGS).delay(attempts - MAX_ATTEMPTS),
         }
     }
 

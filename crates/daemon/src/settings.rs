@@ -282,7 +282,7 @@ const COMMON_SUFFIXES: [&str; 5] = ["bin", "code", "kind", "mode", "tag"];
 /// Returns whether the unknown `word` is a typo of `variable`. Short words that differ in two letters, such as `home` and
 /// `node`, are considered unrelated.
 fn is_typo(word: &str, variable: &str) -> bool {
-    !COMMON_SUFFIXES.contains(&word) && (word.len() > 5 || fault::distance(word, variable) < 2)
+    !COMMON_SUFFIXES.contains(&word) && (word.len() > 5 || strsim::osa_distance(word, variable) < 2)
 }
 
 fn environment(all: impl Iterator<Item = (String, OsString)>, faults: &mut Faults, warnings: &mut Vec<Fault>) -> Layer {

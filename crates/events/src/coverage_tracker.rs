@@ -1,6 +1,7 @@
 //! The coverage state of one event at one node, including the retransmission and rerouting of its reports.
 
 use crate::id::EventId;
+use bruit_kit::Backoff;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -163,7 +164,7 @@ impl CoverageTracker {
 
     /// Returns the delay before the next attempt: `base`, doubled for each unresponsive receiver, up to a factor of 32.
     pub(crate) fn backoff(&self, base: Duration) -> Duration {
-        base * (1 << (self.unacked / MAX_ATTEMPTS).min(5))
+        Backoff::with_doublings(base, 5).delay(self.unacked / MAX_ATTEMPTS)
     }
 
     /// Stops tracking and discards the coverage. The tracker remains, so that late reports are answered with `Answer::Over`.

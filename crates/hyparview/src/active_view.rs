@@ -3,6 +3,7 @@
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
+use bruit_kit::Backoff;
 use bruit_proto::{Change, CloseReason, Context, Origin, PeerId, Time, mutant};
 
 /// An entry of the active view.
@@ -394,7 +395,7 @@ impl HyParView {
         self.refusals += 1;
         if let Some(doublings) = (self.refusals / self.config.active as u32).checked_sub(ROUNDS_BEFORE_BACKOFF) {
             let max = self.config.every * if self.links.is_empty() { 1 } else { MAX_BACKOFF_TICKS };
-            self.retry_at = cx.now + (self.config.answer * (1 << doublings.min(16))).min(max);
+            self.retry_at = cx.now + Backoff::new(self.config.answer, max).delay(doublings);
         }
     }
 

@@ -1,12 +1,12 @@
 //! Data structures shared by several gossip protocols. They perform no I/O; the caller supplies time and randomness.
 
+mod backoff;
 mod checksum_index;
 mod dedup_window;
 mod deprecated;
 mod filter;
 mod hlc;
 mod iblt;
-mod inline_vec;
 mod invalid;
 mod lamport;
 mod lazy;
@@ -20,13 +20,14 @@ mod sessions;
 mod set;
 mod spanning_tree;
 mod targets;
+mod token_bucket;
 
+pub use backoff::{Backoff, Delay};
 pub use checksum_index::ChecksumIndex;
 pub use dedup_window::{DedupWindow, Seen};
 pub use filter::{BadFilter, Filter};
 pub use hlc::Hlc;
 pub use iblt::{RatelessIblt, Symbol};
-pub use inline_vec::InlineVec;
 pub use invalid::Invalid;
 pub use lamport::{Lamport, TooFarAhead};
 pub use lazy::{Idle, Lazy};
@@ -40,3 +41,4 @@ pub use sessions::{Limits, Session, Sessions};
 pub use set::Set;
 pub use spanning_tree::{Edges, Segment, SpanningTree};
 pub use targets::targets;
+pub use token_bucket::TokenBucket;

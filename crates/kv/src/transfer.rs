@@ -2,6 +2,7 @@
 
 use crate::kv::{Cx, Kv};
 use crate::sync::{Degradation, Input, SyncState};
+use bruit_kit::Backoff;
 use bruit_proto::{Duration, PeerId, Peers, Sorted, Time};
 
 /// A readable replica abandons a transfer that delivers nothing for this long, since it cannot donate while it is fetching.
@@ -40,7 +41,7 @@ impl Transfer {
     }
 
     fn back_off(&mut self, now: Time) {
-        self.retry_at = now + ROOM_RETRY * (1 << self.overflows.min(ROOM_RETRY_DOUBLINGS));
+        self.retry_at = now + Backoff::with_doublings(ROOM_RETRY, ROOM_RETRY_DOUBLINGS).delay(self.overflows);
         self.overflows += 1;
     }
 }

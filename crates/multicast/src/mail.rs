@@ -2,7 +2,7 @@
 
 use crate::counters::Counters;
 use crate::pace::Pace;
-use bruit_kit::{Invalid, Set};
+use bruit_kit::{Backoff, Invalid, Set};
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -274,7 +274,7 @@ impl<S: Set> Mail<S> {
             cx.set(Timer::Again, ack.every);
         }
         let entry = &mut self.outgoing[i];
-        let wait_ticks = (1 << entry.rounds.min(MAX_DOUBLINGS)) + u32::from(timer_running);
+        let wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds) + u32::from(timer_running);
         (entry.last_peer, entry.wait_ticks, entry.rounds) = (last_peer, wait_ticks, entry.rounds + 1);
     }
 

@@ -1,3 +1,4 @@
+use bruit_kit::TokenBucket;
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -40,35 +41,26 @@ pub struct Tapped {
 /// A node has no tap unless it is enabled. With a tap, a skipped packet costs a comparison and a sampled one costs a copy.
 #[derive(Debug)]
 pub(crate) struct Tap {
-    per_second: u64,
-    /// The token bucket's balance, in millionths of a packet.
-    credit: u64,
-    since: Time,
+    limit: TokenBucket,
     last: VecDeque<Tapped>,
     pub(crate) sampled: u64,
     pub(crate) skipped: u64,
 }
 
-/// The cost of one packet, in millionths.
-const PACKET_COST: u64 = 1_000_000;
-
 impl Tap {
     pub(crate) fn new(per_second: u32, now: Time) -> Tap {
-        Tap { per_second: per_second.into(), credit: PACKET_COST, since: now, last: VecDeque::new(), sampled: 0, skipped: 0 }
+        // Limit bursts to the capacity, or a burst would evict its own packets.
+        let limit = TokenBucket::new(per_second.into(), TAP_CAPACITY as u64, 1, now);
+        Tap { limit, last: VecDeque::new(), sampled: 0, skipped: 0 }
     }
 
     pub(crate) fn set_rate(&mut self, per_second: u32) {
-        self.per_second = per_second.into();
+        self.limit.set_rate(per_second.into());
     }
 
     /// Returns whether to sample the next packet, and counts it as sampled or skipped.
     pub(crate) fn samples(&mut self, now: Time) -> bool {
-        let waited = now.since(self.since).as_micros().min(u128::from(PACKET_COST)) as u64;
-        self.since = now;
-        // Limit bursts to the capacity, or a burst would evict its own packets.
-        self.credit = (self.credit + waited * self.per_second).min(PACKET_COST * TAP_CAPACITY as u64);
-        let is_sampled = self.credit >= PACKET_COST;
-        self.credit -= if is_sampled { PACKET_COST } else { 0 };
+        let is_sampled = self.limit.try_take(now);
         *if is_sampled { &mut self.sampled } else { &mut self.skipped } += 1;
         is_sampled
     }

@@ -1,6 +1,6 @@
 use crate::config::Config;
-use bruit_kit::InlineVec;
 use bruit_proto::{PeerId, Time};
+use smallvec::SmallVec;
 
 /// The items that were announced but have not arrived, each with the peers that announced it.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ struct Entry<Id> {
     due: Time,
     attempts: u8,
     /// The announcing peers with their hop counts, in the order in which they will be tried.
-    from: InlineVec<(PeerId, u8)>,
+    from: SmallVec<[(PeerId, u8); 1]>,
 }
 
 /// The number of times that an item is requested from each announcing peer. At 5% packet loss, all attempts fail once in 10,000.
@@ -47,7 +47,7 @@ impl<Id: Copy + PartialEq> Missing<Id> {
         if self.0.iter().filter(unconfirmed).count() >= Config::MAX_UNCONFIRMED {
             return false;
         }
-        let mut from = InlineVec::default();
+        let mut from = SmallVec::new();
         from.push((peer, hop));
         self.0.push(Entry { id, due, attempts: 0, from });
         true

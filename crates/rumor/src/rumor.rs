@@ -1,8 +1,9 @@
 use crate::config::{Config, Exchange, Stop};
 use crate::hot::Hot;
 use crate::message::Message;
-use bruit_kit::{InlineVec, Invalid, Set};
+use bruit_kit::{Invalid, Set};
 use bruit_proto::{Change, Context, MAX_PER_TURN, Origin, PeerId, Protocol};
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The timers of [`Rumor`].
@@ -45,7 +46,7 @@ pub struct Rumor<S: Set> {
     config: Arc<Config>,
     set: S,
     /// The hot rumors, oldest first.
-    hot: InlineVec<Hot<S::Id>>,
+    hot: SmallVec<[Hot<S::Id>; 1]>,
     cycle: u32,
     /// The budget for sending without a reply, in units of half a rumor.
     credit: u16,
@@ -86,7 +87,7 @@ impl<S: Set> Rumor<S> {
     pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
         let calls = config.connections.map(|_| Box::default());
-        let (hot, counters) = (InlineVec::default(), Counters::default());
+        let (hot, counters) = (SmallVec::new(), Counters::default());
         Ok(Rumor { config, set, hot, cycle: 0, credit: MAX_CREDIT, ticking: false, calls, counters })
     }
 
@@ -210,11 +211,11 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    fn partners(&self, cx: Cx<'_, '_, S>, contacts: u32) -> InlineVec<PeerId> {
+    fn partners(&self, cx: Cx<'_, '_, S>, contacts: u32) -> SmallVec<[PeerId; 1]> {
         let linked = self.hot.first().filter(|_| self.config.stop == Stop::Linked);
         let has_rumor = |peer| linked.is_some_and(|hot| hot.is_held_by(peer));
         let skip = |peer| has_rumor(peer) || self.called().iter().any(|call| call.0 == peer);
-        let (mut out, mut many) = (InlineVec::default(), Vec::new());
+        let (mut out, mut many) = (SmallVec::new(), Vec::new());
         if contacts == 1 {
             if let Some(peer) = cx.pick_one(&skip) {
                 out.push(peer);

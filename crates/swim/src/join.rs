@@ -9,6 +9,7 @@
 use crate::member::is_far_ahead;
 use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
 use crate::{Event, Message, Swim, Timer};
+use bruit_kit::Backoff;
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ const MAX_REPEAT_ATTEMPTS: usize = 4;
 const MAX_QUEUED_GROUPS: usize = 64;
 /// The number of redirects after which a round stops following them, so that the join starts over.
 const MAX_REDIRECTS: u32 = 16;
-/// The initial and the maximum backoff after a failed round. The backoff doubles with each failure.
-const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
+/// The delay after a failed round.
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
 /// After this many failed rounds, at least two seconds, the contacts count as unreachable. The network may come up late.
 const INITIAL_ROUNDS: u32 = 4;
 
@@ -379,7 +380,7 @@ impl Swim {
             return self.begin_round(cx);
         }
         let join = &mut self.active.join;
-        let backoff = (RETRY_BACKOFF.0 * 2u32.saturating_pow(join.failures.min(8))).min(RETRY_BACKOFF.1);
+        let backoff = RETRY_BACKOFF.delay(join.failures);
         join.failures += 1;
         join.backing_off = true;
         let backoff = cx.rng.between(backoff / 2, backoff);

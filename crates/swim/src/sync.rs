@@ -25,6 +25,7 @@
 use crate::member::fingerprint;
 use crate::message::{MAX_DEPTH, MAX_FINGERPRINTS};
 use crate::{Member, Message, Swim, Timer};
+use bruit_kit::Backoff;
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamEvent, StreamId, Time, mix, mutant};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -384,7 +385,8 @@ impl Swim {
     fn schedule_settling(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_settling() {
             // Start at a quarter of the gossip interval and double with each match. Jitter spreads out simultaneous joiners.
-            let base_delay = self.paced(self.config.gossip_every) / 4 * 2u32.pow(self.active.sync.matches);
+            let base_delay = Backoff::with_doublings(self.paced(self.config.gossip_every) / 4, REQUIRED_MATCHES)
+                .delay(self.active.sync.matches);
             let wait = cx.rng.between(base_delay, base_delay * 3);
             cx.set(Timer::Settle, wait);
         }

@@ -3,9 +3,9 @@ use crate::envelope::{Envelope, Opened, validate_sender};
 use crate::header::{ENCRYPTED, GROUP, HAS_SENDER, HEADER, HELLO, Header, SENDER_SIZE, TAG};
 use crate::keys::KeyRing;
 use crate::local_session::LocalSession;
-use crate::rate_limit::RateLimit;
 use crate::session_discovery::{SessionDiscovery, Waiting};
 use crate::sessions::Sessions;
+use bruit_kit::TokenBucket;
 use bruit_proto::{Malformed, PeerId, Reader, Time, Wall};
 use std::borrow::Cow;
 use std::fmt;
@@ -35,11 +35,11 @@ pub(crate) struct Encryption {
     sessions: Sessions,
     discovery: SessionDiscovery,
     /// Limits replies to authenticated packets.
-    reply_limit: RateLimit,
+    reply_limit: TokenBucket,
     /// Limits replies to packets that failed authentication.
-    unverified_reply_limit: RateLimit,
+    unverified_reply_limit: TokenBucket,
     /// Limits attempts to decrypt a packet for earlier local sessions.
-    earlier_session_limit: RateLimit,
+    earlier_session_limit: TokenBucket,
     pub(crate) stats: Tally,
 }
 
@@ -52,12 +52,12 @@ impl Encryption {
             sessions: Sessions::default(),
             discovery: SessionDiscovery::default(),
             // Enough for a thousand nodes that join through one seed at once.
-            reply_limit: RateLimit::new(1_024),
+            reply_limit: TokenBucket::per_second(1_024),
             // Enough for peers to rediscover this node after a restart, and too few to be useful to a flood.
-            unverified_reply_limit: RateLimit::new(8),
+            unverified_reply_limit: TokenBucket::per_second(8),
             // Enough for a thousand members that still use an earlier session. A flood that spoofs their sessions costs at most
             // four decryptions of 2 µs for each attempt.
-            earlier_session_limit: RateLimit::new(1_024),
+            earlier_session_limit: TokenBucket::per_second(1_024),
             stats: Tally::default(),
         }
     }
@@ -221,7 +221,7 @@ impl Encryption {
     /// Handles a packet that failed authentication: it is corrupt, or its sender does not have the current local session.
     fn on_unverified<'a>(&mut self, now: Time, header: Header, packet: &[u8]) -> Result<Arrival<'a>, Malformed> {
         let (session, known) = (header.session, self.sessions.owner(header.session).is_some());
-        if known && !self.local.earlier.is_empty() && self.earlier_session_limit.allow(now) {
+        if known && !self.local.earlier.is_empty() && self.earlier_session_limit.try_take(now) {
             for earlier in &self.local.earlier {
                 if self.local.read(header, *earlier, packet)?.is_some() {
                     let empty = self.encrypt_for(session, true, &[]);
@@ -231,7 +231,7 @@ impl Encryption {
         }
         let reason = Malformed("sealed packet damaged, or for another cluster, node or session");
         // The reply must never be larger than the packet that triggered it.
-        if packet.len() < HEADER + SENDER_SIZE + TAG || !self.unverified_reply_limit.allow(now) {
+        if packet.len() < HEADER + SENDER_SIZE + TAG || !self.unverified_reply_limit.try_take(now) {
             return Err(reason);
         }
         let bytes = if known { self.encrypt_for(session, true, &[]) } else { self.hello() };
@@ -240,7 +240,7 @@ impl Encryption {
     }
 
     fn reply<'a>(&mut self, now: Time, bytes: Vec<u8>, reason: Option<Malformed>) -> Result<Arrival<'a>, Malformed> {
-        if self.reply_limit.allow(now) {
+        if self.reply_limit.try_take(now) {
             self.stats.answered += 1;
             return Ok(Arrival::Reply(bytes, reason));
         }

@@ -31,7 +31,6 @@ mod noise;
 mod noise_resolver;
 mod notes;
 mod packer;
-mod rate_limit;
 mod replay_window;
 mod session_discovery;
 mod sessions;
@@ -50,3 +49,6 @@ pub use notes::{Note, messages, notes};
 pub use packer::{DEFAULT_PACKET, MAX_PACKET, MIN_PACKET, Packer, TooLarge};
 pub use session_discovery::MAX_WAITING;
 pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED};
+
+/// The revision of wire format 1 that this release understands. See [`Peers::supports`](bruit_proto::Peers::supports).
+pub const REVISION: u8 = 2;

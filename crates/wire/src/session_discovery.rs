@@ -1,4 +1,4 @@
-use crate::rate_limit::RateLimit;
+use bruit_kit::TokenBucket;
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ pub(crate) struct SessionDiscovery {
     waiting: VecDeque<Waiting>,
     recent_hellos: VecDeque<(SocketAddr, Time)>,
     resolved: VecDeque<(SocketAddr, PeerId, Time)>,
-    limit: RateLimit,
+    limit: TokenBucket,
 }
 
 impl Default for SessionDiscovery {
@@ -50,7 +50,7 @@ impl Default for SessionDiscovery {
             waiting: VecDeque::new(),
             recent_hellos: VecDeque::new(),
             resolved: VecDeque::new(),
-            limit: RateLimit::new(256),
+            limit: TokenBucket::per_second(256),
         }
     }
 }
@@ -62,7 +62,7 @@ impl SessionDiscovery {
         if self.recent_hellos.iter().any(|a| a.0 == at) {
             return None;
         }
-        let is_allowed = self.recent_hellos.len() < MAX_WAITING && self.limit.allow(now);
+        let is_allowed = self.recent_hellos.len() < MAX_WAITING && self.limit.try_take(now);
         if is_allowed {
             self.recent_hellos.push_back((at, now));
         }

@@ -130,26 +130,11 @@ impl fmt::Display for Faults {
 
 /// Returns the candidate closest to `word`, if one is close enough to suggest.
 pub(super) fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    candidates.map(|c| (distance(word, c), c)).filter(|x| x.0 <= MAX_SUGGESTION_DISTANCE && x.0 < x.1.len()).min().map(|x| x.1)
-}
-
-/// Returns the edit distance in insertions, deletions, substitutions and adjacent transpositions (optimal string alignment).
-pub(super) fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
-    for i in 1..=a.len() {
-        let mut row = vec![i];
-        for j in 1..=b.len() {
-            let same = usize::from(a[i - 1] != b[j - 1]);
-            let mut best = (rows[i - 1][j] + 1).min(row[j - 1] + 1).min(rows[i - 1][j - 1] + same);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                best = best.min(rows[i - 2][j - 2] + 1);
-            }
-            row.push(best);
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
+    candidates
+        .map(|c| (strsim::osa_distance(word, c), c))
+        .filter(|x| x.0 <= MAX_SUGGESTION_DISTANCE && x.0 < x.1.len())
+        .min()
+        .map(|x| x.1)
 }
 
 #[cfg(test)]

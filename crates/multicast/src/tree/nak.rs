@@ -2,7 +2,7 @@ use super::message::Message;
 use super::stream::{Key, Stream};
 use super::{Config, Cx, MAX_HOPS, Timer, Transmission, Tree};
 use crate::config::{Repair, Scope};
-use bruit_kit::Set;
+use bruit_kit::{Backoff, Set};
 use bruit_proto::{Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 
@@ -138,7 +138,7 @@ impl<S: Set> Tree<S> {
         let d = hop * self.find(name.0).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
         let Some(wait) = self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now) else { return };
         wait.round += 1;
-        let after = delay(cx.rng, ask, d) * (1 << wait.round.min(MAX_REQUEST_ROUNDS));
+        let after = Backoff::with_doublings(delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS).delay(wait.round);
         (wait.due, wait.same_round_until) = (cx.now + after, cx.now + after / 2);
     }
 

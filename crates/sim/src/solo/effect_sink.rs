@@ -1,8 +1,8 @@
 use super::index::Index;
-use bruit_kit::InlineVec;
 use bruit_proto::{
     Batch, Class, Duration, MAX_PER_TURN, Offer, Origin, Path, PeerId, Protocol, Receipt, Record, Sink, StreamId, Time, Timers,
 };
+use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The number of messages up to which a packet accepts piggybacked ones: about 1,200 bytes of small messages.
@@ -34,7 +34,7 @@ pub(super) struct EffectSink<'a, P: Protocol> {
     pub(super) effects: u32,
     pub(super) timers: &'a mut Timers<P::Timer>,
     /// The packets sent in this turn.
-    pub(super) outbox: &'a mut Vec<(To, InlineVec<P::Message>)>,
+    pub(super) outbox: &'a mut Vec<(To, SmallVec<[P::Message; 1]>)>,
     /// The connection attempts of this turn, all of which are refused.
     pub(super) connects: &'a mut Vec<StreamId>,
     /// The buffer for protocol events, if there is a listener.
@@ -56,7 +56,7 @@ impl<P: Protocol> EffectSink<'_, P> {
         match self.outbox.iter_mut().find(|(t, _)| *t == to) {
             Some((_, messages)) => messages.push(message),
             None => {
-                let mut messages = InlineVec::default();
+                let mut messages = SmallVec::new();
                 messages.push(message);
                 self.outbox.push((to, messages));
             }
@@ -105,7 +105,7 @@ impl<P: Protocol> Sink<P> for EffectSink<'_, P> {
 }
 
 /// The space left in a packet for piggybacking.
-pub(super) struct Piggyback<'a, M>(pub(super) &'a mut InlineVec<M>);
+pub(super) struct Piggyback<'a, M>(pub(super) &'a mut SmallVec<[M; 1]>);
 
 impl<M> Offer<M> for Piggyback<'_, M> {
     fn offer(&mut self, message: M) -> Result<(), M> {

@@ -7,17 +7,17 @@ use crate::links::Uplink;
 use crate::overlay::Overlay;
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
-use bruit_kit::InlineVec;
 use bruit_proto::{
     CloseReason, Context, FillSink, Origin, Outlet, Path, Protocol, Rng, Room, StreamEvent, StreamId, Time, Timers, Wall,
 };
+use smallvec::SmallVec;
 use std::ops::Range;
 
 /// The number of nodes prefetched together: about as many loads as a CPU keeps in flight.
 const PREFETCH_GROUP: usize = 16;
 
 /// The messages sent to one peer in one turn.
-pub(super) type Packet<M> = InlineVec<M>;
+pub(super) type Packet<M> = SmallVec<[M; 1]>;
 
 /// The order in which the packets of a bucket are delivered. Each node always receives its own packets in time order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
