@@ -92,6 +92,14 @@ pub trait Peers {
         self.contains(peer)
     }
 
+    /// Returns whether `peer` has announced that it understands the messages of wire revision `revision`.
+    ///
+    /// Revision 1 is the set of messages that every release understands. The answer is briefly out of date after a peer restarts
+    /// with another release, so a protocol must recover if a newer message is skipped.
+    fn supports(&self, _peer: PeerId, revision: u8) -> bool {
+        revision <= 1
+    }
+
     /// Draws a random peer. A table with non-uniform weights overrides only this method.
     ///
     /// # Panics

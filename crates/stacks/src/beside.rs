@@ -1,24 +1,31 @@
 //! The extensible stack: the protocols of [`Core`], the optional built-in protocols, and a custom protocol.
 
+mod announcements;
 mod outlook;
 mod ring;
 pub(crate) mod shared;
 
-use crate::carrier::{self, Carrier};
-use crate::core::{self, Core, CoreWiring};
+pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+#[cfg(feature = "state")]
+pub(crate) use announcements::{REVISION_KEY, StateHooks};
+pub(crate) use ring::RingHost;
+
+use crate::carrier::Carrier;
+use crate::core::{self, Core, CoreWiring, compose_with_core};
 use crate::never::Never;
-use crate::participants::{Participants, StateHooks};
+use crate::participants::Participants;
+use crate::slot::Slot;
 use bruit_aggregate::{self as aggregate, Aggregate};
 use bruit_events::Events;
 use bruit_hyparview::HyParView;
 use bruit_kv::{self as kv, Kv};
 use bruit_proto::guest::Guest;
-use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring, compose};
+use bruit_proto::{Change, Context, Part, PeerId, Peers, Protocol, Rng, StreamId, Time, Wiring};
 use bruit_ring::agreement::Agreement;
-use bruit_ring::control::Control;
+use bruit_ring::control::{Control, Role};
 use bruit_swim::Swim;
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
-pub(crate) use ring::RingHost;
+use bruit_wire::tags;
 use shared::SharedKeySync;
 use std::marker::PhantomData;
 
@@ -31,37 +38,28 @@ use std::marker::PhantomData;
 /// All protocols take their peers from Core's membership and are notified of its changes. They do not depend on each other.
 pub struct Beside<Q: Protocol, R: Protocol = Never> {
     pub(crate) core: Core,
+    core_rng: Rng,
     own: Q,
-    also: Option<R>,
-    pub(crate) guest: Option<Guest>,
-    /// The members that run the same custom protocol.
-    guest_peers: Participants,
-    aggregate: Option<Aggregate>,
-    /// The members that run aggregation.
-    aggregate_peers: Participants,
-    /// The receiver of aggregation events.
-    listener: Option<Listener>,
-    kv: Option<Kv>,
-    /// The members that run the key-value store.
-    kv_peers: Participants,
+    own_rng: Rng,
+    also: Slot<R>,
+    pub(crate) guest: Slot<Guest>,
+    aggregate: Slot<Aggregate>,
+    kv: Slot<Kv>,
+    pub(crate) agreement: Slot<Agreement>,
+    pub(crate) ring_control: Slot<Control, Role>,
+    /// The sink replies whether it accepted an incoming message.
+    unicast: Slot<Unicast, unicast::Event, bool>,
+    pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
+    state_hooks: Option<announcements::StateHooks<R>>,
+    has_announced: bool,
     /// When the outlook of the store may next be refreshed in a large cluster.
     next_outlook: Time,
-    /// The receiver of the store's events.
-    watcher: Option<Watcher>,
-    /// The protocol that compares ring versions with other members.
-    pub(crate) agreement: Option<Agreement>,
-    pub(crate) ring_control: Option<Control>,
-    pub(crate) ring_host: Option<Box<dyn RingHost<Self>>>,
-    unicast: Option<Unicast>,
-    mailbox: Option<Box<dyn Mailbox>>,
-    state_hooks: Option<StateHooks<R>>,
     /// The progress of copying shared keys from the key-value store to endpoint state.
     shared: SharedKeySync,
-    rngs: Rngs,
     wiring: Wiring<Said<Q::Event, R::Event>>,
 }
 
-/// A callback for the events of [`Aggregate`]. They bypass [`Event`], which cannot gain variants without breaking callers.
+/// A callback for the events of [`Aggregate`].
 pub type Listener = Box<dyn FnMut(aggregate::Event) + Send>;
 /// A callback for the events of [`Kv`].
 pub type Watcher = Box<dyn FnMut(kv::Event) + Send>;
@@ -72,35 +70,6 @@ pub trait Mailbox: Send {
     fn take(&mut self, from: PeerId, letter: DirectMessage) -> bool;
     /// Handles the delivery result of a message sent with [`Beside::send`].
     fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>);
-}
-
-/// The endpoint state keys under which a node announces its custom protocol, aggregation and the key-value store.
-pub(crate) const PROTOCOLS_KEY: &str = "protocols";
-pub(crate) const AGGREGATE_KEY: &str = "aggregate";
-pub(crate) const KV_KEY: &str = "kv";
-
-/// The optional protocols whose peers are limited to the members that also run them.
-#[derive(Clone, Copy)]
-enum OptionalPart {
-    Guest,
-    Aggregate,
-    Kv,
-}
-
-impl OptionalPart {
-    const ALL: [OptionalPart; 3] = [OptionalPart::Guest, OptionalPart::Aggregate, OptionalPart::Kv];
-}
-
-/// One random stream per protocol, so that enabling a protocol does not change the random numbers of another.
-struct Rngs {
-    core: Rng,
-    own: Rng,
-    also: Rng,
-    guest: Rng,
-    aggregate: Rng,
-    kv: Rng,
-    ring: Rng,
-    unicast: Rng,
 }
 
 /// An event of a [`Beside`] stack.
@@ -114,36 +83,27 @@ pub enum Event<E, F = Never> {
     Also(F),
 }
 
-compose! {
-    impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
-    says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;
-    //                   accessor      field           RNG            peers        tags                   storage key prefix
-    /// Membership.
-    Swim: Swim       = call_swim,    [core.swim],    [core.rngs.0], [outer],     [1..=31],              3 under [0, 0];
-    /// User events.
-    Events: Events   = call_events,  [core.events],  [core.rngs.1], [core.swim], [32..=47],             4 under [0, 1];
-    /// The dissemination protocol for user events.
-    Carrier: Carrier = call_carrier, [core.carrier], [core.rngs.2], [core.view or core.swim], [64 | 80 | 81 | 88], 5 under [0, 2],
-                       optional by on_carrier_message;
-    /// The partial view.
-    View: HyParView  = call_view,    [core.view],    [core.rngs.3], [by core.swim.full_membership()], [96..=103], 9,
-                       optional by on_view_message;
+compose_with_core! {
+    [impl [Q: Protocol, R: Protocol] Beside<Q, R>, tells Event<Q::Event, R::Event>,
+     says [Own = Q, Also = R] and Core(core::Event), seats at, fills [Events, Swim, Own, Also, Guest, Kv, Ring], on the wire;]
+    core at [core], indices [3 under [0, 0]] [4 under [0, 1]] [5 under [0, 2]] [9];
+    // Columns: accessor, field, RNG, peers, tags, and the index, which is also the storage key prefix.
     /// The protocol `Q`: history, or a custom protocol.
-    Own: <Own = Q>   = call_own,     [own],          [rngs.own],    [by core.swim.full_membership()], [48..=55 | 128..=255], 1;
+    Own: <Own = Q> = call_own, [own], [own_rng], [by core.swim.full_membership()], [tags!(history) | tags!(user)], 1;
     /// The protocol `R`: endpoint state.
-    Also: <Also = R> = call_also,    [also],         [rngs.also],   [core.swim], [56..=63],             2, optional;
+    Also: <Also = R> = call_also, [also.protocol], [also.rng], [core.swim], [tags!(state)], 2, optional;
     /// A type-erased custom protocol.
-    Guest: Guest = call_guest,   [guest],        [rngs.guest],  [guest_peers], [128..=255],         6, optional;
+    Guest: Guest = call_guest, [guest.protocol], [guest.rng], [guest.peers], [tags!(user)], 6, optional;
     /// Cluster-wide aggregation.
-    Aggregate: Aggregate = call_aggregate, [aggregate], [rngs.aggregate], [aggregate_peers], [108..=115], 7, optional;
+    Aggregate: Aggregate = call_aggregate, [aggregate.protocol], [aggregate.rng], [aggregate.peers], [tags!(aggregate)], 7, optional;
     /// The key-value store.
-    Kv: Kv           = call_kv,      [kv],           [rngs.kv],     [kv_peers],  [120..=127],           8, optional;
+    Kv: Kv = call_kv, [kv.protocol], [kv.rng], [kv.peers], [tags!(kv)], 8, optional;
     /// Comparison of ring versions.
-    Ring: Agreement  = call_ring,    [agreement],    [rngs.ring],   [core.swim], [116..=117],           10, optional;
+    Ring: Agreement = call_ring, [agreement.protocol], [agreement.rng], [core.swim], [tags!(ring)], 10, optional;
     /// Direct messages.
-    Unicast: Unicast = call_unicast, [unicast],      [rngs.unicast], [core.swim], [118..=119],          11, optional;
+    Unicast: Unicast = call_unicast, [unicast.protocol], [unicast.rng], [core.swim], [tags!(unicast)], 11, optional;
     /// Control of the node's ring status. It has no messages, so it decodes none of its tags.
-    RingControl: Control = call_control, [ring_control], [rngs.ring], [core.swim], [116..=117],         12, optional;
+    RingControl: Control = call_control, [ring_control.protocol], [ring_control.rng], [core.swim], [tags!(ring)], 12, optional;
 }
 
 /// The [`Part`] through which commands reach [`Core`] as a unit. Messages and timers bypass it, because each of Core's protocols
@@ -196,38 +156,27 @@ impl<Q: Protocol> Beside<Q> {
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Creates a stack like [`new`](Beside::new), with an optional second protocol `also`.
     pub fn with(seed: u64, core: Core, own: Q, also: Option<R>) -> Self {
-        let rng = |name| Rng::named(seed, core.swim().me().id(), name);
-        let rngs = Rngs {
-            core: rng("core"),
-            own: rng("own"),
-            also: rng("also"),
-            guest: rng("guest"),
-            aggregate: rng("aggregate"),
-            kv: rng("kv"),
-            ring: rng("ring"),
-            unicast: rng("unicast"),
-        };
+        let me = core.swim().me().id();
+        let rng = |name| Rng::named(seed, me, name);
+        let mut also_slot = Slot::empty(rng("also"));
+        also_slot.protocol = also;
         Beside {
             core,
+            core_rng: rng("core"),
             own,
-            also,
-            guest: None,
-            guest_peers: Participants::default(),
-            aggregate: None,
-            aggregate_peers: Participants::default(),
-            listener: None,
-            kv: None,
-            kv_peers: Participants::default(),
-            next_outlook: Time::ZERO,
-            watcher: None,
-            agreement: None,
-            ring_control: None,
+            own_rng: rng("own"),
+            also: also_slot,
+            guest: Slot::empty(rng("guest")),
+            aggregate: Slot::empty(rng("aggregate")),
+            kv: Slot::empty(rng("kv")),
+            agreement: Slot::empty(rng("ring")),
+            ring_control: Slot::empty(rng("ring control")),
+            unicast: Slot::empty(rng("unicast")),
             ring_host: None,
-            unicast: None,
-            mailbox: None,
             state_hooks: None,
+            has_announced: false,
+            next_outlook: Time::ZERO,
             shared: SharedKeySync::default(),
-            rngs,
             wiring: Wiring::with_key_prefixes(Self::KEYS),
         }
     }
@@ -238,8 +187,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// state.
     #[must_use]
     pub fn with_guest(mut self, guest: Guest) -> Self {
-        self.guest_peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
-        self.guest = Some(guest);
+        self.guest.peers = Participants::new((PROTOCOLS_KEY, guest.name().clone()));
+        self.guest.protocol = Some(guest);
         self
     }
 
@@ -251,8 +200,8 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     #[must_use]
     pub fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Self {
         let aggregate = if self.core.swim().is_partial() { aggregate.among_neighbours() } else { aggregate };
-        self.aggregate_peers = Participants::new((AGGREGATE_KEY, "1".into()));
-        (self.aggregate, self.listener) = (Some(aggregate), Some(listener));
+        self.aggregate.peers = Participants::new((AGGREGATE_KEY, "1".into()));
+        self.aggregate.install(aggregate, listener);
         self
     }
 
@@ -260,7 +209,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Call this after [`with_aggregate`](Beside::with_aggregate).
     #[must_use]
     pub fn aggregating_over_all_members(mut self) -> Self {
-        self.aggregate_peers.includes_all = true;
+        self.aggregate.peers.includes_all = true;
         self
     }
 
@@ -271,23 +220,30 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// state.
     #[must_use]
     pub fn with_kv(mut self, kv: Kv, watcher: Watcher) -> Self {
-        self.kv_peers = Participants::new((KV_KEY, "1".into()));
-        (self.kv, self.watcher) = (Some(kv), Some(watcher));
+        self.kv.peers = Participants::new((KV_KEY, "1".into()));
+        self.kv.install(kv, watcher);
         self.invalidate_outlook();
         self
     }
 
     /// Enables direct messages, which are delivered to `mailbox`. Call this before the node starts.
     #[must_use]
-    pub fn with_mailbox(mut self, mailbox: Box<dyn Mailbox>) -> Self {
-        (self.unicast, self.mailbox) = (Some(Unicast::default()), Some(mailbox));
+    pub fn with_mailbox(mut self, mut mailbox: Box<dyn Mailbox>) -> Self {
+        let sink = move |event| match event {
+            unicast::Event::Came(_, from, message) => mailbox.take(from, message),
+            unicast::Event::Done(id, outcome) => {
+                mailbox.done(id, outcome);
+                true
+            }
+        };
+        self.unicast.install(Unicast::default(), Box::new(sink));
         self
     }
 
     /// Installs endpoint state and the hooks that access it. Call this before the node starts.
     #[cfg(feature = "state")]
     pub(crate) fn install_state(&mut self, also: R, state_hooks: StateHooks<R>) {
-        (self.also, self.state_hooks) = (Some(also), Some(state_hooks));
+        (self.also.protocol, self.state_hooks) = (Some(also), Some(state_hooks));
     }
 
     /// Returns the membership and event protocols.
@@ -302,19 +258,19 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns the protocol `R`, if it is present.
     pub fn also(&self) -> Option<&R> {
-        self.also.as_ref()
+        self.also.get()
     }
 
     /// Returns the custom protocol, if there is one of type `P`.
     pub fn guest<P: Protocol + 'static>(&self) -> Option<&P> {
-        self.guest.as_ref()?.protocol()
+        self.guest.get()?.protocol()
     }
 
     /// Runs a command on [`Core`], for example
     /// `node.command(now, |stack, cx| stack.in_core(cx, |core, cx| core.join(cx, &contacts)))`.
     pub fn in_core<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Core, &mut Context<'_, Core>) -> T) -> T {
         let outer = cx.peers;
-        let result = cx.with_part::<InCore<Q, R>, _>(&mut self.wiring, &mut self.rngs.core, outer, |cx| f(&mut self.core, cx));
+        let result = cx.with_part::<InCore<Q, R>, _>(&mut self.wiring, &mut self.core_rng, outer, |cx| f(&mut self.core, cx));
         // Take over the streams and disk writes that Core's protocols started, so that their completions are routed from here.
         let lane = |lane| {
             if lane == <core::at::View<Core> as Part>::LANE {
@@ -354,12 +310,12 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns the aggregation protocol, if it is enabled.
     pub fn aggregate(&self) -> Option<&Aggregate> {
-        self.aggregate.as_ref()
+        self.aggregate.get()
     }
 
     /// Returns whether `peer` is the local node or a member that is known to run aggregation.
     pub fn runs_aggregation(&self, peer: PeerId) -> bool {
-        peer == self.core.swim().me().id() || self.aggregate_peers.contains(peer)
+        peer == self.core.swim().me().id() || self.aggregate.peers.contains(peer)
     }
 
     /// Runs a command on the aggregation protocol. Returns `None` if it is not enabled.
@@ -375,7 +331,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns the local replica of the key-value store, if it is enabled.
     pub fn kv(&self) -> Option<&Kv> {
-        self.kv.as_ref()
+        self.kv.get()
     }
 
     /// Runs a command on the key-value store. Returns `None` if it is not enabled.
@@ -397,7 +353,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Returns the ring versions that other members have reported, or `None` if this node has no ring.
     pub fn agreement(&self) -> Option<&Agreement> {
-        self.agreement.as_ref()
+        self.agreement.get()
     }
 
     /// Requests the ring version of `peer`. The response appears in [`agreement`](Beside::agreement).
@@ -406,25 +362,20 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     }
 
     fn on_unicast(&mut self, cx: &mut Context<'_, Self>, event: unicast::Event) {
-        let ring_outcome = self.offer_to_ring(cx, &event);
-        let Some(mailbox) = &mut self.mailbox else { return };
-        match event {
-            unicast::Event::Came(stream, from, letter) => {
-                let accepted = ring_outcome.unwrap_or_else(|| mailbox.take(from, letter));
-                self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted));
-            }
-            unicast::Event::Done(id, outcome) => mailbox.done(id, outcome),
+        let incoming = if let unicast::Event::Came(stream, ..) = event { Some(stream) } else { None };
+        let accepted = self.offer_to_ring(cx, &event).or_else(|| self.unicast.emit(event));
+        if let Some(stream) = incoming {
+            self.call_unicast(cx, |unicast, cx| unicast.acknowledge(cx, stream, accepted == Some(true)));
         }
     }
 
     /// Synchronises the protocols with each other and processes their queued events in order. Every entry point calls this last.
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        self.feed_carrier(cx);
-        self.update_cluster_size();
+        self.synchronise_core(cx);
         self.announce_capabilities(cx);
         self.admit_unlisted(cx);
         self.sync_shared_keys(cx);
-        if let Some(aggregate) = &mut self.aggregate {
+        if let Some(aggregate) = self.aggregate.get_mut() {
             aggregate.set_record(&self.core.swim().me().record);
         }
         self.dispatch(cx);
@@ -437,39 +388,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Passes the events of the protocols on, to each other and to the application.
     fn dispatch(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(emitted) = self.wiring.next_event() {
-            let event = match emitted {
-                Said::Swim(event) => Event::Core(self.on_swim(cx, event)),
-                Said::View(event) => match self.on_view(cx, event) {
-                    Some(event) => Event::Core(event),
-                    None => continue,
-                },
-                Said::Events(event) => Event::Core(event.into()),
-                Said::Carrier(received) => {
-                    self.on_carrier_event(cx, received);
-                    continue;
-                }
-                Said::Core(event) => Event::Core(event),
-                Said::Own(event) => Event::Own(event),
-                Said::Also(event) => Event::Also(event),
-                Said::Guest(event) => match event {},
-                Said::Ring(event) | Said::RingControl(event) => match event {},
-                Said::Unicast(event) => {
-                    self.on_unicast(cx, event);
-                    continue;
-                }
-                Said::Aggregate(event) => {
-                    if let Some(listener) = &mut self.listener {
-                        listener(event);
-                    }
-                    continue;
-                }
-                Said::Kv(event) => {
-                    if let Some(watcher) = &mut self.watcher {
-                        watcher(event);
-                    }
-                    continue;
-                }
-            };
+            let Some(event) = self.route(cx, emitted) else { continue };
             match &event {
                 Event::Core(core::Event::Member { peer, change }) => self.notify_peer_change(cx, *peer, *change),
                 Event::Core(core::Event::Suspected { peer, .. }) => self.notify_peer_change(cx, *peer, Change::Suspected),
@@ -481,103 +400,30 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         }
     }
 
+    /// Passes one event to the protocols that need it, or to the sink of its slot. Returns the event for the application, if any.
+    fn route(&mut self, cx: &mut Context<'_, Self>, emitted: Said<Q::Event, R::Event>) -> Option<Event<Q::Event, R::Event>> {
+        match emitted {
+            Said::Swim(event) => return self.route_core_event(cx, core::Said::Swim(event)).map(Event::Core),
+            Said::Events(event) => return self.route_core_event(cx, core::Said::Events(event)).map(Event::Core),
+            Said::Carrier(event) => return self.route_core_event(cx, core::Said::Carrier(event)).map(Event::Core),
+            Said::View(event) => return self.route_core_event(cx, core::Said::View(event)).map(Event::Core),
+            Said::Core(event) => return Some(Event::Core(event)),
+            Said::Own(event) => return Some(Event::Own(event)),
+            Said::Also(event) => return Some(Event::Also(event)),
+            Said::Guest(event) => match event {},
+            Said::Ring(event) | Said::RingControl(event) => match event {},
+            Said::Unicast(event) => self.on_unicast(cx, event),
+            Said::Aggregate(event) => _ = self.aggregate.emit(event),
+            Said::Kv(event) => _ = self.kv.emit(event),
+        }
+        None
+    }
+
     fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.invalidate_outlook();
+        self.update_revision(peer);
         self.call_own(cx, |own, cx| own.on_peer(cx, peer, change));
         self.call_also(cx, |also, cx| also.on_peer(cx, peer, change));
-        OptionalPart::ALL.into_iter().for_each(|part| self.notify_optional_part(cx, part, peer, change));
-    }
-}
-
-/// Tracks which members run each optional protocol.
-impl<Q: Protocol, R: Protocol> Beside<Q, R> {
-    fn participants_mut(&mut self, part: OptionalPart) -> &mut Participants {
-        match part {
-            OptionalPart::Guest => &mut self.guest_peers,
-            OptionalPart::Aggregate => &mut self.aggregate_peers,
-            OptionalPart::Kv => &mut self.kv_peers,
-        }
-    }
-
-    /// Announces this node's optional protocols in endpoint state, once each.
-    fn announce_capabilities(&mut self, cx: &mut Context<'_, Self>) {
-        for part in OptionalPart::ALL {
-            if let Some(capability) = self.participants_mut(part).take_announcement()
-                && let Some(announce) = self.state_hooks.as_ref().map(|state_hooks| state_hooks.announce)
-            {
-                self.call_also(cx, |also, cx| announce(also, cx, &capability));
-            }
-        }
-    }
-
-    /// Updates the participants when the endpoint state of a peer may have added or withdrawn an announcement.
-    fn on_state_event(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
-        let Some(peer) = self
-            .state_hooks
-            .as_ref()
-            .and_then(|state_hooks| (state_hooks.affected_peer)(event, &[PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY]))
-        else {
-            return;
-        };
-        self.invalidate_outlook();
-        for part in OptionalPart::ALL {
-            let change = if self.participates(part, peer) { Change::Up } else { Change::Left };
-            self.notify_optional_part(cx, part, peer, change);
-        }
-    }
-
-    /// Updates the participants of an optional protocol, and notifies the protocol if the change concerns one of them.
-    fn notify_optional_part(&mut self, cx: &mut Context<'_, Self>, part: OptionalPart, peer: PeerId, change: Change) {
-        let is_relevant = match change {
-            Change::Up => {
-                self.core.swim().contains(peer) && self.participates(part, peer) && self.participants_mut(part).add(peer)
-            }
-            Change::Down | Change::Left => self.participants_mut(part).remove(peer),
-            Change::Changed | Change::Suspected => self.participants_mut(part).contains(peer),
-        };
-        if is_relevant {
-            match part {
-                OptionalPart::Guest => self.call_guest(cx, |guest, cx| guest.on_peer(cx, peer, change)),
-                OptionalPart::Aggregate => self.call_aggregate(cx, |aggregate, cx| aggregate.on_peer(cx, peer, change)),
-                OptionalPart::Kv => self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, change)),
-            };
-        }
-    }
-
-    /// Returns whether `peer` runs an optional protocol. Always `false` if this node does not run it. Without endpoint state,
-    /// every member is assumed to run it.
-    fn participates(&self, part: OptionalPart, peer: PeerId) -> bool {
-        let participants = match part {
-            OptionalPart::Guest => &self.guest_peers,
-            OptionalPart::Aggregate => &self.aggregate_peers,
-            OptionalPart::Kv => &self.kv_peers,
-        };
-        let Some(capability) = participants.capability() else { return false };
-        let (Some(also), Some(state_hooks)) = (&self.also, &self.state_hooks) else { return true };
-        participants.includes_all || (state_hooks.has_announced)(also, peer, capability)
-    }
-}
-
-impl<Q: Protocol, R: Protocol> CoreWiring for Beside<Q, R> {
-    fn core(&self) -> &Core {
-        &self.core
-    }
-    fn core_mut(&mut self) -> &mut Core {
-        &mut self.core
-    }
-    fn with_events<T>(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Events, &mut Context<'_, Events>) -> T) -> T {
-        self.call_events(cx, f)
-    }
-    fn with_carrier(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Carrier, &mut Context<'_, Carrier>)) {
-        self.call_carrier(cx, f);
-    }
-    fn with_swim(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut Swim, &mut Context<'_, Swim>)) {
-        self.call_swim(cx, f);
-    }
-    fn with_view(&mut self, cx: &mut Context<'_, Self>, f: impl FnOnce(&mut HyParView, &mut Context<'_, HyParView>)) {
-        self.call_view(cx, f);
-    }
-    fn wrap_carrier_message(message: carrier::Message) -> Self::Message {
-        Message::Carrier(message)
+        self.notify_announced_protocols(cx, peer, change);
     }
 }

@@ -4,12 +4,10 @@
 use crate::beside::{Beside, Event, InCore, at};
 #[cfg(feature = "state")]
 use crate::beside::{
-    KV_KEY,
+    KV_KEY, StateHooks,
     shared::{SharedKeyHooks, path},
 };
 use crate::core::{Core, CoreConfig, Membership};
-#[cfg(feature = "state")]
-use crate::participants::StateHooks;
 use bruit_events::{self as events, EventId, Events, Filter};
 use bruit_history::{self as history, EntryId, History, Operation};
 use bruit_hyparview as hyparview;
@@ -198,7 +196,7 @@ impl Full {
         let me = self.swim().me().id();
         let state_hooks = StateHooks {
             announce: |state: &mut State, cx, (key, name)| _ = state.set(cx, key, name),
-            has_announced: |state, peer, (key, name)| state.get(peer, key).is_some_and(|current| current.value == *name),
+            value: |state, peer, key| state.get(peer, key).map(|current| &*current.value),
             has_state: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
             affected_peer: |event, keys| match event {
                 state::Event::Changed { node, key, .. } => {

@@ -5,7 +5,7 @@
 
 use crate::Full;
 use crate::beside::shared::path;
-use crate::beside::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+use crate::beside::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
 use crate::sharing::{self, CLAIMS, RingStatus};
 use bruit_state::Key;
 
@@ -19,6 +19,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         KV_KEY | AGGREGATE_KEY => value == "1",
+        REVISION_KEY => value.parse::<u8>().is_ok(),
         sharing::KEY => value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok()),
         _ => false,
     }
@@ -37,7 +38,7 @@ impl Full {
             return is_claim(key);
         }
         if &*key.name == PROTOCOLS_KEY {
-            return self.guest.is_some();
+            return self.guest.get().is_some();
         }
         let current = self.state().and_then(|state| state.get(self.swim().me().id(), &key.name)).map(|current| &*current.value);
         current.into_iter().chain(value).any(|value| is_announcement(key, value))

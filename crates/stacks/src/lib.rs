@@ -15,6 +15,7 @@ mod never;
 mod participants;
 #[cfg(feature = "state")]
 pub mod sharing;
+mod slot;
 
 pub use beside::Beside;
 #[cfg(feature = "state")]

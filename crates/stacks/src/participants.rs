@@ -1,7 +1,6 @@
 //! Tracks which members run an optional protocol.
 
-use crate::beside::shared::SharedKeyHooks;
-use bruit_proto::{Context, PeerId, Peers, Protocol, Sorted};
+use bruit_proto::{PeerId, Peers, Sorted};
 use std::sync::Arc;
 
 /// The announcement of an optional protocol: a key of endpoint state and its value.
@@ -11,9 +10,10 @@ pub(crate) type Capability = (&'static str, Arc<str>);
 #[derive(Debug, Default)]
 pub(crate) struct Participants {
     peers: Vec<PeerId>,
+    /// The wire revision of each peer, in the same order.
+    revisions: Vec<u8>,
     /// The protocol's announcement, or `None` if this node does not run the protocol.
     capability: Option<Capability>,
-    is_announced: bool,
     /// Every member counts as a participant, whether or not it has announced the protocol.
     pub(crate) includes_all: bool,
 }
@@ -27,19 +27,27 @@ impl Participants {
         self.capability.as_ref()
     }
 
-    /// Returns the announcement to publish on the first call, and `None` afterwards.
-    pub(crate) fn take_announcement(&mut self) -> Option<Capability> {
-        self.capability.clone().filter(|_| !std::mem::replace(&mut self.is_announced, true))
-    }
-
-    /// Adds a participant. Returns `false` if it was already present.
-    pub(crate) fn add(&mut self, peer: PeerId) -> bool {
-        self.peers.binary_search(&peer).map_err(|at| self.peers.insert(at, peer)).is_err()
+    /// Adds a participant that has announced the wire revision `revision`. Returns `false` if it was already present.
+    pub(crate) fn add(&mut self, peer: PeerId, revision: u8) -> bool {
+        let Err(at) = self.peers.binary_search(&peer) else { return false };
+        self.peers.insert(at, peer);
+        self.revisions.insert(at, revision);
+        true
     }
 
     /// Removes a participant. Returns whether it was present.
     pub(crate) fn remove(&mut self, peer: PeerId) -> bool {
-        self.peers.binary_search(&peer).map(|at| self.peers.remove(at)).is_ok()
+        let Ok(at) = self.peers.binary_search(&peer) else { return false };
+        self.peers.remove(at);
+        self.revisions.remove(at);
+        true
+    }
+
+    /// Sets the wire revision of `peer`, if it is a participant.
+    pub(crate) fn set_revision(&mut self, peer: PeerId, revision: u8) {
+        if let Ok(at) = self.peers.binary_search(&peer) {
+            self.revisions[at] = revision;
+        }
     }
 }
 
@@ -59,18 +67,7 @@ impl Peers for Participants {
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
         Sorted(&self.peers).previous(peer)
     }
-}
-
-/// The operations that the stack needs from endpoint state. They are function pointers because the stack is generic over `R`.
-pub(crate) struct StateHooks<R: Protocol> {
-    /// Announces that this node runs a protocol.
-    pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
-    /// Returns whether a peer has announced a protocol.
-    pub(crate) has_announced: fn(&R, PeerId, &Capability) -> bool,
-    /// Returns whether any endpoint state of a peer has arrived.
-    pub(crate) has_state: fn(&R, PeerId) -> bool,
-    /// Returns the peer whose value for one of the given keys may have changed with an event.
-    pub(crate) affected_peer: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
-    /// The operations that synchronise shared keys with the key-value store.
-    pub(crate) shared_keys: SharedKeyHooks<R>,
+    fn supports(&self, peer: PeerId, revision: u8) -> bool {
+        revision <= self.peers.binary_search(&peer).map_or(1, |at| self.revisions[at])
+    }
 }

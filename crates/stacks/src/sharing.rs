@@ -169,6 +169,6 @@ impl Full {
         let me = self.swim().me().id();
         let live = snapshot.members().iter().filter(|member| member.is_live()).map(|member| member.record.id());
         let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: snapshot.version() };
-        self.agreement.get_or_insert_default().set(version, live.filter(|peer| *peer != me));
+        self.agreement.protocol.get_or_insert_default().set(version, live.filter(|peer| *peer != me));
     }
 }

@@ -43,6 +43,8 @@ pub struct Member {
     /// Whether an operator pruned the member. It then remains only as a tombstone, and is neither listed nor contacted.
     pub(crate) pruned: bool,
     restored: bool,
+    /// The wire revision that the member has announced.
+    pub(crate) revision: u8,
     pub(crate) id: PeerId,
     /// The member's index in the list of live peers, or `u32::MAX` if it is not in that list.
     pub(crate) live_index: u32,
@@ -51,8 +53,8 @@ pub struct Member {
 impl Member {
     pub(crate) fn new(record: Arc<Record>, incarnation: u64, status: Status, now: Time) -> Member {
         let id = record.id();
-        let (pruned, restored) = (false, false);
-        Member { record, incarnation, status, since: now, heard: now, intent: 0, pruned, restored, id, live_index: u32::MAX }
+        let (pruned, restored, revision, live_index) = (false, false, 1, u32::MAX);
+        Member { record, incarnation, status, since: now, heard: now, intent: 0, pruned, restored, revision, id, live_index }
     }
 
     /// Creates a member that was restored from disk.

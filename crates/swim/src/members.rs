@@ -201,11 +201,22 @@ impl Members {
 
     /// Sets the time at which a member was last seen. Does nothing for members that are only in the base.
     pub(crate) fn touch(&mut self, id: PeerId, now: Time) {
-        if let Some(overrides) = &mut self.overrides
-            && let Some(slot) = overrides.slot_by_id.get(&id)
-        {
-            overrides.slots[*slot as usize].as_mut().expect("indexed slots are occupied").heard = now;
+        if let Some(member) = self.overridden_mut(id) {
+            member.heard = now;
         }
+    }
+
+    /// Sets the wire revision of a member. Does nothing for members that are only in the base.
+    pub(crate) fn set_revision(&mut self, id: PeerId, revision: u8) {
+        if let Some(member) = self.overridden_mut(id) {
+            member.revision = revision;
+        }
+    }
+
+    /// Returns another member for a change that affects neither the digest nor the list of live peers.
+    fn overridden_mut(&mut self, id: PeerId) -> Option<&mut Member> {
+        let overrides = self.overrides.as_mut()?;
+        overrides.slots[*overrides.slot_by_id.get(&id)? as usize].as_mut()
     }
 
     /// Removes a member and frees its slot for reuse.

@@ -1,53 +1,54 @@
 //! The registry of message tags. A tag is the first byte of a message.
 //!
-//! Each protocol defines its own tags next to its messages; this table only keeps their ranges disjoint. Tag 0 is unassigned, so
-//! that a run of zero bytes is not a valid message.
+//! Each protocol defines its own tags next to its messages; the ranges here keep them disjoint. Tag 0 is never assigned, so that
+//! a run of zero bytes is not a valid message. A new protocol takes its tags from [`UNASSIGNED`].
 
 use std::ops::RangeInclusive;
 
-/// The tags reserved for custom protocols.
-pub const USER: RangeInclusive<u8> = bruit_proto::guest::FIRST_TAG..=255;
+/// Expands to the tag range of a protocol, as an expression or as a pattern.
+#[macro_export]
+#[rustfmt::skip]
+macro_rules! tags {
+    (swim) => { 1..=31 };
+    (events) => { 32..=47 };
+    (history) => { 48..=55 };
+    (state) => { 56..=63 };
+    (rumor) => { 64..=64 };
+    (multicast) => { 80..=81 };
+    (plumtree) => { 88..=88 };
+    (hyparview) => { 96..=103 };
+    (aggregate) => { 108..=115 };
+    (ring) => { 116..=117 };
+    (unicast) => { 118..=119 };
+    (kv) => { 120..=127 };
+    (user) => { 128..=255 };
+}
+
+macro_rules! owners {
+    ($($name:ident)+) => { &[$((tags!($name), stringify!($name))),+] };
+}
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
-pub const OWNERS: [(RangeInclusive<u8>, &str); 15] = [
-    (1..=31, "swim"),
-    (32..=47, "events"),
-    (48..=55, "history"),
-    (56..=63, "state"),
-    (64..=71, "rumor"),
-    (72..=79, "antientropy"),
-    (80..=87, "multicast"),
-    (88..=95, "plumtree"),
-    (96..=103, "hyparview"),
-    (104..=107, "cyclon"),
-    (108..=115, "aggregate"),
-    (116..=117, "ring"),
-    (118..=119, "unicast"),
-    (120..=127, "kv"),
-    (USER, "user"),
-];
+pub const OWNERS: &[(RangeInclusive<u8>, &str)] =
+    owners!(swim events history state rumor multicast plumtree hyparview aggregate ring unicast kv user);
 
-/// Returns the name of the protocol that owns `tag`.
-pub fn owner(tag: u8) -> Option<&'static str> {
-    OWNERS.iter().find(|x| x.0.contains(&tag)).map(|x| x.1)
-}
+/// The tags that no release sends. Every release skips them.
+pub const UNASSIGNED: &[RangeInclusive<u8>] = &[65..=79, 82..=87, 89..=95, 104..=107];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn ranges_do_not_overlap() {
-        for (i, (range, name)) in OWNERS.iter().enumerate() {
-            assert!(range.start() <= range.end() && *range.start() > 0, "{name}");
-            let next = OWNERS.get(i + 1).map_or(256, |x| u16::from(*x.0.start()));
-            assert!(u16::from(*range.end()) < next, "{name} reaches into the next range");
+    fn every_tag_but_zero_is_in_exactly_one_range() {
+        for tag in 0..=255 {
+            let ranges = OWNERS.iter().map(|(range, _)| range).chain(UNASSIGNED).filter(|range| range.contains(&tag));
+            assert_eq!(ranges.count(), usize::from(tag > 0), "tag {tag}");
         }
     }
 
     #[test]
-    fn every_tag_but_zero_has_one_owner() {
-        assert_eq!(owner(0), None);
-        assert!((1..=255).all(|tag| owner(tag).is_some()));
+    fn custom_protocols_start_at_the_user_range() {
+        assert_eq!(*tags!(user).start(), bruit_proto::guest::FIRST_TAG);
     }
 }

@@ -1,7 +1,7 @@
 //! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members that are not among its replicas
 //! may hold data.
 
-use super::{Beside, OptionalPart};
+use super::Beside;
 use bruit_kv::Outlook;
 use bruit_proto::{Change, Context, Duration, Peers, Protocol, Time};
 use bruit_swim::Status;
@@ -32,10 +32,10 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         let (swim, mut outlook) = (self.core.swim(), Outlook::default());
         let is_among_partial = self.has_partial_neighbours();
         outlook.joining = swim.is_joining() && !is_among_partial;
-        for member in swim.members().skip(1).filter(|member| !self.kv_peers.contains(member.id())) {
-            let (peer, state) = (member.id(), self.also.as_ref().zip(self.state_hooks.as_ref()));
+        for member in swim.members().skip(1).filter(|member| !self.kv.peers.contains(member.id())) {
+            let (peer, state) = (member.id(), self.also.get().zip(self.state_hooks.as_ref()));
             let is_known = state.is_some_and(|(also, state_hooks)| (state_hooks.has_state)(also, peer));
-            if is_known && !self.participates(OptionalPart::Kv, peer) {
+            if is_known && !self.kv.peers.capability().is_some_and(|kv| self.has_capability(peer, kv)) {
                 continue;
             }
             match member.status {
@@ -51,7 +51,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Marks the outlook as outdated. Called before the store is notified of a change in its peers.
     pub(super) fn invalidate_outlook(&mut self) {
-        if let Some(kv) = &mut self.kv {
+        if let Some(kv) = self.kv.get_mut() {
             let mut outlook = kv.outlook();
             outlook.unknown_members = true;
             kv.set_outlook(outlook);
@@ -60,7 +60,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Keeps the outlook current while the store depends on it. Returns whether the store was polled.
     pub(super) fn refresh_outlook(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let Some(old) = self.kv.as_ref().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else { return false };
+        let Some(old) = self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else { return false };
         if self.core.swim().len() > SMALL_CLUSTER && cx.now < self.next_outlook {
             return false;
         }
@@ -77,7 +77,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
 
     /// Notifies the store that the node has joined a cluster, whose members may hold data.
     pub(super) fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
-        if self.kv.is_some() {
+        if self.kv.get().is_some() {
             let outlook = self.outlook(cx.now);
             self.call_kv(cx, |kv, cx| {
                 kv.set_outlook(outlook);
@@ -89,9 +89,9 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Adds a member that has contacted the store to its peers, even if that member has no endpoint state to announce the store
     /// in.
     pub(super) fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(peer) = self.kv.as_mut().and_then(|kv| kv.take_unlisted())
+        if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.take_unlisted())
             && self.core.swim().contains(peer)
-            && self.kv_peers.add(peer)
+            && self.kv.peers.add(peer, self.core.swim().revision(peer))
         {
             self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
         }

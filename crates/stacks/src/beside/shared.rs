@@ -41,7 +41,7 @@ pub(crate) struct SharedKeyHooks<R: Protocol> {
 impl<Q: Protocol, R: Protocol> Beside<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(also), Some(state_hooks)) = (&self.kv, &mut self.also, &self.state_hooks) else { return };
+        let (Some(_), Some(also), Some(state_hooks)) = (self.kv.get(), self.also.get_mut(), &self.state_hooks) else { return };
         let SharedKeyHooks { take_writes, apply_changes, set_store_status } = state_hooks.shared_keys;
         let (written, needs_reload) = take_writes(also);
         if needs_reload {
@@ -52,7 +52,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         if !newer.is_empty() {
             self.call_also(cx, |also, cx| apply_changes(also, cx, newer, false));
         }
-        if let Some((changes, is_reload)) = self.kv.as_ref().and_then(|kv| self.shared.next_changes(kv)) {
+        if let Some((changes, is_reload)) = self.kv.get().and_then(|kv| self.shared.next_changes(kv)) {
             self.call_also(cx, |also, cx| apply_changes(also, cx, changes, is_reload));
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
@@ -66,7 +66,7 @@ impl<Q: Protocol, R: Protocol> Beside<Q, R> {
         set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
     ) {
         self.shared.last_report = Some(cx.now);
-        let (Some(kv), members) = (&self.kv, self.core.swim()) else { return };
+        let (Some(kv), members) = (self.kv.get(), self.core.swim()) else { return };
         let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
         let mut without: Vec<PeerId> = (0..members.len()).map(|i| members.get(i)).filter(|peer| !is_replica(peer)).collect();
         without.sort_unstable();

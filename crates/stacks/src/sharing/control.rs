@@ -23,7 +23,6 @@ pub fn drain_message(within: Duration) -> [u8; 8] {
 
 struct Host {
     config: Arc<Config>,
-    listener: RoleListener,
     reported: Role,
 }
 
@@ -58,7 +57,7 @@ impl RingHost<Full> for Host {
         let role = full.control_mut().role();
         if *role != self.reported {
             self.reported = role.clone();
-            (self.listener)(role);
+            full.ring_control.emit(self.reported.clone());
         }
         is_accepted
     }
@@ -73,10 +72,11 @@ impl Full {
         config: Arc<Config>,
         configured: Option<RingStatus>,
         restored: &Restored,
-        listener: RoleListener,
+        mut listener: RoleListener,
     ) -> Full {
-        self.ring_control = Some(Control::new(configured, &restored.part::<at::RingControl<Full>>()));
-        self.ring_host = Some(Box::new(Host { config, listener, reported: Role::default() }));
+        let control = Control::new(configured, &restored.part::<at::RingControl<Full>>());
+        self.ring_control.install(control, Box::new(move |role| listener(&role)));
+        self.ring_host = Some(Box::new(Host { config, reported: Role::default() }));
         self
     }
 
@@ -84,18 +84,18 @@ impl Full {
     #[must_use]
     pub fn without_ring(mut self, restored: &Restored) -> Full {
         let restored = restored.part::<at::RingControl<Full>>();
-        self.ring_control = (!restored.is_empty()).then(|| Control::new(None, &restored));
+        self.ring_control.protocol = (!restored.is_empty()).then(|| Control::new(None, &restored));
         self
     }
 
     /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
-        self.ring_control.as_ref().filter(|_| self.ring_host.is_some())
+        self.ring_control.get().filter(|_| self.ring_host.is_some())
     }
 
     /// Calls [`Control::set_awaiting_seeds`]. It takes effect at the end of the node's next turn.
     pub fn set_ring_awaiting_seeds(&mut self, is_awaiting: bool) {
-        if let Some(control) = &mut self.ring_control {
+        if let Some(control) = self.ring_control.get_mut() {
             control.set_awaiting_seeds(is_awaiting);
         }
     }
@@ -127,7 +127,7 @@ impl Full {
     }
 
     fn control_mut(&mut self) -> &mut Control {
-        self.ring_control.as_mut().expect("the host is added together with the control")
+        self.ring_control.get_mut().expect("the host is added together with the control")
     }
 
     fn live_others(&self) -> impl Iterator<Item = PeerId> {

@@ -214,7 +214,7 @@ fn every_vector_encodes_and_decodes() {
 
 #[test]
 fn documented_tag_table_lists_every_owner() {
-    for (range, owner) in &tags::OWNERS {
+    for (range, owner) in tags::OWNERS {
         let row = format!("| {}-{} | {owner} |", range.start(), range.end());
         assert!(PAGE.contains(&row), "missing: {row}");
     }
