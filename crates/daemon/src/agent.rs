@@ -1,12 +1,11 @@
 //! The state shared by an agent's tasks and request handlers.
 
 use super::log::Log;
-use super::seed_lookup::SeedLookup;
-use super::standing_queries::StandingQueries;
-use crate::forward::{Upstream, forwarder};
+use crate::features::aggregate::StandingQueries;
+use crate::features::network::NetworkState;
+use crate::features::ring::Forwarder;
+use crate::features::tags::AgentTags;
 use crate::settings::{AgentOptions, Loaded, Settings};
-use crate::tags::AgentTags;
-use bruit::ring::forward::Forward;
 use bruit::{CallError, Event, Events, Node};
 use bruit_observer::Observer;
 use std::net::SocketAddr;
@@ -40,21 +39,17 @@ pub struct Agent {
     /// Records the node's events for the web page and the event stream.
     pub(super) observer: Observer,
     pub(super) phase: watch::Sender<Phase>,
-    pub(super) seed_lookup: Arc<SeedLookup>,
+    pub(super) network: NetworkState,
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
     /// The aggregate queries that `aggregate.keep` runs every second.
     pub(super) standing_queries: StandingQueries,
     /// Forwards requests to the owners of their keys, if `forward` is set.
-    pub(super) forward: Option<Forward>,
-    /// Monitors the upstream program that serves this agent's keys.
-    pub(super) upstream: Option<Arc<Upstream>>,
+    pub(super) forwarder: Option<Forwarder>,
     /// The API caller that requested the leave. Unset if a signal did.
     pub(super) leave_requested_by: OnceLock<String>,
     /// Whether to skip the handover at shutdown, because the leave request has already completed it or was forced.
     pub(super) skips_handover: AtomicBool,
-    /// Whether the agent has been in contact with another member since it started.
-    pub(super) has_met_peers: AtomicBool,
     pub(super) tags: AgentTags,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
@@ -72,11 +67,8 @@ impl Agent {
         http: Option<SocketAddr>,
         connections: usize,
     ) -> Agent {
-        let settings = &loaded.settings;
-        let forward = forwarder(&node, settings);
         Agent {
-            upstream: settings.upstream.clone().zip(forward.clone()).map(|(at, forward)| Upstream::monitor(at, forward)),
-            forward,
+            forwarder: Forwarder::new(&node, &loaded.settings),
             // Event streams may use at most half of the connections, which leaves room for ordinary requests.
             observer: Observer::for_agent(&node, loaded.settings.membership, loaded.settings.state.every, connections / 2),
             node,
@@ -84,13 +76,12 @@ impl Agent {
             loaded: Mutex::new(Arc::new(loaded)),
             log,
             phase: watch::Sender::new(Phase::Running),
-            seed_lookup: Arc::default(),
+            network: NetworkState::default(),
             started: Instant::now(),
             started_at: SystemTime::now(),
             standing_queries: StandingQueries::default(),
             leave_requested_by: OnceLock::new(),
             skips_handover: AtomicBool::new(false),
-            has_met_peers: AtomicBool::new(false),
             tags,
             reloading: Arc::default(),
             http,

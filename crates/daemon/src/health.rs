@@ -1,17 +1,19 @@
 //! The agent's health and readiness checks, shared by `bruit health`, `/readyz`, the metrics and the service manager status.
 
 use crate::agent::{Agent, Phase};
-use crate::kv_health::KvHealth;
-use crate::network_health::NetworkHealth;
+use crate::features::FEATURES;
 use bruit::Stopped;
 use std::collections::BTreeMap;
 
 /// The result of all checks.
+#[derive(Default)]
 pub(super) struct Health {
     /// The checks by name. A failed check has a description of its cause and remedy.
-    pub(super) checks: BTreeMap<&'static str, Option<String>>,
+    checks: BTreeMap<&'static str, Option<String>>,
     /// Whether the agent should receive traffic. Only a local fault makes this false; a peer's fault does not.
     pub(super) ready: bool,
+    /// Whether a feature has begun its part of a graceful leave.
+    pub(super) is_leaving: bool,
     /// Lifeguard's local health: 0 is healthy.
     pub(super) score: u8,
     /// The current write error of the data directory, if any.
@@ -35,29 +37,24 @@ impl Health {
     }
 
     pub(super) async fn with(agent: &Agent, freshness: Freshness) -> Result<Health, Stopped> {
-        let (network, kv) = (NetworkHealth::of(agent, freshness).await?, KvHealth::of(&agent.node).await?);
-        let running = *agent.phase.borrow() == Phase::Running && !kv.is_leaving;
-        let disk = agent.node.handle().storage().failing;
-        let database =
-            [&kv.sync, &kv.space, &kv.apart, &kv.clock].into_iter().flatten().cloned().reduce(|all, next| all + ". " + &next);
-        let mut ready = running && !network.is_at_fault && kv.sync.is_none();
-        let mut checks = BTreeMap::from([
-            ("connected", network.connected),
-            ("joined", network.joined),
-            ("punctual", network.punctual),
-            ("reachable", network.reachable),
-            ("running", (!running).then(|| "the agent is leaving".into())),
-            ("space", kv.space),
-            ("stored", disk.as_ref().map(|why| format!("the data directory cannot be written: {why}"))),
-            ("united", kv.apart),
-            ("whole", kv.sync),
-        ]);
-        if let Some(upstream) = &agent.upstream {
-            let problem = upstream.problem(freshness).await;
-            ready &= problem.is_none();
-            checks.insert("upstream", problem);
+        let mut health = Health { ready: true, ..Health::default() };
+        for feature in FEATURES {
+            (feature.health)(&mut health, agent, freshness).await?;
         }
-        Ok(Health { checks, ready, score: network.score, disk, database })
+        let is_leaving = health.is_leaving || *agent.phase.borrow() != Phase::Running;
+        health.require("running", is_leaving.then(|| "the agent is leaving".into()));
+        Ok(health)
+    }
+
+    /// Adds a check that does not affect readiness.
+    pub(super) fn report(&mut self, name: &'static str, problem: Option<String>) {
+        self.checks.insert(name, problem);
+    }
+
+    /// Adds a check that must pass for the agent to be ready.
+    pub(super) fn require(&mut self, name: &'static str, problem: Option<String>) {
+        self.ready &= problem.is_none();
+        self.report(name, problem);
     }
 
     /// Returns each check's name and whether it passes.

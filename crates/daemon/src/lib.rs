@@ -1,37 +1,32 @@
 //! The implementation of `bruit agent`: runs one node in a process until an API request or a signal makes it leave.
 
 mod agent;
-pub mod aggregate_fn;
 mod api;
 mod cgroup;
 mod control;
-mod forward;
+mod features;
 mod health;
-pub mod kv;
-mod kv_health;
 mod log;
 mod memory_limit;
 mod metrics;
-mod network_health;
 mod outbox;
 pub mod process;
 mod reload;
-mod ring;
-mod seed_lookup;
 pub mod settings;
 mod signals;
 pub mod socket_path;
-mod standing_queries;
 mod startup;
 mod supervisor;
-mod tags;
 
 pub use api::{OPENAPI, refuse_undeclared_parameters, routes};
+pub use features::aggregate::function as aggregate_fn;
+pub use features::kv::change as kv;
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
-use bruit::{CallError, CoreConfig, Membership, Node, StartError, Starting};
+use bruit::{CallError, Node, StartError, Starting};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections};
+use features::{FEATURES, tags};
 use futures_util::future::join_all;
 use sd_notify::NotifyState;
 use settings::{AgentOptions, Loaded, PORT, Settings};
@@ -128,7 +123,7 @@ fn run_on(runtime: &Runtime, options: AgentOptions, loaded: Loaded, log: log::Lo
 /// Binds all sockets and starts responding to health probes.
 async fn open(settings: &Settings) -> Result<(Starting, Listening)> {
     let limit = ConnectionLimit::new(connections());
-    let (http, forward) = (listen(&settings.http).await?, listen(&settings.forward).await?);
+    let (http, forward) = (listen(&settings.http).await?, listen(&settings.ring.forward).await?);
     let at = http.as_ref().map(TcpListener::local_addr).transpose()?;
     let node = bind(settings, forward.as_ref().map(TcpListener::local_addr).transpose()?).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
@@ -150,32 +145,21 @@ async fn serve(
 ) -> Result<ExitCode> {
     // Subscribe before the first `await`, at which the node starts delivering events.
     let events = bruit_observer::Observer::source(&node);
-    register_gauges(&node).await?;
+    for feature in FEATURES {
+        (feature.prepare)(&node).await?;
+    }
     let tags = tags::AgentTags::new(node.clone(), &loaded.settings, tags).await;
     let agent = Arc::new(Agent::new(node, options, loaded, log, tags, listening.http, connections()));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
-    if let (Some(at), Some(forward), Some(upstream)) =
-        (listening.forward.take(), agent.forward.clone(), agent.settings().upstream)
-    {
-        let router = forward::router(forward, upstream);
-        let settings = agent.settings();
-        let limit = ConnectionLimit::new(settings.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
-        listening.servers.push(Server::proxy(at, limit, router, settings.leave_within, settings.forward_timeout));
+    if let (Some(listener), Some(forwarder)) = (listening.forward.take(), &agent.forwarder) {
+        listening.servers.push(forwarder.serve(listener, &agent.loaded().settings));
     }
     if let Some(damage) = agent.node.damage() {
         warn!(target: LOG, %damage, "the data directory contains damaged data");
     }
     info!(target: LOG, node = agent.node.name(), bound = %agent.node.local_addr(), control = %listening.socket.display(), "agent started");
-    agent.standing_queries.set(&agent.node, &agent.loaded().settings.aggregate.keep);
-    if let Some(configured) = agent.settings().ring {
-        tokio::spawn(ring::log_role(agent.node.clone(), configured));
-    }
     tokio::spawn(Arc::clone(&agent).record_events(events));
-    tokio::spawn(kv_health::log_sync_state(agent.node.clone()));
-    tokio::spawn(network_health::log_faults(Arc::clone(&agent)));
-    tokio::spawn(network_health::log_merges(Arc::clone(&agent)));
-    tokio::spawn(log_disk_failures(Arc::clone(&agent)));
-    tokio::spawn(log_damage(Arc::clone(&agent)));
+    FEATURES.iter().for_each(|feature| (feature.spawn)(&agent));
     tokio::spawn(signals.handle(Arc::clone(&agent)));
     supervisor::notify(&[NotifyState::Ready]);
     tokio::spawn(supervisor::report_status(Arc::clone(&agent)));
@@ -235,24 +219,6 @@ async fn stop(agent: &Agent) {
     }
 }
 
-/// Logs when writes to the data directory start failing, and when they recover.
-async fn log_disk_failures(agent: Arc<Agent>) {
-    let node = agent.node.handle();
-    while let Ok(storage) = node.wait_for_storage(true).await {
-        let why = storage.failing.unwrap_or_default();
-        warn!(target: LOG, why, "the data directory cannot be written: changes made from now on will be lost on restart");
-        let Ok(storage) = node.wait_for_storage(false).await else { return };
-        info!(target: LOG, lost = storage.lost, "the data directory can be written again");
-    }
-}
-
-/// Logs the damage that compaction finds.
-async fn log_damage(agent: Arc<Agent>) {
-    while let Ok(damage) = agent.node.handle().next_damage().await {
-        warn!(target: LOG, %damage, "compaction found damaged records in the data directory; check the disk");
-    }
-}
-
 fn remove_socket(socket: &std::path::Path) {
     if let Err(error) = std::fs::remove_file(socket) {
         warn!(target: LOG, %error, socket = %socket.display(), "cannot remove the control socket");
@@ -279,58 +245,8 @@ async fn bind(settings: &Settings, serves: Option<SocketAddr>) -> Result<Startin
 }
 
 async fn open_node(settings: &Settings, bind: String, name: &str, serves: Option<SocketAddr>) -> Result<Starting, StartError> {
-    let mut node = Node::bind(bind)
-        .name(settings.node.as_deref().unwrap_or(name))
-        .label(&settings.label)
-        .config(CoreConfig {
-            spread: settings.events.dissemination.spread(settings.profile, settings.events.rumor_every),
-            ..CoreConfig::of(settings.profile)
-        })
-        .membership(settings.membership)
-        .aggregate(settings.aggregate.config(settings.profile))
-        .seeds(&settings.join);
-    if let Some(standing) = settings.ring {
-        node = node.ring(bruit::ring::Config { serves, on_crash: settings.ring_crash, ..Default::default() });
-        node = node.ring_status(standing);
-    }
-    if settings.membership != Membership::Partial {
-        node = node.state(settings.state.clone()).kv(settings.kv.clone());
-    }
-    if let Some(limit) = &settings.memory_limit {
-        node = node.memory_limit(limit.bytes);
-    }
-    // Without an explicit mode, the node decides from the address it actually binds: a host name may resolve differently by then.
-    if let Some(encrypt) = settings.encrypt {
-        node = node.encrypt(encrypt);
-    }
-    if let Some(keys) = &settings.keys {
-        node = node.keys(keys.clone());
-    }
-    if let Some(group) = settings.multicast {
-        node = node.multicast(group);
-    }
-    if let Some(dir) = &settings.data_dir {
-        node = node.data_dir(dir);
-    }
-    for at in &settings.advertise {
-        node = node.advertise(*at);
-    }
-    for (key, value) in &settings.tags {
-        node = node.tag(key, value);
-    }
-    node.open().await
-}
-
-/// Registers the built-in gauges that the system can provide. They are only available on Linux.
-async fn register_gauges(node: &Node) -> Result<()> {
-    if process::load().is_ok() {
-        node.aggregate().set_with("load1", || process::load().unwrap_or(f64::NAN)).await?;
-    }
-    let memory = cgroup::MemoryScope::detect();
-    if memory.used().is_ok() {
-        node.aggregate().set_with("memory_used", move || memory.used().unwrap_or(f64::NAN)).await?;
-    }
-    Ok(())
+    let node = Node::bind(bind).name(settings.node.as_deref().unwrap_or(name)).label(&settings.label);
+    FEATURES.iter().fold(node, |node, feature| (feature.configure)(node, settings, serves)).open().await
 }
 
 /// Returns the machine's host name.

@@ -2,6 +2,7 @@
 
 use super::supervisor;
 use crate::agent::{Agent, Phase};
+use crate::features::FEATURES;
 use crate::settings::{self, Fault, Faults, Loaded, Location, Running, SETTINGS};
 use bruit::CallError;
 use sd_notify::NotifyState;
@@ -96,23 +97,8 @@ async fn apply(agent: &Agent, read: Loaded) -> Result<Outcome, Refused> {
         SETTINGS.iter().filter(|k| k.reload.is_some() == live && !running.same_value(&read, k)).map(|k| k.name).collect()
     };
     let outcome = Outcome { changed: differs(true), restart: differs(false) };
-    // Apply the changes that can fail first.
-    if outcome.changed.contains(&"tags") {
-        agent.tags.reconfigure(&read.settings.tags).await.map_err(Refused::Node)?;
-    }
-    if outcome.changed.iter().any(|name| ["key_file", "encrypt"].contains(name)) {
-        let (encrypt, keys) = (read.settings.encrypt_mode(), read.settings.keys.clone());
-        agent.node.set_encryption(encrypt, keys).await.map_err(Refused::Node)?;
-    }
-    if outcome.changed.contains(&"state.schema") {
-        agent.node.state().set_schemas(read.settings.state.schemas.clone()).await.map_err(Refused::Node)?;
-    }
-    if outcome.changed.contains(&"aggregate.schema") {
-        agent.node.aggregate().set_schemas(read.settings.aggregate.schemas.clone()).await.map_err(Refused::Node)?;
-    }
-    agent.standing_queries.set(&agent.node, &read.settings.aggregate.keep);
-    if outcome.changed.contains(&"log") {
-        agent.log.set(read.settings.log.clone());
+    for feature in FEATURES {
+        (feature.reload)(agent, &read.settings, &outcome.changed).await.map_err(Refused::Node)?;
     }
     agent.replace(merge_reloadable(&running, read));
     Ok(outcome)

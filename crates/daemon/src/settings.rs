@@ -4,40 +4,35 @@
 #![allow(clippy::ptr_arg, reason = "all setting parsers share one signature, and some of them resize the vector")]
 
 mod address;
-pub(crate) mod aggregate;
-pub(crate) mod events;
 mod fault;
 mod file;
 mod flags;
 mod guard;
-mod kv;
 pub mod listing;
 #[cfg(test)]
 mod manual;
-mod read;
-mod ring;
-mod schema;
+pub(crate) mod read;
+pub(crate) mod schema;
 mod setting;
 mod startable;
 mod table;
 mod text;
-mod value;
+pub(crate) mod value;
 
+pub use crate::features::events::Dissemination;
 pub(crate) use address::{PORT, seed};
-pub use events::Dissemination;
 pub use fault::Faults;
-pub(crate) use fault::{Fault, Location};
+pub(crate) use fault::{Fault, Invalid, Location, invalid};
 pub use flags::AgentOptions;
 pub(crate) use guard::Running;
 pub(crate) use read::log_filter;
-use setting::{Setting, Shape};
-pub(crate) use table::{DETECTORS, ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
+pub(crate) use setting::{Setting, Shape};
+pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
 pub(crate) use value::{normalize_number, parse_duration};
 
+use crate::features::{FEATURES, aggregate, events, ring};
 use crate::memory_limit::MemoryLimit;
 use anyhow::Result;
-use axum::http::HeaderName;
-use bruit::ring::{OnCrash, RingStatus};
 use bruit::{Encrypt, KeyRing, Membership, Profile, Schema, StateConfig};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -79,26 +74,14 @@ pub(crate) struct Settings {
     pub(crate) log_json: bool,
     /// The time limit of a graceful leave, after which the agent exits even without an acknowledgement.
     pub(crate) leave_within: Duration,
-    /// The initial ring status, or `None` if the agent is not a ring member.
-    pub(crate) ring: Option<RingStatus>,
-    /// The policy for the slots of a member that crashes.
-    pub(crate) ring_crash: OnCrash,
-    /// The address on which the agent accepts requests to forward to the owners of their keys.
-    pub(crate) forward: Option<String>,
-    /// The address of the local program that serves this agent's keys.
-    pub(crate) upstream: Option<String>,
-    pub(crate) forward_timeout: Duration,
-    pub(crate) forward_stream_timeout: Duration,
-    pub(crate) forward_connections: usize,
-    pub(crate) upstream_keepalive: Duration,
-    /// The request header that contains the ring key.
-    pub(crate) key_header: Option<HeaderName>,
+    /// The settings of the ring and of request forwarding.
+    pub(crate) ring: ring::RingSettings,
     /// The event dissemination settings.
-    pub(crate) events: events::Events,
+    pub(crate) events: events::EventSettings,
     /// The gossip and failure detector settings of endpoint state.
     pub(crate) state: StateConfig,
     /// The standing queries and gauge schemas.
-    pub(crate) aggregate: aggregate::Aggregate,
+    pub(crate) aggregate: aggregate::AggregateSettings,
     /// The key-value store's settings, including its size limit.
     pub(crate) kv: bruit::kv::Config,
     /// The memory that this process may use, which is detected and not configured.
@@ -249,10 +232,8 @@ fn load_with(options: &AgentOptions, running: Option<&Running>, variables: Vec<(
         None => {}
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| effective.remove(key.name)).collect();
-    warnings.extend(kv::exceeds_memory(&settings, &values));
-    if let Some(fault) = ring::check_dependencies(&settings, &values) {
-        faults.add(fault);
-    }
+    warnings.extend(FEATURES.iter().flat_map(|feature| (feature.warnings)(&settings, &values)));
+    FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)).for_each(|fault| faults.add(fault));
     startable::conflicts(&settings, &values).into_iter().for_each(|fault| faults.add(fault));
     if !values.iter().any(|x| x.0.name == "key_file") {
         let empty = (has_empty_key_file && settings.encrypt != Some(Encrypt::Off)).then(guard::empty_key_file);
@@ -268,9 +249,17 @@ pub(crate) fn config_path(options: &AgentOptions) -> Option<PathBuf> {
     options.config.clone().or_else(|| std::env::var_os("BRUIT_CONFIG").filter(|path| !path.is_empty()).map(PathBuf::from))
 }
 
+/// The effective value of each setting except tags and schemas.
+pub(crate) type Values = [(&'static Setting, Value)];
+
+/// Returns where the setting `name` was given.
+pub(crate) fn location(values: &Values, name: &str) -> Location {
+    values.iter().find(|x| x.0.name == name).map_or_else(|| Location::Argument(name.into()), |x| x.1.at.clone())
+}
+
 type Layer = Vec<(&'static Setting, Value)>;
 
-fn defaults() -> Layer {
+pub(crate) fn defaults() -> Layer {
     let value =
         |name: &str, text: &str| Value { texts: vec![text.into()], origin: Origin::Default, at: Location::Argument(name.into()) };
     SETTINGS.iter().filter_map(|setting| Some((setting, value(setting.name, setting.default?)))).collect()

@@ -21,7 +21,7 @@ pub(crate) struct Invalid {
 }
 
 impl Invalid {
-    pub(super) fn at(self, at: Location) -> Fault {
+    pub(crate) fn at(self, at: Location) -> Fault {
         Fault { message: self.message, at, help: self.help }
     }
 }
@@ -33,7 +33,7 @@ impl fmt::Display for Invalid {
     }
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> Invalid {
+pub(crate) fn invalid(message: impl Into<String>) -> Invalid {
     Invalid { message: message.into(), help: None }
 }
 
@@ -50,7 +50,7 @@ pub(crate) enum Location {
 
 impl Location {
     /// Returns the location of a byte range in a file whose contents are `all`.
-    pub(super) fn span(path: &str, all: &str, span: std::ops::Range<usize>) -> Location {
+    pub(crate) fn span(path: &str, all: &str, span: std::ops::Range<usize>) -> Location {
         let start = floor(all, span.start.min(all.len()));
         let begin = all[..start].rfind('\n').map_or(0, |i| i + 1);
         let text = all[begin..].lines().next().unwrap_or_default();
@@ -64,7 +64,7 @@ impl Location {
         }
     }
 
-    pub(super) fn line(&self) -> usize {
+    pub(crate) fn line(&self) -> usize {
         if let Location::Span { line, .. } = self { *line } else { 0 }
     }
 }
@@ -129,7 +129,7 @@ impl fmt::Display for Faults {
 }
 
 /// Returns the candidate closest to `word`, if one is close enough to suggest.
-pub(super) fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(word: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .map(|c| (strsim::osa_distance(word, c), c))
         .filter(|x| x.0 <= MAX_SUGGESTION_DISTANCE && x.0 < x.1.len())

@@ -44,7 +44,7 @@ pub(super) fn check_plaintext(
     values: &[(&'static Setting, Value)],
     running: Option<&Running>,
 ) -> Option<Fault> {
-    let at = |name: &str| values.iter().find(|x| x.0.name == name).map_or(Location::Argument(name.into()), |x| x.1.at.clone());
+    let at = |name: &str| super::location(values, name);
     match settings.encrypt {
         Some(Encrypt::Off) => return None,
         Some(Encrypt::Permissive | Encrypt::Require) => {

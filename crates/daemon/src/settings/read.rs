@@ -4,12 +4,12 @@ use super::fault::{Invalid, invalid};
 use super::value::{decode_tag, first_text, word as one_of};
 use super::{LogFilter, Settings, address};
 use axum::http::HeaderName;
-use bruit::{BadKeys, KeyFileError, KeyRing, Record, StateConfig, Tags};
+use bruit::{BadKeys, KeyFileError, KeyRing, Record, Tags};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-pub(super) fn name(texts: &[String]) -> Result<String, Invalid> {
+pub(crate) fn name(texts: &[String]) -> Result<String, Invalid> {
     let name = first_text(texts);
     if name.is_empty() || name.len() > Record::MAX_NAME {
         return Err(invalid(format!(
@@ -23,7 +23,7 @@ pub(super) fn name(texts: &[String]) -> Result<String, Invalid> {
 
 /// Parses `bind`. An IP address may omit the port, to take the first free one. A name needs a port, because a bare name could
 /// be meant as a network interface.
-pub(super) fn bind(texts: &mut Vec<String>) -> Result<address::HostPort, Invalid> {
+pub(crate) fn bind(texts: &mut Vec<String>) -> Result<address::HostPort, Invalid> {
     let (host, port) = address::parse(first_text(texts))?;
     if port.is_none() && address::ip(&host).is_none() {
         return Err(without_port(first_text(texts)));
@@ -39,7 +39,7 @@ fn without_port(text: &str) -> Invalid {
     }
 }
 
-pub(super) fn advertised(texts: &mut Vec<String>) -> Result<Vec<SocketAddr>, Invalid> {
+pub(crate) fn advertised(texts: &mut Vec<String>) -> Result<Vec<SocketAddr>, Invalid> {
     let all: Vec<SocketAddr> = address::items(texts)?.into_iter().map(address::advertised).collect::<Result<_, _>>()?;
     if all.len() > Record::MAX_ADDRESSES {
         return Err(invalid(format!(
@@ -52,7 +52,7 @@ pub(super) fn advertised(texts: &mut Vec<String>) -> Result<Vec<SocketAddr>, Inv
     Ok(all)
 }
 
-pub(super) fn seeds(texts: &mut Vec<String>) -> Result<Vec<String>, Invalid> {
+pub(crate) fn seeds(texts: &mut Vec<String>) -> Result<Vec<String>, Invalid> {
     *texts = address::items(texts)?.into_iter().map(address::seed).collect::<Result<_, _>>()?;
     Ok(texts.clone())
 }
@@ -61,7 +61,7 @@ pub(super) fn seeds(texts: &mut Vec<String>) -> Result<Vec<String>, Invalid> {
 const GROUP_PORT: u16 = 7947;
 
 /// Parses an IP multicast group with an optional port.
-pub(super) fn group(texts: &[String]) -> Result<SocketAddr, Invalid> {
+pub(crate) fn group(texts: &[String]) -> Result<SocketAddr, Invalid> {
     let text = first_text(texts);
     let help =
         || Some("use a group in 224.0.0.0 to 239.255.255.255 or ff00::/8, such as 239.77.0.1:7947; the port is optional".into());
@@ -77,7 +77,7 @@ pub(super) fn group(texts: &[String]) -> Result<SocketAddr, Invalid> {
 }
 
 /// Reads the encryption keys while the settings are loaded, so that a bad key file is reported as a settings error.
-pub(super) fn read_keys(path: &str) -> Result<KeyRing, Invalid> {
+pub(crate) fn read_keys(path: &str) -> Result<KeyRing, Invalid> {
     bruit::read_keys(path).map_err(|error| Invalid { message: error.to_string(), help: remedy(&error).map(Into::into) })
 }
 
@@ -101,14 +101,14 @@ fn remedy(error: &KeyFileError) -> Option<&'static str> {
 }
 
 /// Parses an HTTP address, which must include a port.
-pub(super) fn host_port(texts: &mut Vec<String>) -> Result<String, Invalid> {
+pub(crate) fn host_port(texts: &mut Vec<String>) -> Result<String, Invalid> {
     let (host, port) = address::parse(first_text(texts))?;
     let address_text = format!("{host}:{}", port.ok_or_else(|| without_port(first_text(texts)))?);
     *texts = vec![address_text.clone()];
     Ok(address_text)
 }
 
-pub(super) fn log(texts: &mut Vec<String>) -> Result<LogFilter, Invalid> {
+pub(crate) fn log(texts: &mut Vec<String>) -> Result<LogFilter, Invalid> {
     let filter = log_filter(first_text(texts))?;
     *texts = vec![filter.text.clone()];
     Ok(filter)
@@ -130,7 +130,7 @@ pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
 const LEVELS: [(&str, ()); 6] = [("error", ()), ("warn", ()), ("info", ()), ("debug", ()), ("trace", ()), ("off", ())];
 
 /// Merges one layer's tags into those of the lower layers.
-pub(super) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
+pub(crate) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let mut all = settings.tags.clone();
     for text in texts.iter() {
         let (key, value) = decode_tag(text).filter(|x| !x.0.is_empty()).ok_or_else(|| Invalid {
@@ -147,7 +147,7 @@ pub(super) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(
     Ok(())
 }
 
-pub(super) fn path(texts: &[String], subject: &str) -> Result<PathBuf, Invalid> {
+pub(crate) fn path(texts: &[String], subject: &str) -> Result<PathBuf, Invalid> {
     if first_text(texts).is_empty() {
         Err(invalid(format!("the path of {subject} must not be empty")))
     } else {
@@ -155,17 +155,8 @@ pub(super) fn path(texts: &[String], subject: &str) -> Result<PathBuf, Invalid> 
     }
 }
 
-pub(super) fn header(texts: &[String]) -> Result<HeaderName, Invalid> {
+pub(crate) fn header(texts: &[String]) -> Result<HeaderName, Invalid> {
     first_text(texts).trim().parse().map_err(|_| invalid(format!("`{}` is not a valid header name", first_text(texts))))
-}
-
-/// Applies `change` to the endpoint state settings, unless the result is out of range.
-pub(super) fn state(settings: &mut Settings, change: impl FnOnce(&mut StateConfig)) -> Result<(), Invalid> {
-    let mut state = settings.state.clone();
-    change(&mut state);
-    state.check().map_err(|bad| invalid(bad.to_string()))?;
-    settings.state = state;
-    Ok(())
 }
 
 #[cfg(test)]

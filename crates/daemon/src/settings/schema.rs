@@ -1,13 +1,10 @@
 //! Parses the value schemas in `[state.schema.KEY]`. The gauge schemas in `[aggregate.schema.NAME]` use the same format.
 
-use super::Settings;
 use super::fault::{Invalid, invalid, nearest};
 use super::value::{normalize_number, same_name};
-use bruit::{Key, Schema, Value};
+use bruit::{Schema, Value};
 use std::collections::BTreeMap;
 
-/// The maximum number of schemas: one for each value that a node may have.
-const MAX_SCHEMAS: usize = bruit::Endpoint::MAX_VALUES;
 /// The schema types, each with its fields.
 const TYPES: [(&str, &[&str]); 4] = [
     ("f64", &["min", "max", "max_change_per_s"]),
@@ -19,35 +16,12 @@ const TYPES: [(&str, &[&str]); 4] = [
 /// The fields of all types, in display order.
 pub(crate) const FIELDS: [&str; 5] = ["type", "min", "max", "max_change_per_s", "values"];
 
-/// Adds a state schema. `texts` holds the key, such as `load` or `bucket/n_val`, followed by the fields as `name=value`.
-pub(super) fn add(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
-    let (word, schema) = parse(texts)?;
-    let key = key(word)?;
-    settings.state.schemas.insert(key, schema);
-    if settings.state.schemas.len() > MAX_SCHEMAS {
-        return Err(invalid(format!("too many schemas: a node has at most {MAX_SCHEMAS} keys")));
-    }
-    Ok(())
-}
-
 /// Parses a schema, and returns it with the name of the key or gauge to which it applies.
-pub(super) fn parse(texts: &[String]) -> Result<(&str, Schema), Invalid> {
+pub(crate) fn parse(texts: &[String]) -> Result<(&str, Schema), Invalid> {
     let (word, fields) = texts.split_first().ok_or_else(|| invalid("a schema must name a key"))?;
     let schema =
         read(fields).map_err(|why| Invalid { message: format!("invalid schema for `{word}`: {}", why.message), ..why })?;
     Ok((word, schema))
-}
-
-fn key(word: &str) -> Result<Key, Invalid> {
-    let (namespace, name) = word.split_once('/').map_or((None, word), |(namespace, name)| (Some(namespace), name));
-    let fits = |part: &str| (1..=Key::MAX).contains(&part.len());
-    if !fits(name) || !namespace.is_none_or(fits) {
-        return Err(invalid(format!(
-            "invalid key `{word}`: the key and its namespace must each be 1 to {} bytes long",
-            Key::MAX
-        )));
-    }
-    Ok(namespace.map_or_else(|| Key::own(name), |namespace| Key::shared(namespace, name)))
 }
 
 fn read(fields: &[String]) -> Result<Schema, Invalid> {
@@ -174,6 +148,5 @@ mod tests {
             let why = parse_fields(fields).expect_err("an invalid schema");
             assert!(why.contains(part), "{fields:?}: {why}");
         }
-        assert!(key("bucket/").is_err() && key("").is_err() && key("bucket/n_val").is_ok_and(|key| key.is_shared()));
     }
 }

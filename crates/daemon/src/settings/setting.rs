@@ -22,45 +22,45 @@ pub(crate) enum Shape {
 type Apply = fn(&mut Settings, &mut Vec<String>) -> Result<(), Invalid>;
 
 /// The definition of one setting.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     /// The key in the configuration file.
     pub(crate) name: &'static str,
-    pub(super) shape: Shape,
-    pub(super) apply: Apply,
+    pub(crate) shape: Shape,
+    pub(crate) apply: Apply,
     /// The command-line flag, and the placeholder for its value in `--help`.
-    pub(super) flag: Option<(&'static str, &'static str)>,
-    pub(super) default: Option<&'static str>,
+    pub(crate) flag: Option<(&'static str, &'static str)>,
+    pub(crate) default: Option<&'static str>,
     /// A description of the accepted values, for the manual.
     #[cfg_attr(not(test), expect(dead_code, reason = "a test prints the manual's table"))]
-    pub(super) takes: &'static str,
+    pub(crate) takes: &'static str,
     /// Copies the value from reloaded settings. If `None`, a change requires a restart.
     pub(crate) reload: Option<fn(&mut Settings, &Settings)>,
-    pub(super) help: &'static str,
+    pub(crate) help: &'static str,
 }
 
 impl Setting {
-    pub(super) const fn new(name: &'static str, shape: Shape, apply: Apply) -> Setting {
+    pub(crate) const fn new(name: &'static str, shape: Shape, apply: Apply) -> Setting {
         Setting { name, shape, apply, flag: None, default: None, takes: "", reload: None, help: "" }
     }
-    pub(super) const fn flag(self, flag: &'static str, value: &'static str) -> Setting {
+    pub(crate) const fn flag(self, flag: &'static str, value: &'static str) -> Setting {
         Setting { flag: Some((flag, value)), ..self }
     }
-    pub(super) const fn default(self, text: &'static str) -> Setting {
+    pub(crate) const fn default(self, text: &'static str) -> Setting {
         Setting { default: Some(text), ..self }
     }
-    pub(super) const fn takes(self, takes: &'static str) -> Setting {
+    pub(crate) const fn takes(self, takes: &'static str) -> Setting {
         Setting { takes, ..self }
     }
-    pub(super) const fn reloads(self, reload: fn(&mut Settings, &Settings)) -> Setting {
+    pub(crate) const fn reloads(self, reload: fn(&mut Settings, &Settings)) -> Setting {
         Setting { reload: Some(reload), ..self }
     }
-    pub(super) const fn help(self, help: &'static str) -> Setting {
+    pub(crate) const fn help(self, help: &'static str) -> Setting {
         Setting { help, ..self }
     }
 
     /// Returns the name of the environment variable, in lower case and without the prefix. Schemas have no variable.
-    pub(super) fn variable(&self) -> Option<String> {
+    pub(crate) fn variable(&self) -> Option<String> {
         (self.shape != Shape::Schemas).then(|| self.name.replace('.', "_"))
     }
 }

@@ -1,8 +1,7 @@
 //! Finds settings that are each valid, but with which an agent cannot start.
 
-use super::fault::{Fault, Location};
+use super::fault::Fault;
 use super::{Setting, Settings, Value, address};
-use bruit::Membership;
 use rustix::fs::{Access, access};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs, UdpSocket};
@@ -17,7 +16,7 @@ type Listener = (&'static str, String, u16);
 /// Returns the agent's listeners, starting with `bind`.
 fn listeners(settings: &Settings) -> Vec<Listener> {
     let bind = settings.bind.clone().unwrap_or((Ipv4Addr::LOCALHOST.to_string(), None));
-    let others = [("http", &settings.http), ("forward", &settings.forward)];
+    let others = [("http", &settings.http), ("forward", &settings.ring.forward)];
     let others = others.into_iter().filter_map(|(name, at)| Some((name, address::parse(at.as_ref()?).ok()?)));
     [("bind", bind)].into_iter().chain(others).map(|(name, (host, port))| (name, host, port.unwrap_or(0))).collect()
 }
@@ -37,16 +36,9 @@ fn overlap((a, a_port): (&str, u16), (b, b_port): (&str, u16)) -> bool {
 pub(super) fn conflicts(settings: &Settings, values: &[(&'static Setting, Value)]) -> Vec<Fault> {
     let mut faults = Vec::new();
     let mut add = |name: &str, message: String, help: &str| {
-        let at = values.iter().find(|x| x.0.name == name).map_or(Location::Argument(name.into()), |x| x.1.at.clone());
+        let at = super::location(values, name);
         faults.push(Fault { message, at, help: Some(help.into()) });
     };
-    if settings.ring.is_some() && settings.membership == Membership::Partial {
-        add(
-            "ring",
-            "the ring requires full membership, but membership is `partial`".into(),
-            "set ring to `off`, or membership to `full`",
-        );
-    }
     let listeners = listeners(settings);
     for (i, (name, host, port)) in listeners.iter().enumerate() {
         if let Some((other, ..)) = listeners[..i].iter().find(|other| overlap((host, *port), (&other.1, other.2))) {

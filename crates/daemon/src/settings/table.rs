@@ -1,16 +1,26 @@
 //! The table of all settings. The flags, environment variables, file keys, `--help` and docs/settings.md are derived from it.
 
+use super::read;
 use super::setting::Setting;
-use super::setting::Shape::{List, Number, Schemas, Table, Text, Word};
-use super::value::{choice, first_text, number, parse_duration};
-use super::{aggregate, events, kv, read, schema};
-use bruit::ring::{OnCrash, RingStatus};
-use bruit::{Detector, Encrypt, Membership, Profile};
+use super::setting::Shape::{List, Table, Text, Word};
+use super::value::{choice, first_text, parse_duration};
+use crate::features::FEATURES;
+use bruit::{Encrypt, Membership, Profile};
+use std::sync::LazyLock;
 
-/// All settings, in display order. The defaults of `node` and `bind` are not listed, because they depend on the other agents on
+/// All settings, in display order. As in a TOML file, the top-level keys come before the tables.
+pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
+    let mut all: Vec<Setting> = COMMON.iter().chain(FEATURES.iter().flat_map(|feature| feature.settings)).copied().collect();
+    all.sort_by_key(|setting| setting.shape == Table || setting.name.contains('.'));
+    all
+});
+
+/// The settings of the agent as a whole.
+///
+/// The defaults of `node` and `bind` are not listed, because they depend on the other agents on
 /// the machine. The key file is read after all layers have been merged.
 #[rustfmt::skip]
-pub(crate) const SETTINGS: &[Setting] = &[
+const COMMON: &[Setting] = &[
     Setting::new("node", Text, |s, v| read::name(v).map(|x| s.node = Some(x)))
         .flag("--node", "NAME").takes("1 to 128 bytes")
         .help("Node name, which must be unique in the cluster. Defaults to the host name"),
@@ -63,74 +73,6 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::new("leave_within", Text, |s, v| parse_duration(v).map(|x| s.leave_within = x))
         .flag("--leave-within", "TIME").default("10s").takes("a duration").reloads(|s, new| s.leave_within = new.leave_within)
         .help("Timeout for a graceful leave. Up to four fifths of it may be spent on handing over key-value data"),
-    Setting::new("ring", Word, |s, v| choice(v, &RING_MODES).map(|x| s.ring = x))
-        .flag("--ring", "RING").default("off").takes("`off`, `joining`, `ready`")
-        .help("Initial status in the consistent hash ring: off (not a member), ready (own slots once the cluster is \
-               reached), or joining (own no slots until `bruit ring ready`)"),
-    Setting::new("ring_crash", Word, |s, v| choice(v, &ON_CRASH).map(|x| s.ring_crash = x))
-        .flag("--ring-crash", "WHAT").default("move").takes("`move`, `hold`")
-        .help("Policy for the slots of an agent that crashes or stops: move (reassign them immediately), or hold (reserve \
-               them until it returns or is drained). Must be the same on all agents"),
-    Setting::new("forward", Text, |s, v| read::host_port(v).map(|x| s.forward = Some(x)))
-        .flag("--forward", "HOST:PORT").takes("`host:port`")
-        .help("Accept HTTP requests on this address, and proxy each to the upstream of the agent that owns its ring key"),
-    Setting::new("upstream", Text, |s, v| read::host_port(v).map(|x| s.upstream = Some(x)))
-        .flag("--upstream", "HOST:PORT").takes("`host:port`")
-        .help("Address of the local program that serves the requests for this agent's ring keys"),
-    Setting::new("forward_timeout", Text, |s, v| super::ring::timeout(v).map(|x| s.forward_timeout = x))
-        .default("1m").takes("a duration above zero")
-        .help("How long a forwarded request may make no progress, and a client may accept no data"),
-    Setting::new("forward_stream_timeout", Text, |s, v| super::ring::timeout(v).map(|x| s.forward_stream_timeout = x))
-        .default("1h").takes("a duration above zero")
-        .help("How long a forwarded response body or WebSocket may be idle"),
-    Setting::new("forward_connections", Number, |s, v| number(v, "a positive integer").map(|x: std::num::NonZeroU32| s.forward_connections = x.get() as usize))
-        .default("2048").takes("1 or more")
-        .help("Maximum concurrent connections to the forwarder, capped at a third of the open file limit. Others get 503"),
-    Setting::new("upstream_keepalive", Text, |s, v| parse_duration(v).map(|x| s.upstream_keepalive = x))
-        .default("1s").takes("a duration")
-        .help("How long an idle connection to `upstream` is reused. Keep it below the program's own keep-alive timeout"),
-    Setting::new("key_header", Text, |s, v| read::header(v).map(|x| s.key_header = Some(x)))
-        .flag("--key-header", "NAME").default("ring-key").takes("a header name")
-        .help("Request header that contains the ring key. Must be the same on all agents"),
-    Setting::new("tags", Table, read::tags)
-        .flag("--tag", "K=V").takes("`key = \"value\"`, up to 512 bytes in total").reloads(|s, new| s.tags = new.tags.clone())
-        .help("Tag for this node. Tags are visible to all members and can select the recipients of an event"),
-    Setting::new("events.spread", Word, |s, v| choice(v, &events::DISSEMINATIONS).map(|x| s.events.dissemination = x))
-        .flag("--events-spread", "WAY").default("backlog").takes("`backlog`, `rumor`, `mail`, `tree`")
-        .help("Dissemination protocol for events: backlog, rumor, mail or tree. Should be the same on all nodes"),
-    Setting::new("events.rumor_every", Text, events::rumor_every)
-        .takes("a duration above zero")
-        .help("Interval between a node's rumor rounds, with `spread = \"rumor\"`. Defaults to 100ms, or 500ms with the `wan` \
-               profile and 20ms with `local`"),
-    Setting::new("state.detector", Word, |s, v| choice(v, &DETECTORS).map(|x| s.state.detector = x))
-        .flag("--state-detector", "DETECTOR").default("swim").takes("`swim`, `phi`, `both`")
-        .help("Failure detector for endpoint state: swim, phi, or both (SWIM decides, and phi is computed for comparison). \
-               Must be the same on all nodes"),
-    Setting::new("state.phi_threshold", Number, |s, v| number(v, "a number").and_then(|x| read::state(s, |state| state.threshold = x)))
-        .default("8").takes("0.1 to 100")
-        .help("Phi above which the phi detector marks a node unreachable. 8 corresponds to 18.4 mean heartbeat intervals \
-               without a heartbeat"),
-    Setting::new("state.round", Text, |s, v| parse_duration(v).and_then(|x| read::state(s, |state| state.every = x)))
-        .default("1s").takes("a duration of at least 10ms")
-        .help("Interval between endpoint state gossip rounds"),
-    Setting::new("state.peers", Number, |s, v| number(v, "an integer").and_then(|x| read::state(s, |state| state.round.live = x)))
-        .default("1").takes("1 to 3")
-        .help("Number of live nodes contacted in each gossip round"),
-    Setting::new("state.spread", Word, |s, v| choice(v, &[("push", true), ("none", false)]).map(|x| s.state.spread = x))
-        .default("push").takes("`push`, `none`")
-        .help("Whether a change is pushed to peers immediately (push), or spreads only through gossip rounds (none)"),
-    Setting::new("state.schema", Schemas, schema::add)
-        .takes("a table for each key, see below").reloads(|s, new| s.state.schemas = new.state.schemas.clone())
-        .help("Schemas that restrict the values of endpoint state keys"),
-    Setting::new("aggregate.keep", List, aggregate::keep)
-        .takes("up to 32 gauge names").reloads(|s, new| s.aggregate.keep = new.aggregate.keep.clone())
-        .help("Gauges that are aggregated across the cluster every second and exported in `/metrics`"),
-    Setting::new("aggregate.schema", Schemas, aggregate::schema)
-        .takes("a table for each gauge, see below").reloads(|s, new| s.aggregate.schemas = new.aggregate.schemas.clone())
-        .help("Schemas that restrict the values of this node's gauges"),
-    Setting::new("kv.max", Text, kv::max)
-        .flag("--kv-max", "SIZE").default("256 MiB").takes("a size of at least 1 MiB")
-        .help("Memory limit of the key-value store, such as 512MiB. Must be the same on all nodes"),
 ];
 
 /// The values of `membership`.
@@ -141,14 +83,8 @@ pub(crate) const PROFILES: [(&str, Profile); 3] = [("lan", Profile::Lan), ("wan"
 /// The values of `encrypt`.
 pub(crate) const ENCRYPT_MODES: [(&str, Encrypt); 3] =
     [("off", Encrypt::Off), ("permissive", Encrypt::Permissive), ("require", Encrypt::Require)];
-/// The values of `state.detector`.
-pub(crate) const DETECTORS: [(&str, Detector); 3] = [("swim", Detector::Swim), ("phi", Detector::Phi), ("both", Detector::Both)];
-/// The values of `ring`.
-const RING_MODES: [(&str, Option<RingStatus>); 3] =
-    [("off", None), ("joining", Some(RingStatus::Joining)), ("ready", Some(RingStatus::Ready))];
-const ON_CRASH: [(&str, OnCrash); 2] = [("move", OnCrash::Move), ("hold", OnCrash::Hold)];
 
-/// Returns the keyword for `value` in one of the tables above.
+/// Returns the keyword for `value` in a table of keywords.
 pub(crate) fn word<T: PartialEq>(words: &[(&'static str, T)], value: &T) -> &'static str {
     words.iter().find(|x| x.1 == *value).map_or("", |x| x.0)
 }

@@ -8,35 +8,35 @@ use std::time::Duration;
 const SWITCHES: [(&[&str], &[&str]); 2] =
     [(&["false", "no", "off", "none"], &["off", "none"]), (&["true", "yes", "on"], &["require", "push", "ready"])];
 
-pub(super) fn first_text(texts: &[String]) -> &str {
+pub(crate) fn first_text(texts: &[String]) -> &str {
     texts.first().map_or("", String::as_str)
 }
 
 /// Returns whether two names are equal, ignoring case, dashes and underscores.
-pub(super) fn same_name(a: &str, b: &str) -> bool {
+pub(crate) fn same_name(a: &str, b: &str) -> bool {
     let bare = |name: &str| name.replace(['-', '_'], "").to_lowercase();
     bare(a) == bare(b)
 }
 
 /// Encodes a tag as `name=value`, the form that flags use and [`decode_tag`] decodes. A name that contains `=`, which is only
 /// possible in the file, is delimited by NUL bytes instead.
-pub(super) fn tag(name: &str, value: &str) -> String {
+pub(crate) fn tag(name: &str, value: &str) -> String {
     if name.contains('=') { format!("\0{name}\0{value}") } else { format!("{name}={value}") }
 }
 
 /// Splits an encoded tag into its name and value.
-pub(super) fn decode_tag(text: &str) -> Option<(&str, &str)> {
+pub(crate) fn decode_tag(text: &str) -> Option<(&str, &str)> {
     text.strip_prefix('\0').map_or_else(|| text.split_once('='), |text| text.split_once('\0'))
 }
 
 /// Parses one of the keywords in `choices`.
-pub(super) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Invalid> {
+pub(crate) fn choice<T: Copy>(texts: &mut [String], choices: &[(&'static str, T)]) -> Result<T, Invalid> {
     let found = word(first_text(texts), choices)?;
     texts.iter_mut().take(1).for_each(|text| *text = found.0.into());
     Ok(found.1)
 }
 
-pub(super) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<(&'static str, T), Invalid> {
+pub(crate) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result<(&'static str, T), Invalid> {
     let input = text.trim().to_lowercase();
     let find = |word: &str| choices.iter().find(|x| x.0 == word).copied();
     let switch =
@@ -49,7 +49,7 @@ pub(super) fn word<T: Copy>(text: &str, choices: &[(&'static str, T)]) -> Result
 }
 
 /// Parses a number. TOML notation such as `1_000` or `0x2` is accepted.
-pub(super) fn number<T: FromStr>(texts: &mut [String], expected: &str) -> Result<T, Invalid> {
+pub(crate) fn number<T: FromStr>(texts: &mut [String], expected: &str) -> Result<T, Invalid> {
     let plain = normalize_number(first_text(texts));
     let number = plain.parse().map_err(|_| invalid(format!("`{}` is not {expected}", first_text(texts))))?;
     texts.iter_mut().take(1).for_each(|text| *text = plain.clone());

@@ -87,7 +87,7 @@ async fn agent_starts_with_every_valid_configuration() {
 
 /// Binds the listeners and runs the node as an agent does, but without creating the control socket.
 async fn start(Loaded { settings, .. }: &Loaded) -> anyhow::Result<()> {
-    let (_http, forward) = (crate::listen(&settings.http).await?, crate::listen(&settings.forward).await?);
+    let (_http, forward) = (crate::listen(&settings.http).await?, crate::listen(&settings.ring.forward).await?);
     let node = crate::bind(settings, forward.as_ref().map(|at| at.local_addr().unwrap())).await?.start().await?;
     let socket = crate::socket_path::socket("/run/user/1000/bruit".as_ref(), node.name());
     anyhow::ensure!(socket.as_os_str().len() <= crate::socket_path::MAX_PATH, "{socket:?} is too long");

@@ -1,0 +1,38 @@
+//! Metrics for user events.
+
+use crate::agent::Agent;
+use crate::metrics::Exposition;
+use bruit_http::Problem;
+
+pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    let look = agent
+        .node
+        .handle()
+        .inspect(|full| (full.events().counters(), full.events().missed(), full.core().carrier().map(|carrier| carrier.sent())));
+    let (c, missed, carried) = look.await?;
+    let kinds = [
+        ("said", c.said),
+        ("new", c.news),
+        ("delivered", c.delivered),
+        ("duplicate", c.duplicates),
+        ("old", c.old),
+        ("too_far", c.too_far),
+        ("missed", missed),
+    ];
+    page.counters(
+        "events_total",
+        "User events on this node, by outcome; `said` counts those that originated here.",
+        "kind",
+        kinds,
+    );
+    let sent = [
+        ("relayed", c.relayed),
+        ("piggybacked", c.piggybacked),
+        ("pushed", c.pushed),
+        ("repaired", c.repaired),
+        ("carried", carried.unwrap_or_default()),
+    ];
+    page.counters("event_copies_sent_total", "Copies of user events sent, by mechanism.", "how", sent);
+    page.counter("events_backlog_dropped_total", "User events dropped from the send queue.", c.backlog_dropped);
+    Ok(())
+}

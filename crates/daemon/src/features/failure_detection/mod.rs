@@ -1,0 +1,22 @@
+//! Failure detection: direct pings, the explanation of a suspicion, and the counters of SWIM.
+
+mod metrics;
+mod ping;
+mod why;
+
+use super::Feature;
+use crate::agent::Agent;
+use axum::routing;
+use bruit_http::Routes;
+use std::sync::Arc;
+
+pub(super) const FEATURE: Feature =
+    Feature { routes, metrics: |page, agent| Box::pin(metrics::write(page, agent)), ..Feature::EMPTY };
+
+fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/members/{name}/why", routing::get(why::why)),
+        ("POST", "/v1/members/{name}/ping", routing::post(ping::ping)),
+        ("POST", "/v1/reachability", routing::post(ping::reachability)),
+    ]
+}

@@ -1,0 +1,60 @@
+//! The health report, and the liveness and readiness probes.
+
+use crate::agent::Agent;
+use crate::health::Health;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Json, routing};
+use bruit_http::{JsonResult, Problem, Query, Routes};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/health", routing::get(health)),
+        ("GET", "/livez", routing::get(livez)),
+        ("GET", "/readyz", routing::get(readyz)),
+    ]
+}
+
+async fn health(State(agent): State<Arc<Agent>>) -> JsonResult {
+    let report = Health::of(&agent).await?;
+    Ok(Json(json!({
+        "ok": report.is_ok(),
+        "ready": report.ready,
+        "checks": BTreeMap::from_iter(report.results()),
+        "problems": BTreeMap::from_iter(report.problems()),
+        "local_health": report.score,
+        "disk": report.disk,
+        "database": report.database,
+    })))
+}
+
+/// The liveness probe. Passes if the node's task responds to a call.
+async fn livez(State(agent): State<Arc<Agent>>) -> Result<&'static str, Problem> {
+    agent.node.tags().await?;
+    Ok("ok\n")
+}
+
+/// The query parameters of `/readyz`.
+#[derive(Deserialize)]
+struct ReadyQuery {
+    verbose: Option<String>,
+}
+
+/// Passes if the agent is in contact with the cluster, has its data and is not leaving; `?verbose` lists each check.
+async fn readyz(State(agent): State<Arc<Agent>>, Query(query): Query<ReadyQuery>) -> Result<String, Problem> {
+    let report = Health::of(&agent).await?;
+    let listed: Vec<_> =
+        report.results().map(|(name, passes)| format!("{name} {}", if passes { "ok" } else { "failed" })).collect();
+    match (report.ready, query.verbose) {
+        (true, None) => Ok("ok\n".into()),
+        (true, Some(_)) => Ok(listed.join("\n") + "\nok\n"),
+        (false, _) => {
+            let detail = report.problems().fold(listed.join(", "), |detail, (_, problem)| detail + "; " + problem);
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not-ready", detail))
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! The membership history: the joins and leaves that operators requested.
+
+use super::Feature;
+use crate::agent::Agent;
+use axum::extract::State;
+use axum::{Json, routing};
+use bruit::Entry;
+use bruit_http::{JsonResult, Routes};
+use serde_json::json;
+use std::sync::Arc;
+
+pub(super) const FEATURE: Feature =
+    Feature { routes, full_membership_paths: &[("/v1/history", "the membership history")], ..Feature::EMPTY };
+
+fn routes() -> Routes<Arc<Agent>> {
+    vec![("GET", "/v1/history", routing::get(history))]
+}
+
+/// Returns the membership commands that operators have issued, oldest first.
+async fn history(State(agent): State<Arc<Agent>>) -> JsonResult {
+    let all = agent.node.history().await?;
+    let entry = |e: &Arc<Entry>| {
+        json!({
+            "at_ms": e.at.0,
+            "what": e.what.to_string(),
+            "node": &*e.node,
+            "by": &*e.by,
+            "ltime": e.id.ltime,
+        })
+    };
+    Ok(Json(all.iter().map(entry).collect()))
+}

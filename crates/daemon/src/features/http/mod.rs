@@ -1,0 +1,26 @@
+//! The HTTP API itself: its description and its open streams.
+
+use super::Feature;
+use crate::agent::Agent;
+use crate::api::OPENAPI;
+use crate::metrics::Exposition;
+use axum::http::header;
+use axum::response::IntoResponse;
+use axum::routing;
+use bruit_http::{Problem, Routes};
+use std::sync::Arc;
+
+pub(super) const FEATURE: Feature = Feature { routes, metrics: |page, agent| Box::pin(metrics(page, agent)), ..Feature::EMPTY };
+
+fn routes() -> Routes<Arc<Agent>> {
+    vec![("GET", "/v1/openapi.json", routing::get(openapi))]
+}
+
+async fn openapi() -> impl IntoResponse {
+    ([(header::CONTENT_TYPE, "application/json")], OPENAPI)
+}
+
+async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    page.gauge("control_streams", "Open server-sent event streams.", agent.observer.open_streams());
+    Ok(())
+}

@@ -1,0 +1,135 @@
+//! The health of the key-value store, with the cause and remedy of each problem.
+
+use crate::LOG;
+use crate::agent::Agent;
+use crate::health::Health;
+use bruit::kv::{Awaiting, Degradation, SyncState, SyncStatus};
+use bruit::proto::Time;
+use bruit::stacks::Full;
+use bruit::{Node, PeerId, Stopped};
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// The percentage of its size limit at which the store counts as nearly full.
+const NEARLY_FULL_PERCENT: u64 = 90;
+/// How often the sync state is checked for the log.
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of checks for which an unavailable store is assumed to be starting normally, and is not logged.
+const QUIET_START_CHECKS: u32 = 5;
+
+/// The problems of the key-value store. All fields are empty if the store is disabled.
+#[derive(Default)]
+struct KvHealth {
+    /// The node is handing its data over, or has done so.
+    is_leaving: bool,
+    /// The replica has no complete copy, or has not caught up after its start.
+    sync: Option<String>,
+    /// The store is nearly full.
+    space: Option<String>,
+    /// A member has an independently created database.
+    apart: Option<String>,
+    /// A member's clock is far ahead.
+    clock: Option<String>,
+}
+
+pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
+    let now = agent.node.now();
+    let kv = agent.node.handle().inspect(move |full| KvHealth::read(full, now)).await?;
+    let problems = [&kv.sync, &kv.space, &kv.apart, &kv.clock].into_iter().flatten().cloned();
+    health.database = problems.reduce(|all, next| all + ". " + &next);
+    health.is_leaving |= kv.is_leaving;
+    health.require("whole", kv.sync);
+    health.report("space", kv.space);
+    health.report("united", kv.apart);
+    Ok(())
+}
+
+impl KvHealth {
+    fn read(full: &Full, now: Time) -> KvHealth {
+        let Some(kv) = full.kv() else { return KvHealth::default() };
+        let name = |peer: PeerId| full.swim().member(peer).map_or_else(|| format!("{peer:?}"), |m| m.record.name().to_owned());
+        let (status, apart) = (kv.sync_status(now), kv.conflicting_peers().map(name).collect::<Vec<_>>().join(", "));
+        KvHealth {
+            is_leaving: kv.is_leaving(),
+            sync: (!status.ready).then(|| sync_problem(&status).unwrap_or_else(|| "the key-value store is catching up".into())),
+            space: space_problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max()),
+            apart: (!apart.is_empty())
+                .then(|| format!("{apart}: independently created database; `bruit kv merge --yes` merges it with this one")),
+            clock: kv.table().fast_clock().map(|(peer, ahead)| {
+                let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
+                let effect = "the keys written there win over concurrent writes until that time; correct the wrong clock";
+                format!("the clock of {} was {ahead} ahead of this node's: {effect}", name(peer))
+            }),
+        }
+    }
+}
+
+/// Describes why the replica is not synced, and the remedy.
+pub(super) fn sync_problem(status: &SyncStatus) -> Option<String> {
+    const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
+    const CHECK_LOG: &str = "the log names it, and it needs both TCP and UDP";
+    let cause = match status.state {
+        SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
+        _ => "",
+    };
+    let waiting = match status.awaiting? {
+        Awaiting::Seeds => {
+            format!("a seed that may hold the cluster's data cannot be resolved or reached; {CHECK_LOG}; {NEW_CLUSTER}")
+        }
+        Awaiting::FailedMembers => format!("a failed member may hold the cluster's data; {NEW_CLUSTER}"),
+        Awaiting::Members => "waiting for the members to report whether they hold data".into(),
+        Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
+        Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and restart the agent".into(),
+        Awaiting::Donor if status.state.is_readable() => "no other replica is reachable, so reads may be stale".into(),
+        Awaiting::Donor => {
+            "no replica with a complete copy is reachable; start one, or accept this copy with `bruit kv merge --yes`".into()
+        }
+        _ => "comparing with its peers".into(),
+    };
+    Some(format!("the key-value store is {}{cause}: {waiting}", status.state.name().replace('-', " ")))
+}
+
+fn space_problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> Option<String> {
+    let percent = bytes.saturating_mul(100) / limit.max(1);
+    let remedy = if tombstone_bytes > bytes / 2 {
+        "most of it is tombstones, which are permanent: raise kv.max on all nodes, or export the data into a new cluster"
+    } else {
+        "raise kv.max on all nodes, or delete values"
+    };
+    (percent >= NEARLY_FULL_PERCENT)
+        .then(|| format!("the key-value store uses {percent} % of its limit of {limit} bytes; {remedy}"))
+}
+
+/// Logs why the store is unavailable whenever the reason changes, and when it is available again.
+pub(super) async fn log_sync_state(node: Node) {
+    let (mut logged, mut rounds) = (None, 0);
+    while let Ok(status) = node.kv().sync_status().await {
+        let reason = Some((status.state, status.awaiting)).filter(|_| !status.state.is_readable());
+        rounds = if reason.is_some() { rounds + 1 } else { 0 };
+        if reason != logged && (reason.is_none() || rounds > QUIET_START_CHECKS || matches!(status.state, SyncState::Degraded(_)))
+        {
+            logged = reason;
+            match sync_problem(&status).filter(|_| reason.is_some()) {
+                Some(problem) if status.awaiting == Some(Awaiting::Transfer) => info!(target: LOG, "{problem}"),
+                Some(problem) => warn!(target: LOG, "{problem}"),
+                None => info!(target: LOG, "the key-value store is available"),
+            }
+        }
+        tokio::time::sleep(LOG_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remedy_for_tombstones_does_not_suggest_deleting() {
+        assert_eq!(space_problem(899, 0, 1000), None);
+        assert!(
+            space_problem(900, 100, 1000).is_some_and(|problem| problem.contains("90 %") && problem.contains("delete values"))
+        );
+        let problem = space_problem(950, 900, 1000).expect("nearly full");
+        assert!(problem.contains("tombstones") && problem.contains("raise kv.max") && !problem.contains("delete"), "{problem}");
+    }
+}

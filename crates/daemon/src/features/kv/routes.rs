@@ -1,0 +1,90 @@
+//! The routes of the key-value store. This file has those that concern the replica as a whole rather than its keys.
+
+mod body;
+mod conditions;
+mod read;
+mod stream;
+mod write;
+
+use crate::agent::Agent;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing;
+use bruit::kv::{Stage, Status};
+use bruit_http::{JsonResult, Problem, Query, Routes};
+use bruit_observer::Names;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+
+pub(super) fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/kv", routing::get(read::list)),
+        ("POST", "/v1/kv", body::large(routing::post(write::write))),
+        ("DELETE", "/v1/kv", routing::delete(write::remove_prefix)),
+        ("GET", "/v1/kv/{*key}", routing::get(read::get)),
+        ("PUT", "/v1/kv/{*key}", body::large(routing::put(write::put))),
+        ("DELETE", "/v1/kv/{*key}", routing::delete(write::remove)),
+        ("GET", "/v1/database", routing::get(status)),
+        ("GET", "/v1/database/stream", routing::get(stream::watch)),
+        ("POST", "/v1/database/merge", routing::post(merge)),
+    ]
+}
+
+/// The query of a route that has no parameters.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NoQuery {}
+
+/// Returns the replica's sync state and size, and the other members that hold the database.
+async fn status(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
+    let (status, names) = (agent.node.kv().status().await?, Names::of(&agent.node).await?);
+    let named = |peers: &[bruit::PeerId]| {
+        let mut names: Vec<String> = peers.iter().map(|peer| names.name(*peer)).collect();
+        names.sort_unstable();
+        names
+    };
+    let stage = match status.stage {
+        Stage::Looking => "looking",
+        Stage::Filling(_) => "filling",
+        Stage::Whole => "whole",
+    };
+    let sync = agent.node.kv().sync_status().await?;
+    Ok(Json(json!({
+        "state": sync.state.name(),
+        "ready": sync.ready,
+        "reason": super::health::sync_problem(&sync),
+        "progress": sync.progress.map(|permille| f64::from(permille) / 1000.0),
+        "lag": sync.lag,
+        "last_comparison_ms": sync.last_comparison.map(|ago| ago.as_millis() as u64),
+        "stage": stage,
+        "id": format!("{:016x}", status.id),
+        "sum": format!("{:016x}", status.sum),
+        "keys": status.keys,
+        "deleted": status.deleted,
+        "bytes": status.bytes,
+        "max": status.max,
+        "unsaved": status.unsaved,
+        "failing": status.failing,
+        "members": named(&status.with),
+        "apart": named(&status.apart),
+    })))
+}
+
+/// Merges this database with the independently created databases of other members, or accepts an incomplete copy as complete.
+async fn merge(State(agent): State<Arc<Agent>>, _: Query<NoQuery>) -> JsonResult {
+    let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
+    if apart.is_empty() && stage == Stage::Whole {
+        let why = "no member has an independently created database to merge with: join the other cluster first";
+        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+    }
+    if !with.is_empty() && agent.node.kv().sync_status().await?.awaiting == Some(bruit::kv::Awaiting::Room) {
+        let why = "a complete replica is reachable, but its data does not fit on this agent: raise kv.max or the memory limit";
+        return Err(Problem::new(StatusCode::CONFLICT, "nothing-to-merge", why));
+    }
+    agent.node.kv().merge().await?;
+    let names = Names::of(&agent.node).await?;
+    let with: Vec<String> = apart.iter().filter(|_| stage == Stage::Whole).map(|peer| names.name(*peer)).collect();
+    Ok(Json(json!({ "with": with })))
+}

@@ -1,0 +1,197 @@
+//! Writing and deleting one key, a batch of keys, or all keys under a prefix.
+
+use super::body;
+use super::conditions::{Conditions, etag};
+use super::read::page_size;
+use crate::agent::Agent;
+use crate::features::kv::change::{self, Change};
+use crate::settings::parse_duration;
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bruit::CallError;
+use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, body_bytes};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a write waits for other nodes by default, and at most. The server abandons a request after 60 s.
+const DEFAULT_WAIT: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(50);
+/// A delete by prefix starts no batch that could still be waiting after this time.
+const DELETE_DEADLINE: Duration = Duration::from_secs(58);
+
+fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
+    text.map(|text| parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))).transpose()
+}
+
+/// Checks the parameters `ack` and `wait`.
+fn ack_of(nodes: Option<u32>, wait: Option<Duration>) -> Result<Option<Ack>, Problem> {
+    match (nodes, wait) {
+        (None, None) => Ok(None),
+        (None, Some(_)) => Err(Problem::bad_request("`wait` has no effect without `ack`: give both, or neither")),
+        (Some(0), _) => Err(Problem::bad_request("`ack` is 0, but it includes this node: give 1 or more")),
+        (_, Some(wait)) if wait > MAX_WAIT => Err(Problem::bad_request(format!("`wait` is {wait:?}: give at most {MAX_WAIT:?}"))),
+        (Some(nodes), wait) => Ok(Some(Ack { nodes, within: wait.unwrap_or(DEFAULT_WAIT) })),
+    }
+}
+
+async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written, CallError> {
+    let write = match ack {
+        Some(Ack { nodes, within }) => write.wait_for_acks(nodes, within),
+        None => write,
+    };
+    agent.node.kv().write(write).await
+}
+
+/// Builds the response to a write from `fields`, the new version, and the number of replicas that stored it.
+fn respond(Written { version, safe }: Written, mut fields: Value) -> Response {
+    bruit_observer::merge(&mut fields, json!({ "version": version.to_string(), "disks": safe.disks, "memories": safe.memories }));
+    ([etag(version)], Json(fields)).into_response()
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PutQuery {
+    ttl: Option<String>,
+    ack: Option<u32>,
+    wait: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AckQuery {
+    ack: Option<u32>,
+    wait: Option<String>,
+}
+
+/// Sets a key to the request's body.
+pub(super) async fn put(
+    State(agent): State<Arc<Agent>>,
+    Path(key): Path<String>,
+    Query(query): Query<PutQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    let value = body_bytes(&body)?;
+    if value.len() > MAX_VALUE {
+        return Err(CallError::from(Refused::TooLarge(value.len())).into());
+    }
+    let mut write = Conditions::of_write(&headers)?.attach(Write::new().put(&key, value.to_vec()));
+    drop(body);
+    if let Some(ttl) = duration("ttl", query.ttl)? {
+        write = write.ttl(ttl);
+    }
+    let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
+    Ok(respond(submit(&agent, write, ack).await?, json!({ "key": key })))
+}
+
+/// Deletes one key.
+pub(super) async fn remove(
+    State(agent): State<Arc<Agent>>,
+    Path(key): Path<String>,
+    Query(query): Query<AckQuery>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let write = Conditions::of_write(&headers)?.attach(Write::new().delete(&key));
+    let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
+    match submit(&agent, write, ack).await {
+        // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
+        Err(CallError::Kv(Refused::Changed(key, None))) => Err(CallError::from(Refused::Unknown(key)).into()),
+        outcome => Ok(respond(outcome?, json!({ "key": key }))),
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Batch {
+    changes: Vec<Change>,
+    ack: Option<u32>,
+    wait: Option<String>,
+}
+
+/// Resolves a parameter that may be given in the query, in the body, or identically in both.
+fn either<T: PartialEq + std::fmt::Debug>(name: &str, query: Option<T>, body: Option<T>) -> Result<Option<T>, Problem> {
+    match (query, body) {
+        (Some(query), Some(body)) if query != body => {
+            Err(Problem::bad_request(format!("`{name}` is {query:?} in the query and {body:?} in the body: give it once")))
+        }
+        (query, body) => Ok(query.or(body)),
+    }
+}
+
+/// Applies a batch of changes atomically.
+pub(super) async fn write(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<AckQuery>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Problem> {
+    Conditions::refuse(&headers)?;
+    let Batch { changes, ack, wait } = body::batch(body)?;
+    let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
+    let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
+    let (write, count) = (change::write(&changes).map_err(Problem::bad_request)?, changes.len());
+    // Free the batch before the potentially long wait for other nodes.
+    drop(changes);
+    Ok(respond(submit(&agent, write, ack).await?, json!({ "changes": count })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeleteQuery {
+    #[serde(default)]
+    prefix: String,
+    #[serde(default)]
+    all: bool,
+    after: Option<String>,
+    limit: Option<usize>,
+    ack: Option<u32>,
+    wait: Option<String>,
+}
+
+/// Deletes the keys under a prefix: all of them, or with `limit` one batch. A problem also reports how many were deleted.
+pub(super) async fn remove_prefix(
+    State(agent): State<Arc<Agent>>,
+    Query(query): Query<DeleteQuery>,
+    headers: HeaderMap,
+) -> JsonResult {
+    Conditions::refuse(&headers)?;
+    let DeleteQuery { prefix, all, mut after, limit, ack, wait } = query;
+    let mut batch = match (prefix.is_empty(), all) {
+        (false, false) => DeletePrefix::new(prefix),
+        (true, true) => DeletePrefix::all(),
+        (true, false) => {
+            return Err(Problem::bad_request("`prefix` is missing or empty: give one, or `all=true` to delete every key"));
+        }
+        (false, true) => return Err(Problem::bad_request("`all=true` contradicts `prefix`: give only one of them")),
+    };
+    batch = batch.limit(limit.map_or(Ok(MAX_CHANGES), page_size)?);
+    let mut batch_time = DEFAULT_WAIT;
+    if let Some(Ack { nodes, within }) = ack_of(ack, duration("wait", wait)?)? {
+        (batch, batch_time) = (batch.wait_for_acks(nodes, within), within.max(batch_time));
+    }
+    let (start, mut deleted) = (Instant::now(), 0);
+    let problem = loop {
+        let next = after.map_or_else(|| batch.clone(), |after| batch.clone().after(after));
+        match agent.node.kv().delete_prefix(next).await {
+            Ok(done) => (deleted, after) = (deleted + done.keys, done.next),
+            Err(error) => {
+                deleted += error.deleted;
+                break Problem::from(error.source);
+            }
+        }
+        if after.is_none() || limit.is_some() {
+            return Ok(Json(json!({ "deleted": deleted, "next": after })));
+        }
+        if start.elapsed() + batch_time > DELETE_DEADLINE {
+            let detail =
+                format!("{deleted} keys were deleted in the time that one request may take: repeat it to delete the rest");
+            break Problem::new(StatusCode::GATEWAY_TIMEOUT, "timeout", detail);
+        }
+    };
+    Err(problem.with("deleted", deleted))
+}

@@ -1,0 +1,31 @@
+//! Membership: the member list, joining and leaving.
+
+mod peers;
+mod routes;
+
+use super::Feature;
+use crate::agent::Agent;
+use crate::metrics::Exposition;
+use bruit_http::Problem;
+use bruit_observer::census;
+
+pub(super) const FEATURE: Feature = Feature {
+    routes: routes::routes,
+    full_membership_paths: &[("/v1/force-leave", "force-leave")],
+    configure: |node, settings, _| node.membership(settings.membership).seeds(&settings.join),
+    metrics: |page, agent| Box::pin(metrics(page, agent)),
+    ..Feature::EMPTY
+};
+
+async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    let members = census(&agent.node.members().await?);
+    let by_state = members.iter().map(|(state, n)| (format!("state=\"{state}\""), *n));
+    page.family("members", "gauge", "Known members by status, including the local node.", by_state);
+    page.counters(
+        "member_transitions_total",
+        "Member status changes, by new status.",
+        "to",
+        agent.observer.journal.transitions(),
+    );
+    Ok(())
+}

@@ -1,0 +1,161 @@
+//! Routes that list the members, and that join or leave the cluster.
+
+use super::peers;
+use crate::agent::{Agent, Phase};
+use crate::settings::seed;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing;
+use axum::{Extension, Json};
+use bruit::{CallError, Node, Status};
+use bruit_http::{Body, Caller, JsonResult, NOT_SAFE, Path, Problem, Query, Routes, body_json};
+use bruit_observer::status;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The maximum number of seeds in one join request.
+const MAX_SEEDS: usize = 256;
+
+pub(super) fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/members", routing::get(members)),
+        ("GET", "/v1/members/{name}", routing::get(member)),
+        ("GET", "/v1/peers", routing::get(peers::all)),
+        ("POST", "/v1/join", routing::post(join)),
+        ("POST", "/v1/leave", routing::post(leave)),
+        ("POST", "/v1/force-leave", routing::post(force_leave)),
+    ]
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MembersQuery {
+    status: Option<String>,
+}
+
+/// Lists the members, sorted by name so that responses can be compared.
+async fn members(State(agent): State<Arc<Agent>>, Query(query): Query<MembersQuery>) -> JsonResult {
+    let mut members = agent.node.members().await?;
+    if let Some(wanted) = &query.status {
+        if !["alive", "suspect", "dead", "left"].contains(&wanted.as_str()) {
+            return Err(Problem::bad_request("`status` must be one of alive, suspect, dead, left"));
+        }
+        members.retain(|m| status(m.status) == wanted);
+    }
+    members.sort_by(|a, b| a.record.name().cmp(b.record.name()));
+    let now = agent.node.now();
+    Ok(Json(Value::Array(members.iter().map(|m| bruit_observer::member(m, now)).collect())))
+}
+
+async fn member(State(agent): State<Arc<Agent>>, Path(name): Path<String>) -> JsonResult {
+    let found = agent.node.member(&name).await?.ok_or_else(|| Problem::unknown_member(&name))?;
+    Ok(Json(bruit_observer::member(&found, agent.node.now())))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Join {
+    addresses: Vec<String>,
+}
+
+async fn join(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
+    let Join { addresses } = body_json(&body)?;
+    if addresses.is_empty() || addresses.len() > MAX_SEEDS {
+        return Err(Problem::bad_request(format!("`addresses` must contain 1 to {MAX_SEEDS} addresses")));
+    }
+    let seeds = addresses.iter().map(|text| seed(text)).collect::<Result<Vec<_>, _>>();
+    let seeds = seeds.map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
+    agent.node.on_behalf_of(caller.identity()).join(&seeds).await?;
+    let live = agent.node.members().await?.iter().filter(|m| m.is_live()).count();
+    Ok(Json(json!({ "joined": true, "live": live })))
+}
+
+#[derive(Default, Deserialize)]
+struct Leave {
+    #[serde(default)]
+    force: bool,
+}
+
+#[derive(Deserialize)]
+struct LeaveQuery {
+    at: Option<String>,
+}
+
+/// Leaves the cluster, then responds. An agent that cannot hand its data over keeps running, unless the leave is forced.
+async fn leave(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    Query(LeaveQuery { at }): Query<LeaveQuery>,
+    body: Body,
+) -> JsonResult {
+    if let Some(name) = at.filter(|name| name != agent.node.name()) {
+        let detail = format!("this agent is {:?}, not {name:?}: send the request to that agent", agent.node.name());
+        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-node", detail));
+    }
+    // Earlier releases ignored the body.
+    let Leave { force } = body_json(&body).unwrap_or_default();
+    let leaving = Arc::clone(&agent);
+    // Use a separate task, so that a completed handover always leads to the leave, even if the client has disconnected.
+    let started = tokio::spawn(async move {
+        if !force {
+            leaving.hand_over().await?;
+        }
+        leaving.skips_handover.store(true, Ordering::Relaxed);
+        let _ = leaving.leave_requested_by.set(caller.identity());
+        leaving.transition_to(Phase::Leaving);
+        Ok(())
+    });
+    if let Ok(Err(error @ CallError::NotHandedOver { .. })) = started.await {
+        let remedy = "The agent keeps running: retry when another replica is reachable, raise leave_within, or use --force";
+        return Err(Problem::new(StatusCode::GATEWAY_TIMEOUT, NOT_SAFE, format!("{error}. {remedy}")));
+    }
+    let mut phase = agent.phase.subscribe();
+    let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
+    Ok(Json(json!({ "left": true })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ForceLeave {
+    name: String,
+    #[serde(default)]
+    prune: bool,
+    #[serde(default)]
+    force: bool,
+}
+
+/// The timeout of each ping that checks whether the target of a force-leave is still alive.
+const PING_TIMEOUT: Duration = Duration::from_millis(300);
+/// The number of such pings. Two of the three may be lost.
+const PING_ATTEMPTS: usize = 3;
+
+/// Returns whether a member responds to a ping in time. A member that is unknown or has left is not pinged.
+async fn responds_to_ping(node: &Node, name: &str) -> Result<bool, Problem> {
+    if node.member(name).await?.is_none_or(|member| member.status == Status::Left) {
+        return Ok(false);
+    }
+    for _ in 0..PING_ATTEMPTS {
+        match timeout(PING_TIMEOUT, node.ping(name)).await {
+            Ok(Ok(Some(_))) => return Ok(true),
+            // The ping went unanswered, or timed out here before the node reported a result.
+            Ok(Ok(None)) | Err(_) => {}
+            Ok(Err(invalid)) => return Err(invalid.into()),
+        }
+    }
+    Ok(false)
+}
+
+async fn force_leave(State(agent): State<Arc<Agent>>, Extension(caller): Extension<Caller>, body: Body) -> JsonResult {
+    let ForceLeave { name, prune, force } = body_json(&body)?;
+    if !force && name != agent.node.name() && responds_to_ping(&agent.node, &name).await? {
+        let remedy =
+            "run `bruit leave` on its machine for a graceful leave, or use --force (\"force\": true) to mark it as left anyway";
+        return Err(Problem::new(StatusCode::CONFLICT, "answers", format!("{name} is alive and responds to pings: {remedy}")));
+    }
+    agent.node.on_behalf_of(caller.identity()).force_leave(&name, prune).await?;
+    Ok(Json(json!({ "name": name, "pruned": prune })))
+}

@@ -1,0 +1,60 @@
+//! Metrics for the gossip sockets.
+
+use crate::agent::Agent;
+use crate::metrics::Exposition;
+use bruit_http::Problem;
+
+pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    let t = agent.node.traffic();
+    let both = |transport: &str, dir: &str| format!("transport=\"{transport}\",dir=\"{dir}\"");
+    let bytes = [
+        (both("udp", "out"), t.packet_bytes_out),
+        (both("udp", "in"), t.packet_bytes_in),
+        (both("tcp", "out"), t.stream_bytes_out),
+        (both("tcp", "in"), t.stream_bytes_in),
+    ];
+    page.family("bytes_total", "counter", "Payload bytes sent and received on the gossip sockets.", bytes);
+    let packets = [(both("udp", "out"), t.packets_out), (both("udp", "in"), t.packets_in)];
+    page.family("packets_total", "counter", "Datagrams sent and received on the gossip sockets.", packets);
+    let errors = [
+        ("packet_refused", t.packets_refused),
+        ("packet_too_large", t.packets_too_large),
+        ("stream_refused", t.streams_refused),
+        ("accept", t.accept_errors),
+        ("receive", t.receive_errors),
+    ];
+    page.counters("socket_errors_total", "Errors on the gossip sockets, by kind.", "what", errors);
+    let counters = agent.node.counters().await?;
+    let d = counters.dropped();
+    let dropped = [
+        ("unknown_peer", d.unknown_peer),
+        ("unknown_message", d.unknown_message),
+        ("too_large", d.too_large),
+        ("forgotten_path", d.forgotten_path),
+        ("stream_over", d.stream_over),
+        ("stream_overflow", d.stream_overflow),
+        ("outbound_full", d.outbound_full),
+        ("inbound_full", d.inbound_full),
+        ("held_full", d.held_full),
+        ("contacts", d.contacts),
+    ];
+    page.counters("sends_dropped_total", "Sends and other operations that this node dropped, by reason.", "reason", dropped);
+    let rejected = counters.rejected().iter().map(|(why, n)| (format!("reason=\"{why}\""), *n));
+    page.family("packets_dropped_total", "counter", "Packets and messages from peers that were rejected, by reason.", rejected);
+    multicast(page, agent).await
+}
+
+/// Writes the IP multicast metrics, if a group is configured.
+async fn multicast(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    if let Some(group) = agent.node.multicast_group().await? {
+        page.counter("multicast_sent_total", "Datagrams sent to the multicast group.", group.sent);
+        page.counter(
+            "multicast_received_total",
+            "Valid datagrams received from other nodes through the multicast group.",
+            group.received,
+        );
+        let refused = group.refused().iter().map(|(why, n)| (format!("why=\"{why}\""), *n));
+        page.family("multicast_refused_total", "counter", "Multicast datagrams that were rejected, by reason.", refused);
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! `--forward`: a reverse proxy that sends each request to the program of the member that owns its key.
+
+use super::upstream::Upstream;
+use crate::LOG;
+use crate::settings::Settings;
+use axum::extract::Request;
+use axum::http::Version;
+use axum::http::header::{HOST, HeaderMap, HeaderName, HeaderValue};
+use axum::{Extension, Router};
+use bruit::Node;
+use bruit::ring::forward::Forward;
+use bruit_http::{Caller, ConnectionLimit, Problem, Server};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+use tracing::warn;
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+/// At most one failed request is logged in this interval.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The agent's reverse proxy.
+pub(crate) struct Forwarder {
+    pub(super) forward: Forward,
+    /// Monitors the program that serves this agent's keys.
+    pub(super) upstream: Arc<Upstream>,
+    upstream_address: String,
+}
+
+impl Forwarder {
+    /// Creates the forwarder if the settings enable it.
+    pub(crate) fn new(node: &Node, settings: &Settings) -> Option<Forwarder> {
+        let ring = &settings.ring;
+        let upstream_address = ring.forward.as_ref().and(ring.upstream.clone())?;
+        let forward = Forward::new(node).ok()?.key_header(ring.key_header.clone()?).serve_while_draining();
+        let forward = forward.timeout(ring.forward_timeout).stream_timeout(ring.forward_stream_timeout);
+        let forward = forward.upstream_keepalive(ring.upstream_keepalive);
+        Some(Forwarder { upstream: Upstream::monitor(upstream_address.clone(), forward.clone()), forward, upstream_address })
+    }
+
+    /// Starts accepting requests on `listener`.
+    pub(crate) fn serve(&self, listener: TcpListener, settings: &Settings) -> Server {
+        let limit = ConnectionLimit::new(settings.ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1));
+        let router = router(self.forward.clone(), self.upstream_address.clone());
+        Server::proxy(listener, limit, router, settings.leave_within, settings.ring.forward_timeout)
+    }
+}
+
+/// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.
+fn router(forward: Forward, upstream: String) -> Router {
+    let last_logged = Arc::new(Mutex::new(None::<Instant>));
+    Router::new().fallback(move |Extension(caller), mut request: Request| async move {
+        // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
+        let headers = request.headers();
+        if request.version() == Version::HTTP_11 && !headers.contains_key(HOST) && !headers.contains_key("ring-passed") {
+            return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
+        }
+        append_caller(request.headers_mut(), caller);
+        forward.proxy(&upstream, request).await.map_err(|error| {
+            let (status, code) = error.code();
+            let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+            if status.is_server_error() && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                *last_logged = Some(Instant::now());
+                warn!(target: LOG, %error, "cannot forward a request");
+            }
+            Problem::new(status, code, error.to_string())
+        })
+    })
+}
+
+/// Joins all `X-Forwarded-For` lines and the caller's address into one line.
+fn append_caller(headers: &mut HeaderMap, caller: Caller) {
+    let Caller::Network { at, .. } = caller else { return };
+    let address = at.ip().to_canonical().to_string();
+    let all: Vec<&[u8]> = headers.get_all(FORWARDED_FOR).iter().map(HeaderValue::as_bytes).chain([address.as_bytes()]).collect();
+    if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
+        headers.insert(FORWARDED_FOR, all);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn callers_are_listed_in_order() {
+        let mut headers = HeaderMap::new();
+        for last in [7, 8] {
+            append_caller(&mut headers, Caller::Network { at: ([10, 0, 0, last], 5).into(), loopback: false });
+        }
+        assert_eq!(headers[FORWARDED_FOR], "10.0.0.7, 10.0.0.8");
+    }
+}

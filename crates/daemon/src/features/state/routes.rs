@@ -1,0 +1,116 @@
+//! Routes that read endpoint state: the per-node keys and the shared namespaces.
+
+use super::phi;
+use crate::agent::Agent;
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing;
+use bruit::{Endpoint, Key, PeerId, SharedValue};
+use bruit_http::{Body, JsonResult, Path, Problem, Query, Routes, body_json};
+use bruit_observer::Names;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) fn routes() -> Routes<Arc<Agent>> {
+    vec![
+        ("GET", "/v1/state", routing::get(all)),
+        ("GET", "/v1/state/keys/{key}", routing::get(get)),
+        ("GET", "/v1/state/namespaces/{namespace}", routing::get(namespace)),
+        ("POST", "/v1/state/namespaces/{namespace}", routing::post(reset)),
+        ("GET", "/v1/state/namespaces/{namespace}/{key}", routing::get(get_in)),
+        ("GET", "/v1/phi", routing::get(phi::phi)),
+    ]
+}
+
+/// A query that selects one node by name.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NodeQuery {
+    pub(super) node: Option<String>,
+}
+
+/// Lists the endpoint state of each node, sorted by name. A shared key is listed under the node that wrote its latest value.
+async fn all(State(agent): State<Arc<Agent>>, Query(query): Query<NodeQuery>) -> JsonResult {
+    let (node, only) = (&agent.node, query.node);
+    let names = Names::with_history(node).await?;
+    let (nodes, shared) = (node.state().nodes().await?, node.state().shared().await?);
+    let alive = node.state().alive().await?;
+    let row = |id: &PeerId, endpoint: &Endpoint| {
+        let name = names.name(*id);
+        let mut entry = endpoint_json(&name, *id, endpoint, &shared);
+        entry["alive"] = alive.contains(id).into();
+        (name, entry)
+    };
+    let mut listed: Vec<(String, Value)> = nodes.iter().map(|(id, endpoint)| row(id, endpoint)).collect();
+    if let Some(only) = only {
+        listed.retain(|x| x.0 == only);
+        if listed.is_empty() {
+            return Err(Problem::unknown_member(&only));
+        }
+    }
+    listed.sort_by(|a, b| a.0.cmp(&b.0));
+    Ok(Json(listed.into_iter().map(|x| x.1).collect()))
+}
+
+fn endpoint_json(name: &str, id: PeerId, endpoint: &Endpoint, shared: &BTreeMap<Key, SharedValue>) -> Value {
+    let is_listed = |key: &Key| !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == id);
+    let values = endpoint.values().filter(|x| is_listed(x.0));
+    json!({
+        "node": name,
+        "generation": endpoint.heart_beat.generation,
+        "version": endpoint.max_version(),
+        "values": values.map(|(key, value)| bruit_observer::state_value(name, key, value)).collect::<Vec<_>>(),
+    })
+}
+
+/// Returns the value of a per-node key. The node defaults to the local node.
+async fn get(State(agent): State<Arc<Agent>>, Path(key): Path<String>, Query(query): Query<NodeQuery>) -> JsonResult {
+    let node = query.node.unwrap_or_else(|| agent.node.name().to_owned());
+    let key = Key::own(&key);
+    if agent.node.state().endpoint(&node).await?.is_none() {
+        return Err(Problem::unknown_member(&node));
+    }
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("key \"{key}\" not found on node {node:?}"));
+    let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(not_found)?;
+    Ok(Json(bruit_observer::state_value(&node, &key, &found)))
+}
+
+/// Returns the latest value of a shared key, and the node that wrote it.
+async fn get_in(State(agent): State<Arc<Agent>>, Path((namespace, key)): Path<(String, String)>) -> JsonResult {
+    let key = Key::shared(&namespace, &key);
+    let not_found = || Problem::new(StatusCode::NOT_FOUND, "unknown-key", format!("shared key \"{key}\" not found"));
+    let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
+    let writer = Names::with_history(&agent.node).await?.name(found.writer);
+    Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
+}
+
+/// Returns the local number of keys in a namespace, and the number of writers whose values a rebuild has yet to fetch.
+async fn namespace(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>) -> JsonResult {
+    let state = agent.node.state();
+    let left = state.rebuilding().await?;
+    let keys = state.shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
+    if keys == 0 && left == 0 {
+        let why = format!("namespace {namespace:?} not found");
+        return Err(Problem::new(StatusCode::NOT_FOUND, "unknown-namespace", why));
+    }
+    Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Reset {
+    from_peers: bool,
+}
+
+/// Starts rebuilding a namespace: discards the values that other nodes wrote and fetches them again. A GET reports the progress.
+async fn reset(State(agent): State<Arc<Agent>>, Path(namespace): Path<String>, body: Body) -> JsonResult {
+    let Reset { from_peers: true } = body_json(&body)? else {
+        return Err(Problem::bad_request("`from_peers` must be true: a namespace can only be rebuilt from peers"));
+    };
+    let keys = agent.node.state().shared().await?.keys().filter(|key| *key.namespace == *namespace).count();
+    let left = agent.node.state().reset(&namespace).await?;
+    Ok(Json(json!({ "namespace": namespace, "keys": keys, "left": left })))
+}

@@ -1,0 +1,59 @@
+//! The data directory.
+
+use super::Feature;
+use crate::LOG;
+use crate::agent::Agent;
+use crate::health::Health;
+use crate::metrics::Exposition;
+use bruit::Stopped;
+use bruit_http::Problem;
+use std::sync::Arc;
+use tracing::{info, warn};
+
+pub(super) const FEATURE: Feature = Feature {
+    configure: |node, settings, _| match &settings.data_dir {
+        Some(dir) => node.data_dir(dir),
+        None => node,
+    },
+    spawn,
+    health: |health, agent, _| Box::pin(check(health, agent)),
+    metrics: |page, agent| Box::pin(metrics(page, agent)),
+    ..Feature::EMPTY
+};
+
+fn spawn(agent: &Arc<Agent>) {
+    tokio::spawn(log_disk_failures(Arc::clone(agent)));
+    tokio::spawn(log_damage(Arc::clone(agent)));
+}
+
+async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
+    let failure = agent.node.handle().storage().failing;
+    health.report("stored", failure.as_ref().map(|why| format!("the data directory cannot be written: {why}")));
+    health.disk = failure;
+    Ok(())
+}
+
+async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
+    let storage = agent.node.handle().storage();
+    page.gauge("storage_failing", "1 if writes to the data directory are failing.", u8::from(storage.failing.is_some()));
+    page.counter("storage_lost_total", "Batches that could not be written to the data directory.", storage.lost);
+    Ok(())
+}
+
+/// Logs when writes to the data directory start failing, and when they recover.
+async fn log_disk_failures(agent: Arc<Agent>) {
+    let node = agent.node.handle();
+    while let Ok(storage) = node.wait_for_storage(true).await {
+        let why = storage.failing.unwrap_or_default();
+        warn!(target: LOG, why, "the data directory cannot be written: changes made from now on will be lost on restart");
+        let Ok(storage) = node.wait_for_storage(false).await else { return };
+        info!(target: LOG, lost = storage.lost, "the data directory can be written again");
+    }
+}
+
+/// Logs the damage that compaction finds.
+async fn log_damage(agent: Arc<Agent>) {
+    while let Ok(damage) = agent.node.handle().next_damage().await {
+        warn!(target: LOG, %damage, "compaction found damaged records in the data directory; check the disk");
+    }
+}
