@@ -84,57 +84,33 @@
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has its own task, and each log in
 //! the data directory has a writer thread.
 
-mod address;
-#[cfg(feature = "aggregate")]
-pub mod aggregate;
-mod builder;
-pub mod capture;
-mod connection;
-mod custom;
-mod deprecated;
-mod disk;
-mod driver;
-mod encrypt;
-mod error;
-mod event;
-mod faults;
-mod handle;
-pub mod inbox;
-mod interfaces;
-mod ip_multicast;
-#[cfg(feature = "kv")]
-pub mod kv;
-mod member_watch;
-mod mismatch;
-mod network_fault;
+// The layers, from the bottom up. Each imports only from those before it.
+mod types;
+
+mod runtime;
+
 mod node;
-mod operator_log;
-mod release;
-mod request;
-#[cfg(feature = "ring")]
-pub mod ring;
-mod seeds;
-mod sockets;
-#[cfg(feature = "srv")]
-mod srv;
-mod starting;
-#[cfg(feature = "state")]
-pub mod state;
-mod subscribers;
-mod task;
-#[cfg(all(test, target_os = "linux"))]
-mod test_namespace;
+
+mod features;
+
+mod builder;
+
 #[cfg(feature = "testkit")]
 pub mod testkit;
-mod traffic;
-mod tree;
-mod view;
-mod wait;
-mod write_ahead;
+
+mod deprecated;
 
 #[cfg(feature = "aggregate")]
-#[doc(inline)]
-pub use aggregate::{Aggregates, NodeValue, StandingResult, Summary, Watch};
+pub use features::aggregate;
+pub use features::inbox;
+#[cfg(feature = "kv")]
+pub use features::kv;
+#[cfg(feature = "ring")]
+pub use features::ring;
+#[cfg(feature = "state")]
+pub use features::state;
+pub use types::capture;
+
 pub use bruit_node::{
     BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY, Tally as EncryptionStats, Tapped,
     TransportCounters,
@@ -158,42 +134,45 @@ pub use bruit_stacks::swim::{Member, ProbeAction, ProbeStep, Profile, Status, Su
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
 pub use bruit_store::Damage;
-pub use builder::Builder;
-pub use custom::CustomProtocol;
-pub use disk::Storage;
-pub use driver::{Driver, Local, Stack, SubscriberEvent};
-pub use encrypt::{Encrypt, read_keys};
-pub use error::{CallError, JoinError, KeyFileError, StartError, Stopped};
-pub use event::Event;
-pub use faults::{Faults, Partition, Paused};
-pub use handle::Handle;
+pub use builder::starting::Starting;
+#[cfg(feature = "aggregate")]
 #[doc(inline)]
-pub use inbox::{Inbox, Received};
-pub use member_watch::MemberWatch;
-pub use network_fault::{NetworkFault, NetworkFaultKind};
-pub use node::Node;
-pub use seeds::{Contact, resolve};
-pub use starting::Starting;
+pub use features::aggregate::{Aggregates, NodeValue, StandingResult, Summary, Watch};
+pub use features::custom::CustomProtocol;
+#[doc(inline)]
+pub use features::inbox::{Inbox, Received};
 #[cfg(feature = "state")]
 #[doc(inline)]
-pub use state::{SharedValue, State};
-pub use subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notification};
-pub use traffic::Traffic;
-pub use tree::{Branch, RecentEvents, Tree};
-pub use view::View;
-pub use wait::{Coverage, DeliveryReport, ParseCoverageError};
+pub use features::state::{SharedValue, State};
+pub use node::Node;
+pub use node::member_watch::MemberWatch;
+pub use node::network_fault::{NetworkFault, NetworkFaultKind};
+pub use node::settings::Builder;
+pub use node::tree::{Branch, RecentEvents, Tree};
+pub use node::view::View;
+pub use node::wait::{Coverage, DeliveryReport, ParseCoverageError};
+pub use runtime::disk::Storage;
+pub use runtime::driver::{Driver, Local, Stack, SubscriberEvent};
+pub use runtime::encrypt::{Encrypt, read_keys};
+pub use runtime::faults::{Faults, Partition, Paused};
+pub use runtime::handle::Handle;
+pub use runtime::resolve::{Contact, resolve};
+pub use runtime::subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notification};
+pub use runtime::traffic::Traffic;
+pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
+pub use types::event::Event;
 
 // Former names.
 #[doc(no_inline)]
 pub use deprecated::Told;
-#[cfg(feature = "aggregate")]
-#[allow(deprecated)]
-pub use deprecated::aggregate::{Known, Owned};
-#[cfg(feature = "state")]
-#[allow(deprecated)]
-pub use deprecated::state::Shared;
 #[allow(deprecated)]
 pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Sealing, Share, Waited};
+#[cfg(feature = "aggregate")]
+#[allow(deprecated)]
+pub use features::aggregate::deprecated::{Known, Owned};
+#[cfg(feature = "state")]
+#[allow(deprecated)]
+pub use features::state::deprecated::Shared;
 
 // Former names of re-exported items.
 #[allow(deprecated)]

@@ -1,39 +1,48 @@
-//! [`Node`], the handle to a running node with the default protocol stack.
+//! [`Node`], the handle to a running node with the default protocol stack. Features add to it through [`extension`].
 
-use crate::builder::Builder;
-use crate::custom::{CustomProtocol, Listeners};
-use crate::driver::Stack;
-use crate::encrypt::Encrypt;
-use crate::error::{CallError, JoinError, Stopped};
-use crate::event::{Event, send_rate_limited};
-use crate::faults::Faults;
-use crate::handle::Handle;
-use crate::inbox::Inboxes;
-use crate::member_watch::MemberWatch;
-use crate::mismatch::JoinFailures;
-use crate::operator_log::{PendingJoins, record_joins};
-use crate::seeds::{Contact, OwnAddresses, SeedNames, join, resolve_all};
-use crate::subscribers::Events;
-use crate::traffic::Traffic;
-use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch};
-use bruit_proto::{CloseReason, PeerId, Tags, Time};
+pub(crate) mod events;
+pub(crate) mod extension;
+mod join;
+pub(crate) mod member_watch;
+pub(crate) mod network_fault;
+pub(crate) mod operator_log;
+pub(crate) mod release;
+pub(crate) mod seeds;
+pub(crate) mod settings;
+pub(crate) mod tree;
+pub(crate) mod view;
+pub(crate) mod wait;
+
+use crate::runtime::encrypt::Encrypt;
+use crate::runtime::faults::Faults;
+use crate::runtime::handle::Handle;
+use crate::runtime::resolve::SeedNames;
+use crate::runtime::subscribers::Events;
+use crate::runtime::traffic::Traffic;
+use crate::types::error::{CallError, Stopped};
+use crate::types::event::Event;
+use bruit_node::{Counters, Group, KeyId, KeyRing};
+use bruit_proto::{Context, PeerId, Tags, Time};
 use bruit_stacks::Full;
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::history::{self, Operation};
 use bruit_stacks::swim::{Member, SuspicionRecord};
 use bruit_store::Damage;
+use events::send_rate_limited;
+use extension::{Extension, Extensions};
+use member_watch::MemberWatch;
+use operator_log::PendingJoins;
+use seeds::OwnAddresses;
+use settings::Builder;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 /// How long a leave waits for its history entry to be replicated: two anti-entropy rounds.
 const LEAVE_RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The upper bound on waiting for a leave to be acknowledged, regardless of the configuration.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long [`Node::leave`] waits for other replicas to take over the key-value store.
-#[cfg(feature = "kv")]
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(8);
 /// The maximum number of attempts for a ping whose result may have been dropped from the event queue.
 const MAX_PING_ATTEMPTS: u32 = 4;
 
@@ -49,53 +58,13 @@ pub struct Node {
     requester: Arc<str>,
     pub(crate) pending_joins: PendingJoins,
     names: Arc<SeedNames>,
-    inboxes: Arc<Inboxes>,
-    /// The subscribers of the custom protocol, if there is one.
-    listeners: Option<Listeners>,
-    #[cfg(feature = "aggregate")]
-    aggregate_subscribers: Option<crate::aggregate::Listeners>,
-    #[cfg(feature = "kv")]
-    kv_waiters: Option<Arc<crate::kv::Waiters>>,
-    #[cfg(feature = "ring")]
-    ring: Option<crate::ring::RingState>,
+    extensions: Arc<Extensions>,
 }
 
 impl Node {
-    pub(crate) fn new(
-        handle: Handle<Full, Event>,
-        requester: Arc<str>,
-        inboxes: Arc<Inboxes>,
-        listeners: Option<Listeners>,
-    ) -> Node {
-        Node {
-            handle,
-            requester,
-            pending_joins: PendingJoins::default(),
-            names: Arc::default(),
-            inboxes,
-            listeners,
-            #[cfg(feature = "aggregate")]
-            aggregate_subscribers: None,
-            #[cfg(feature = "kv")]
-            kv_waiters: None,
-            #[cfg(feature = "ring")]
-            ring: None,
-        }
-    }
-
-    #[cfg(feature = "aggregate")]
-    pub(crate) fn with_aggregate(self, aggregate_subscribers: Option<crate::aggregate::Listeners>) -> Node {
-        Node { aggregate_subscribers, ..self }
-    }
-
-    #[cfg(feature = "kv")]
-    pub(crate) fn with_kv(self, kv_waiters: Option<Arc<crate::kv::Waiters>>) -> Node {
-        Node { kv_waiters, ..self }
-    }
-
-    #[cfg(feature = "ring")]
-    pub(crate) fn with_ring(self, setup: Option<crate::ring::Setup>) -> Node {
-        Node { ring: setup.map(|setup| setup.start(&self)), ..self }
+    pub(crate) fn new(handle: Handle<Full, Event>, extensions: Extensions) -> Node {
+        let requester = handle.record().name().into();
+        Node { handle, requester, pending_joins: PendingJoins::default(), names: Arc::default(), extensions: extensions.into() }
     }
 
     /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both.
@@ -103,99 +72,10 @@ impl Node {
         Builder::new(address)
     }
 
-    /// Returns the protocol that was added with [`Builder::custom_protocol`], or `None` if the node has none of type `P`.
-    pub fn custom_protocol<P: Stack<Event: Clone>>(&self) -> Option<CustomProtocol<'_, P>> {
-        CustomProtocol::of(&self.handle, self.listeners.as_ref()?)
-    }
-
     /// Returns a handle to the same node that attributes joins and leaves in the history to `requester`, such as a user name or
     /// a token's subject of at most 128 bytes. By default they are attributed to the node's own name.
     pub fn on_behalf_of(&self, requester: impl Into<Arc<str>>) -> Node {
         Node { requester: requester.into(), ..self.clone() }
-    }
-
-    /// Joins the cluster through these seeds, each a `host:port`, and waits until one of them has sent its member list.
-    ///
-    /// The seeds are contacted concurrently, and the result refers only to them, even if the node already has other peers. The
-    /// join is recorded in the history once the node has received the history.
-    ///
-    /// # Errors
-    /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at most. The node keeps running.
-    ///
-    /// # Cancel safety
-    /// The join continues in the background.
-    pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
-        let end = Instant::now() + Node::JOIN_MAX;
-        let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.as_ref().to_owned()).collect();
-        let (mut addresses, mut failed, mut unresolved) = (Vec::new(), JoinFailures::default(), None);
-        for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
-            match found.into_result() {
-                Ok(found) => {
-                    self.names.insert(seed, &found);
-                    addresses.extend(found);
-                }
-                Err(source) => {
-                    failed.unresolved(seed, &source);
-                    unresolved.get_or_insert(JoinError::Resolve { seed: seed.clone(), source });
-                }
-            }
-        }
-        if let Some(error) = unresolved.filter(|_| addresses.is_empty()) {
-            return Err(error);
-        }
-        let mut events = self.events();
-        let mut pending: Vec<(PeerId, SocketAddr)> =
-            join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
-        while !pending.is_empty() {
-            let Ok(event) = timeout_at(end, events.next()).await else {
-                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), CloseReason::Late, None));
-                break;
-            };
-            match event.ok_or(Stopped)? {
-                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => {
-                    self.pending_joins.push(Arc::clone(&self.requester));
-                    tokio::spawn(record_joins(self.handle.commands().clone(), self.pending_joins.clone()));
-                    return Ok(());
-                }
-                Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
-                Event::Gone => return Err(Stopped.into()),
-                Event::JoinFailed { contact, why } => {
-                    let mismatch = self.handle.mismatch(contact).await?;
-                    if mismatch == Some(Mismatch::Name) {
-                        return Err(JoinError::NameTaken { name: self.name().into() });
-                    }
-                    let over = pending.extract_if(.., |x| x.0 == contact);
-                    over.for_each(|(_, at)| {
-                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != CloseReason::Refused) {
-                            Some(problem) => failed.unroutable(self.names.contact(at), &problem),
-                            None => failed.add(self.names.contact(at), why, mismatch),
-                        }
-                    });
-                }
-                // The result may be among the dropped events, so contact the remaining seeds again.
-                Event::Lagged(_) => {
-                    join(self.handle.commands(), pending.iter().map(|x| x.1).collect()).await?;
-                }
-                _ => {}
-            }
-        }
-        Err(failed.error())
-    }
-
-    /// The maximum duration of [`join`](Node::join). Trying 256 unresponsive addresses takes 42 s.
-    pub const JOIN_MAX: Duration = Duration::from_secs(50);
-
-    /// Returns the address and seed name of the contact in an [`Event::Joined`] or [`Event::JoinFailed`], or `None` if the
-    /// contact has been evicted.
-    ///
-    /// # Errors
-    /// Returns [`Stopped`] if the node has stopped.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe.
-    pub async fn contact(&self, contact: PeerId) -> Result<Option<Contact>, Stopped> {
-        let address = self.handle.call(move |node, _| node.address(contact)).await?;
-        Ok(address.map(|address| self.names.contact(address)))
     }
 
     /// Returns all known members, starting with this node and including those that are dead or have left.
@@ -294,34 +174,6 @@ impl Node {
         self.handle.inspect(|full| full.history().log().iter().cloned().collect()).await
     }
 
-    /// Returns a handle to [endpoint state](crate::state), which [`Builder::state`] enables.
-    #[cfg(feature = "state")]
-    pub fn state(&self) -> crate::state::State<'_> {
-        crate::state::State(
-            &self.handle,
-            #[cfg(feature = "kv")]
-            self.kv(),
-        )
-    }
-
-    /// Returns a handle to [cluster-wide aggregates](crate::aggregate), which [`Builder::aggregate`] enables.
-    #[cfg(feature = "aggregate")]
-    pub fn aggregate(&self) -> crate::aggregate::Aggregates<'_> {
-        crate::aggregate::Aggregates { handle: &self.handle, listeners: self.aggregate_subscribers.as_ref() }
-    }
-
-    /// Returns a handle to the [key-value store](crate::kv), which [`Builder::kv`] enables.
-    #[cfg(feature = "kv")]
-    pub fn kv(&self) -> crate::kv::Database<'_> {
-        crate::kv::Database { handle: &self.handle, waiters: self.kv_waiters.as_ref() }
-    }
-
-    /// Returns a handle to the [hash ring](crate::ring), which [`Builder::ring`] enables.
-    #[cfg(feature = "ring")]
-    pub fn ring(&self) -> crate::ring::RingHandle<'_> {
-        crate::ring::RingHandle { node: self, state: self.ring.as_ref() }
-    }
-
     /// Returns the corruption found in the data directory at startup, if any. The damaged log was set aside, and the node runs
     /// with the intact records.
     pub fn damage(&self) -> Option<&Damage> {
@@ -351,8 +203,7 @@ impl Node {
         tags: impl IntoIterator<Item = (K, V)>,
     ) -> Result<(), CallError> {
         let tags: Tags = tags.into_iter().collect();
-        #[cfg(feature = "ring")]
-        self.ring.iter().try_for_each(|ring| ring.config.check(&tags))?;
+        self.extensions.iter().try_for_each(|extension| extension.check_tags(&tags))?;
         Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
     }
 
@@ -372,10 +223,12 @@ impl Node {
         }
         let name = name.to_owned();
         let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
-        let departed = name.clone();
-        self.handle.command(move |full, cx| full.force_leave(cx, &departed, prune)).await??;
-        #[cfg(feature = "ring")]
-        self.ring().release(PeerId::named(&name)).await?;
+        let (departed, extensions) = (name.clone(), Arc::clone(&self.extensions));
+        let remove = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            full.force_leave(cx, &departed, prune)?;
+            extensions.iter().try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(&departed)))
+        };
+        self.handle.command(remove).await??;
         self.record(operation, name).await.map(|_| ())
     }
 
@@ -415,8 +268,9 @@ impl Node {
     /// # Cancel safety
     /// The node may already be leaving, and keeps running until it is stopped.
     pub async fn leave(&self) -> Result<(), Stopped> {
-        #[cfg(feature = "kv")]
-        let _ = self.kv().hand_over(HANDOVER_TIMEOUT).await;
+        for extension in self.extensions.iter() {
+            extension.before_leave(self).await;
+        }
         self.leave_now().await
     }
 
@@ -539,8 +393,9 @@ impl Node {
         &self.requester
     }
 
-    pub(crate) fn inboxes(&self) -> &Arc<Inboxes> {
-        &self.inboxes
+    /// Returns what a feature has attached to this node, or `None` if the feature is not enabled.
+    pub(crate) fn extension<T: Extension>(&self) -> Option<&T> {
+        self.extensions.get()
     }
 
     pub(crate) fn names(&self) -> &Arc<SeedNames> {

@@ -15,9 +15,12 @@
 //! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
 //! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
 
-use crate::builder::full;
-use crate::driver::{Local, Stack};
-use crate::event::{Event, from_stack_event};
+mod deprecated;
+
+use crate::builder::base_stack;
+use crate::features::from_stack_event;
+use crate::runtime::driver::{Local, Stack};
+use crate::types::event::Event;
 use bruit_node::{Node, Settings};
 use bruit_proto::guest;
 use bruit_proto::{Context, NoPeers, PeerId, Peers, Protocol, Record, Tags, Wire};
@@ -25,13 +28,13 @@ use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
 use bruit_stacks::history::{self, Entry, EntryId, Operation};
 use bruit_stacks::swim::{Member, Status};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Full, Membership};
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 #[allow(deprecated)]
-pub use crate::deprecated::testkit::PATIENCE;
+pub use self::deprecated::PATIENCE;
 #[allow(deprecated)]
 pub use bruit_sim::{Birth, Told};
 pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
@@ -68,7 +71,7 @@ impl Cluster<Full> {
     /// Creates a cluster of `n` nodes with the default protocol stack.
     pub fn new(n: u32) -> Cluster<Full> {
         let config = CoreConfig::default();
-        Cluster::with_protocol(n, move |local: &Local| full(config.clone(), local), Full::join)
+        Cluster::with_protocol(n, move |local: &Local| base_stack(config.clone(), Membership::Full, local), Full::join)
     }
 
     /// Adds a custom protocol to every node, as [`Builder::custom_protocol`](crate::Builder::custom_protocol) does.
@@ -97,7 +100,7 @@ impl Cluster<Full> {
     /// Panics if the cluster is already running.
     #[cfg(feature = "ring")]
     #[must_use]
-    pub fn ring(mut self, config: crate::ring::Config, status: crate::ring::RingStatus) -> Cluster<Full> {
+    pub fn ring(mut self, config: crate::features::ring::Config, status: crate::features::ring::RingStatus) -> Cluster<Full> {
         let (mut full, config) = (self.make.take().expect("set the ring before the cluster runs"), Arc::new(config));
         self.make = Some(Box::new(move |local| {
             let full = full(local).with_state(Arc::default(), &local.restored);

@@ -2,6 +2,7 @@
 
 mod documents;
 mod imports;
+mod layers;
 mod problems;
 mod repository;
 mod tidy;

@@ -1,0 +1,78 @@
+//! The two halves of a start: binding the sockets, and loading the data directory.
+
+use crate::features::Features;
+use crate::node::Node;
+use crate::runtime::driver::{Bound, Loaded};
+use crate::types::error::StartError;
+use std::pin::Pin;
+use std::{fmt, io};
+
+/// The state that is loaded from the data directory.
+pub(crate) struct Contents {
+    pub(crate) loaded: Loaded,
+    /// Whether the data directory held no state from an earlier run.
+    pub(crate) is_new: bool,
+    /// The features, which have restored their own state.
+    pub(crate) features: Features,
+}
+
+type Load = Box<dyn FnOnce() -> io::Result<Contents> + Send>;
+type Finish = Box<dyn FnOnce(Bound, Contents) -> Result<Node, StartError> + Send>;
+
+/// A node that has locked its data directory and bound its sockets, but is not running yet. Returned by
+/// [`Builder::open`](crate::Builder::open).
+#[must_use = "the node does not run until `start` is called"]
+pub struct Starting {
+    pub(crate) bound: Bound,
+    pub(crate) load: Load,
+    pub(crate) finish: Finish,
+}
+
+impl Starting {
+    /// Returns the node's name.
+    pub fn name(&self) -> &str {
+        self.bound.record().name()
+    }
+
+    /// Loads the data directory on this thread, which blocks and needs no runtime.
+    ///
+    /// Calling this is optional. It lets the thread that will run the node allocate the database, which matters because some
+    /// allocators reuse freed memory only for the thread that first allocated it.
+    ///
+    /// # Errors
+    /// Returns [`StartError`] if the data directory cannot be read.
+    pub fn load_blocking(self) -> Result<Starting, StartError> {
+        let contents = (self.load)().map_err(|source| self.bound.data_error(source))?;
+        Ok(Starting { load: Box::new(|| Ok(contents)), ..self })
+    }
+
+    /// Loads the data directory on the runtime's blocking pool, unless it is loaded already, and starts the node as
+    /// [`Builder::start`](crate::Builder::start) does.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start. The data directory stays locked until a load in progress has ended.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn start(self) -> Result<Node, StartError> {
+        self.boxed().await
+    }
+
+    /// Compiles the future in this crate instead of the caller's.
+    #[inline(never)]
+    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Node, StartError>> + Send>> {
+        Box::pin(async move {
+            let contents = self.bound.load(self.load).await?;
+            (self.finish)(self.bound, contents)
+        })
+    }
+}
+
+impl fmt::Debug for Starting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Starting({:?})", self.bound.record())
+    }
+}

@@ -1,0 +1,97 @@
+//! The features that extend a node. Each module holds the feature's methods of `Builder` and `Node`, its handle and its errors.
+//!
+//! A feature keeps its settings in [`FeatureSettings`], adds its protocol to the stack as a [`Feature`], and is listed in [`ALL`].
+
+#[cfg(feature = "aggregate")]
+pub mod aggregate;
+pub(crate) mod custom;
+pub mod inbox;
+#[cfg(feature = "kv")]
+pub mod kv;
+#[cfg(feature = "ring")]
+pub mod ring;
+#[cfg(feature = "state")]
+pub mod state;
+
+use crate::node::Node;
+use crate::node::events::{from_core_event, from_history_event};
+use crate::node::extension::{Extensions, FeatureSettings};
+use crate::runtime::driver::Local;
+use crate::types::error::StartError;
+use crate::types::event::Event;
+use bruit_proto::{PeerId, Restored, Tags};
+use bruit_stacks::{Full, FullEvent, Membership};
+
+/// Every feature, in the order in which they are added to the stack.
+const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
+    inbox::prepare,
+    #[cfg(feature = "state")]
+    state::setup::prepare,
+    #[cfg(feature = "ring")]
+    ring::setup::prepare,
+    #[cfg(feature = "aggregate")]
+    aggregate::setup::prepare,
+    #[cfg(feature = "kv")]
+    kv::setup::prepare,
+    custom::prepare,
+];
+
+/// The outcome of validating a feature's settings. `None` means that the feature has nothing to add to this node.
+type Prepared = Result<Option<Box<dyn Feature>>, StartError>;
+
+/// The description of a node that is about to start.
+#[cfg_attr(not(all(feature = "kv", feature = "ring")), allow(dead_code))]
+pub(crate) struct Plan<'a> {
+    pub(crate) settings: &'a FeatureSettings,
+    pub(crate) membership: Membership,
+    pub(crate) tags: &'a Tags,
+    pub(crate) seeds: &'a [String],
+    pub(crate) has_disk: bool,
+}
+
+/// A feature of a node that is starting. The methods are called once, in this order.
+trait Feature: Send {
+    /// Does slow work on the restored rows, and may take them. It runs outside the runtime, so it can block.
+    fn restore(&mut self, _me: PeerId, _restored: &mut Restored) {}
+
+    /// Adds the feature's protocol to the stack, and the state that its handle needs to `extensions`.
+    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full;
+
+    /// Spawns the feature's tasks, which must not keep the node running. The simulator does not call this.
+    fn start(self: Box<Self>, _node: &Node) {}
+}
+
+/// The features of a node that is starting, on real sockets or in the simulator.
+pub(crate) struct Features(Vec<Box<dyn Feature>>);
+
+impl Features {
+    /// Validates the settings of all features.
+    pub(crate) fn prepare(plan: &Plan<'_>) -> Result<Features, StartError> {
+        ALL.iter().filter_map(|prepare| prepare(plan).transpose()).collect::<Result<_, _>>().map(Features)
+    }
+
+    pub(crate) fn restore(&mut self, me: PeerId, restored: &mut Restored) {
+        self.0.iter_mut().for_each(|feature| feature.restore(me, restored));
+    }
+
+    pub(crate) fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+        self.0.iter_mut().fold(full, |full, feature| feature.install(full, local, extensions))
+    }
+
+    pub(crate) fn start(self, node: &Node) {
+        self.0.into_iter().for_each(|feature| feature.start(node));
+    }
+}
+
+/// Converts an event of the stack into the one that subscribers receive, if there is one.
+pub(crate) fn from_stack_event(full: &Full, event: FullEvent) -> Option<Event> {
+    match event {
+        FullEvent::Core(event) => from_core_event(full, event),
+        FullEvent::Own(event) => from_history_event(full, event),
+        #[cfg(feature = "state")]
+        FullEvent::Also(event) => state::setup::from_state_event(full, event),
+        #[cfg(not(feature = "state"))]
+        #[allow(unreachable_patterns)]
+        FullEvent::Also(_) => None,
+    }
+}

@@ -1,0 +1,200 @@
+//! Direct messages: acknowledged, at-most-once delivery of up to 32 KiB to a single member.
+//!
+//! No feature or builder option is needed. The receiver opens its [`Node::inbox`], and the sender calls [`Node::send_to`].
+//!
+//! ```
+//! use bruit::{Node, PeerId};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let worker = Node::bind("127.0.0.1:0").name("worker").start().await?;
+//! let mut inbox = worker.inbox();
+//!
+//! let client = Node::bind("127.0.0.1:0").name("client").start().await?;
+//! client.join([worker.local_addr().to_string()]).await?;
+//! client.send_to(PeerId::named("worker"), b"flush").await?;
+//!
+//! let message = inbox.next().await.expect("the worker is running");
+//! assert_eq!((message.from, &message.payload[..]), (PeerId::named("client"), &b"flush"[..]));
+//! # Ok(()) }
+//! ```
+
+mod slots;
+
+use crate::features::{Feature, Plan, Prepared};
+use crate::node::Node;
+use crate::node::extension::{Extension, Extensions};
+use crate::runtime::driver::Local;
+use crate::types::error::{CallError, Stopped};
+use bruit_proto::{PeerId, StreamId};
+use bruit_stacks::Full;
+use bruit_stacks::beside::Mailbox;
+use bruit_stacks::unicast::{DirectMessage, Undelivered};
+use futures_core::Stream;
+use slots::{Slot, Slots};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll};
+use tokio::sync::{mpsc, oneshot};
+
+/// The unicast port for the application's messages.
+const APPLICATION_PORT: u8 = 0;
+/// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
+const INBOX_CAPACITY: usize = 256;
+
+/// A direct message that a member sent with [`Node::send_to`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Received {
+    /// The sender.
+    pub from: PeerId,
+    /// The contents of the message.
+    pub payload: Vec<u8>,
+}
+
+/// A [`Stream`] of the direct messages sent to this node, returned by [`Node::inbox`].
+#[derive(Debug)]
+#[must_use = "incoming messages are refused once the inbox is dropped"]
+pub struct Inbox(mpsc::Receiver<Received>);
+
+impl Inbox {
+    /// Waits for the next message. Returns `None` once the inbox is empty and the node has stopped or opened another inbox.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe: nothing is lost.
+    pub async fn next(&mut self) -> Option<Received> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Inbox {
+    type Item = Received;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Received>> {
+        self.get_mut().0.poll_recv(cx)
+    }
+}
+
+/// A node's inboxes, and the callers that wait for acknowledgements.
+#[derive(Debug)]
+pub(crate) struct Inboxes {
+    /// `None` once the node has stopped.
+    queues: Mutex<Option<Queues>>,
+    slots: Slots,
+}
+
+#[derive(Debug, Default)]
+struct Queues {
+    inboxes: BTreeMap<u8, mpsc::Sender<Received>>,
+    senders: BTreeMap<StreamId, (oneshot::Sender<Result<(), Undelivered>>, Slot)>,
+}
+
+impl Inboxes {
+    fn queues(&self) -> MutexGuard<'_, Option<Queues>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn open(&self, port: u8) -> Inbox {
+        let (sender, inbox) = mpsc::channel(INBOX_CAPACITY);
+        if let Some(queues) = &mut *self.queues() {
+            queues.inboxes.insert(port, sender);
+        }
+        Inbox(inbox)
+    }
+
+    fn take(&self, from: PeerId, DirectMessage { port, payload }: DirectMessage) -> Result<(), CallError> {
+        let queues = self.queues();
+        let inbox = queues.as_ref().ok_or(Stopped)?.inboxes.get(&port).ok_or(Undelivered::Refused)?;
+        Ok(inbox.try_send(Received { from, payload }).map_err(|_| Undelivered::Refused)?)
+    }
+}
+
+/// Owned by the protocol stack. Closes the inboxes and fails the pending sends when the node stops.
+struct Delivery(Arc<Inboxes>);
+
+impl Mailbox for Delivery {
+    fn take(&mut self, from: PeerId, message: DirectMessage) -> bool {
+        self.0.take(from, message).is_ok()
+    }
+
+    fn done(&mut self, id: StreamId, outcome: Result<(), Undelivered>) {
+        if let Some((sender, _)) = self.0.queues().as_mut().and_then(|queues| queues.senders.remove(&id)) {
+            _ = sender.send(outcome);
+        }
+    }
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        *self.0.queues() = None;
+    }
+}
+
+impl Extension for Arc<Inboxes> {}
+
+struct Setup;
+
+pub(super) fn prepare(_: &Plan<'_>) -> Prepared {
+    Ok(Some(Box::new(Setup)))
+}
+
+impl Feature for Setup {
+    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+        let inboxes = Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
+        extensions.add(Arc::clone(&inboxes));
+        full.with_mailbox(Box::new(Delivery(inboxes)))
+    }
+}
+
+impl Node {
+    /// Sends up to 32 KiB to one live member, which may be this node, and waits until the message is in its
+    /// [inbox](Node::inbox). `member` comes from [`Record::id`](crate::Record::id), [`Received::from`] or [`PeerId::named`].
+    ///
+    /// A message is delivered at most once. Up to 64 are in flight, each for at most five seconds, and further calls wait. Half
+    /// of these slots are limited to one per member, so calls to an unresponsive member do not hold up calls to others. Each
+    /// message takes a TCP connection: use this for commands and replies, not for bulk traffic.
+    ///
+    /// # Errors
+    /// Returns [`CallError::Undelivered`] with the reason if the message was not acknowledged, or [`CallError::Stopped`].
+    ///
+    /// # Cancel safety
+    /// A message that is already in flight keeps its slot until it is acknowledged or times out.
+    pub async fn send_to(&self, member: PeerId, payload: impl AsRef<[u8]>) -> Result<(), CallError> {
+        self.send(member, APPLICATION_PORT, payload.as_ref()).await
+    }
+
+    /// Opens the inbox for [direct messages](Node::send_to). A node has one inbox, so this closes the previous one.
+    ///
+    /// Incoming messages are refused while no inbox is open or while it holds 256 unread messages.
+    pub fn inbox(&self) -> Inbox {
+        self.inboxes().open(APPLICATION_PORT)
+    }
+
+    fn inboxes(&self) -> &Arc<Inboxes> {
+        self.extension().expect("each node has inboxes")
+    }
+
+    pub(crate) async fn send(&self, to: PeerId, port: u8, payload: &[u8]) -> Result<(), CallError> {
+        let (message, inboxes) = (DirectMessage { port, payload: payload.into() }, Arc::clone(self.inboxes()));
+        message.check()?;
+        if to == self.handle().record().id() {
+            return inboxes.take(to, message);
+        }
+        let slot = inboxes.slots.acquire(to).await;
+        let (sender, outcome) = oneshot::channel();
+        let sent = self.handle().command(move |full, cx| {
+            if sender.is_closed() {
+                return Ok(());
+            }
+            let id = full.send(cx, to, message).expect("each node has a mailbox")?;
+            if let Some(queues) = &mut *inboxes.queues() {
+                queues.senders.insert(id, (sender, slot));
+            }
+            Ok::<_, Undelivered>(())
+        });
+        sent.await??;
+        Ok(outcome.await.map_err(|_| Stopped)??)
+    }
+}

@@ -1,0 +1,361 @@
+//! An eventually consistent key-value store, fully replicated on every node. Requires the feature `kv`.
+//!
+//! Each node serves reads and writes from its own replica, also during a partition, and the last write wins. The store is not
+//! linearizable, and has no locks, elections or unique names.
+//!
+//! Enable it with [`Builder::kv`](crate::Builder::kv) and use it through [`Node::kv`](crate::Node::kv). With a
+//! [data directory](crate::Builder::data_dir) the replica survives restarts.
+//!
+//! ```
+//! use bruit::Node;
+//! use bruit::kv::{Config, WatchEvent, Write};
+//! use std::time::Duration;
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::bind("127.0.0.1:0").kv(Config::default()).start().await?;
+//! let kv = node.kv();
+//! assert!(kv.ready(Duration::from_secs(30)).await?);
+//!
+//! kv.put("config/colour", "blue").await?;
+//! assert_eq!(kv.get("config/colour").await?.map(|entry| entry.value), Some(b"blue".to_vec()));
+//!
+//! let mut watch = kv.watch("sessions/", None).await?;
+//! kv.write(Write::new().put("sessions/17", "alice").ttl(Duration::from_secs(600))).await?;
+//! assert!(matches!(watch.next().await, Some(WatchEvent::Put(entry)) if entry.key == "sessions/17"));
+//! # Ok(()) }
+//! ```
+
+mod delete;
+mod deprecated;
+mod memory;
+mod seed_check;
+pub(super) mod setup;
+mod watch;
+mod write;
+
+pub use self::delete::{DeleteError, DeletePrefix, Deleted};
+pub use self::deprecated::Seen;
+pub use self::memory::{max_for_memory, memory_for_max};
+pub use self::watch::{Watch, WatchEvent};
+pub use self::write::{Versions, Write};
+pub use crate::types::write::{InvalidWrite, Written};
+#[allow(deprecated)]
+pub use bruit_stacks::kv::{Place, Safe, Stamp};
+
+use crate::runtime::handle::Handle;
+use crate::types::error::{CallError, Stopped};
+use crate::types::event::Event;
+use bruit_proto::{Context, PeerId};
+pub use bruit_stacks::kv::{
+    Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE,
+    Refused, Stage, SyncState, SyncStatus, Version,
+};
+use bruit_stacks::kv::{HandoverState, Kv, Row};
+use bruit_stacks::{Full, kv};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The maximum number of entries in a page of [`Database::list`]. Reading a full page occupies the node's task for 0.2 ms.
+pub const PAGE: usize = 1000;
+/// A page ends once its values reach this many bytes. It always has room for one entry.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// Limits `rows` to one page.
+fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row> {
+    let mut left = PAGE_BYTES;
+    rows.take(PAGE).take_while(move |row| {
+        let fits = left > 0;
+        left = left.saturating_sub(row.value().len());
+        fits
+    })
+}
+
+/// The pending writes and watches that wait for events from the replica.
+#[derive(Debug, Default)]
+pub(crate) struct Waiters {
+    writes: Mutex<BTreeMap<u32, oneshot::Sender<(Durability, bool)>>>,
+    /// Signalled whenever the data or the sync state changes.
+    changed: tokio::sync::watch::Sender<()>,
+    /// How often the node has become synced. A watch restarts its snapshot when this changes.
+    syncs: AtomicU64,
+}
+
+/// Owned by the protocol stack. Passes the replica's events to the waiters, and wakes them when the node stops.
+struct ChangeSender(Arc<Waiters>);
+
+impl ChangeSender {
+    fn dispatch(&self, event: &kv::Event) {
+        if *event == kv::Event::Whole {
+            self.0.syncs.fetch_add(1, Ordering::Relaxed);
+        }
+        match event {
+            kv::Event::Written { id, safe, done } => {
+                let write = self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+                // The caller may have been cancelled. The write is applied regardless.
+                if let Some(write) = write {
+                    _ = write.send((*safe, *done));
+                }
+            }
+            kv::Event::Changed(_) | kv::Event::Whole | kv::Event::Apart(_) => self.0.changed.send_modify(|()| ()),
+        }
+    }
+}
+
+impl Drop for ChangeSender {
+    fn drop(&mut self) {
+        self.0.writes.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.changed.send_modify(|()| ());
+    }
+}
+
+/// A key, its value and its metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The key.
+    pub key: String,
+    /// The value.
+    pub value: Vec<u8>,
+    /// The version of the value, for use in conditional writes.
+    pub version: Version,
+    /// The remaining time to live, or `None` if the value does not expire.
+    pub left: Option<Duration>,
+    /// The peer from which this node received the value, or `None` if it was written locally or loaded from disk.
+    pub via: Option<PeerId>,
+}
+
+impl Entry {
+    fn new(kv: &Kv, row: &Row) -> Entry {
+        Entry {
+            key: row.key().into(),
+            value: row.value().into(),
+            version: row.version(),
+            left: kv.table().remaining_ttl(row).map(Duration::from_millis),
+            via: kv.table().received_from(row),
+        }
+    }
+}
+
+/// The status of the local replica, returned by [`Database::status`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The replica's bootstrap progress.
+    pub stage: Stage,
+    /// The random id of the database, or zero if the replica does not have one yet.
+    pub id: u64,
+    /// The number of keys that have a value.
+    pub keys: usize,
+    /// The number of tombstones.
+    pub deleted: usize,
+    /// The memory that the data takes, in bytes.
+    pub bytes: u64,
+    /// The limit on `bytes`.
+    pub max: u64,
+    /// A checksum of the data. Replicas with the same data have the same checksum.
+    pub sum: u64,
+    /// The number of changes that are not yet on this node's disk.
+    pub unsaved: usize,
+    /// Whether the latest write to disk failed.
+    pub failing: bool,
+    /// The other members that replicate this database.
+    pub with: Vec<PeerId>,
+    /// The members that hold a different, independently created database. [`Database::merge`] resolves the conflict.
+    pub apart: Vec<PeerId>,
+    /// The last writer whose clock was over a minute ahead of this node's, and by how much. One of the two clocks is wrong.
+    pub fast_clock: Option<(PeerId, Duration)>,
+    /// The replica's write and replication counters.
+    pub counters: Counters,
+}
+
+/// A handle to the local replica of the key-value store, returned by [`Node::kv`](crate::Node::kv).
+#[derive(Clone, Copy, Debug)]
+pub struct Database<'a> {
+    pub(crate) handle: &'a Handle<Full, Event>,
+    pub(crate) waiters: Option<&'a Arc<Waiters>>,
+}
+
+impl Database<'_> {
+    async fn inspect<R: Send + 'static>(&self, f: impl FnOnce(&Kv) -> R + Send + 'static) -> Result<R, CallError> {
+        self.handle.inspect(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
+    }
+
+    async fn command<R: Send + 'static>(
+        &self,
+        f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> R + Send + 'static,
+    ) -> Result<R, CallError> {
+        self.handle.command(move |full, cx| full.in_kv(cx, f)).await?.ok_or(CallError::NoKv)
+    }
+
+    /// Waits until `check` returns a value. It is called at once and after each change.
+    async fn wait_for<R: Send + 'static>(&self, check: fn(&Kv) -> Option<R>) -> Result<R, CallError> {
+        let mut changed = self.waiters.ok_or(CallError::NoKv)?.changed.subscribe();
+        loop {
+            if let Some(result) = self.inspect(check).await? {
+                return Ok(result);
+            }
+            changed.changed().await.map_err(|_| Stopped)?;
+        }
+    }
+
+    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns whether it did.
+    ///
+    /// A node without seeds and data starts a new cluster and is ready at once. Once [`join`](crate::Node::join) has returned, it
+    /// is not ready until it has the cluster's data. [`sync_status`](Database::sync_status) shows what a node is waiting for.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn ready(&self, within: Duration) -> Result<bool, CallError> {
+        let ready = self.wait_for(|kv| kv.is_ready().then_some(()));
+        tokio::time::timeout(within, ready).await.map_or(Ok(false), |ready| ready.map(|()| true))
+    }
+
+    /// Returns the sync state of the replica, what it is waiting for, and how far it lags.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn sync_status(&self) -> Result<SyncStatus, CallError> {
+        self.handle.call(|node, now| node.protocol().kv().map(|kv| kv.sync_status(now.mono))).await?.ok_or(CallError::NoKv)
+    }
+
+    /// Prepares the node to leave: refuses further writes, and waits until other replicas have persisted everything that this one
+    /// holds. The last node of a cluster has nothing to wait for.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NotHandedOver`] after `timeout`, and then accepts writes again. Also fails if the store is not
+    /// enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// The handover continues.
+    pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
+        self.handle.command(move |full, cx| full.hand_over_kv(cx, timeout)).await?;
+        match self.wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running)).await? {
+            HandoverState::Complete => Ok(()),
+            _ => Err(CallError::NotHandedOver { timeout }),
+        }
+    }
+
+    /// Reads a key from the local replica. Returns `None` if the key has no value.
+    ///
+    /// # Errors
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced and may be missing the key. Also fails
+    /// if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn get(&self, key: &str) -> Result<Option<Entry>, CallError> {
+        let key = key.to_owned();
+        Ok(self.inspect(move |kv| kv.get(&key).map(|row| row.map(|row| Entry::new(kv, row)))).await??)
+    }
+
+    /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after the key `after` if given.
+    ///
+    /// A page holds at most [`PAGE`] entries or about 1 MiB, so it may be shorter than `limit` even if more keys match. To read
+    /// all keys, pass the last key of each page as `after` until a page is empty.
+    ///
+    /// # Errors
+    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced. Also fails if the store is not
+    /// enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
+        let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
+        let rows = move |kv: &Kv| {
+            kv.check_readable()?;
+            let rows = page(kv.table().scan(&prefix, after.as_deref())).take(limit);
+            Ok::<_, Refused>(rows.map(|row| Entry::new(kv, row)).collect())
+        };
+        Ok(self.inspect(rows).await??)
+    }
+
+    /// Sets the value of a key. Returns once the local replica has stored it; replication continues in the background.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`write`](Database::write).
+    ///
+    /// # Cancel safety
+    /// The write may or may not be applied.
+    pub async fn put(&self, key: &str, value: impl Into<Vec<u8>>) -> Result<Written, CallError> {
+        self.write(Write::new().put(key, value)).await
+    }
+
+    /// Deletes a key. Returns once the local replica has stored the tombstone; replication continues in the background.
+    ///
+    /// # Errors
+    /// Fails with [`Refused::Unknown`] if the key has no value, and in the same cases as [`write`](Database::write).
+    ///
+    /// # Cancel safety
+    /// The delete may or may not be applied.
+    pub async fn delete(&self, key: &str) -> Result<Written, CallError> {
+        self.write(Write::new().delete(key)).await
+    }
+
+    /// Watches the keys that start with `prefix`: from now on, or `from` the [cursor](Watch::cursor) of an earlier watch.
+    /// `Cursor::default()` starts with a snapshot. On a node that is not synced, the watch waits.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn watch(&self, prefix: &str, from: Option<Cursor>) -> Result<Watch, CallError> {
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        let cursor = match from {
+            Some(cursor) => cursor,
+            None => self.inspect(|kv| kv.table().cursor()).await?,
+        };
+        Ok(Watch::new(self.handle.commands().clone(), waiters, prefix, cursor))
+    }
+
+    /// Returns the size, health and counters of the local replica.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn status(&self) -> Result<Status, CallError> {
+        self.inspect(|kv| {
+            let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
+            Status {
+                stage: kv.stage(),
+                id: kv.id(),
+                keys: table.len(),
+                deleted: table.tombstones(),
+                bytes: table.bytes(),
+                max: kv.max(),
+                sum: table.checksum(),
+                unsaved,
+                failing,
+                with: kv.replicas().to_vec(),
+                apart: kv.conflicting_peers().collect(),
+                fast_clock: table.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
+                counters: kv.counters(),
+            }
+        })
+        .await
+    }
+
+    /// Forces the replica out of a stalled bootstrap or a conflict between databases. This cannot be undone.
+    ///
+    /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as complete. A readable one merges
+    /// its database with an independently created one, as after joining two clusters; for a key in both, the last write wins.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// The merge may or may not have been started.
+    pub async fn merge(&self) -> Result<(), CallError> {
+        self.command(Kv::merge).await
+    }
+}

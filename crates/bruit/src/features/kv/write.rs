@@ -1,0 +1,310 @@
+//! The builder for a write, and how it is submitted.
+
+use super::{Ack, Database, Durability, Expected, InvalidWrite, Refused, Version, Written};
+use crate::node::release::ReleaseOnDrop;
+use crate::types::error::{CallError, Stopped};
+use bruit_proto::{Context, PeerId};
+use bruit_stacks::Full;
+use bruit_stacks::kv::{Accepted, MAX_CHANGES, Mutation, Row};
+use bruit_stacks::state::Key;
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// A batch of changes that this node applies atomically. Other nodes receive the keys one by one.
+///
+/// An option such as [`ttl`](Write::ttl) or [`only_if`](Write::only_if) applies to the change before it. In a write
+/// with a single change it may also come first. An option that cannot be applied fails the write with an [`InvalidWrite`].
+///
+/// ```
+/// use bruit::kv::{Expected, Write};
+/// use std::time::Duration;
+///
+/// let write = Write::new()
+///     .put("leases/a", "n1").only_if(Expected::Nothing).ttl(Duration::from_secs(30))
+///     .delete("queue/a");
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use = "a write does nothing until it is passed to `Database::write`"]
+pub struct Write {
+    changes: Vec<Change>,
+    /// Options that were given before the first change.
+    leading: Vec<Modifier>,
+    ack: Option<Ack>,
+}
+
+/// The versions that a condition names, like the value of an HTTP `If-Match` header.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Versions {
+    /// Every version.
+    Any,
+    /// The listed versions.
+    OneOf(Vec<Version>),
+}
+
+impl Versions {
+    /// Returns whether `version` is one of these versions.
+    pub fn contains(&self, version: Version) -> bool {
+        match self {
+            Versions::Any => true,
+            Versions::OneOf(versions) => versions.contains(&version),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Change {
+    key: String,
+    /// `None` deletes the key.
+    value: Option<Vec<u8>>,
+    /// Whether a delete is skipped if the key has no value.
+    optional: bool,
+    modifiers: Vec<Modifier>,
+}
+
+#[derive(Clone, Debug)]
+enum Modifier {
+    Ttl(Duration),
+    OnlyIf(Expected),
+    IfMatch(Versions),
+    IfNoneMatch(Versions),
+}
+
+impl Modifier {
+    fn method(&self) -> &'static str {
+        match self {
+            Modifier::Ttl(_) => "ttl",
+            Modifier::OnlyIf(_) => "only_if",
+            Modifier::IfMatch(_) => "if_match",
+            Modifier::IfNoneMatch(_) => "if_none_match",
+        }
+    }
+
+    /// Whether it permits changing a key with the `current` version.
+    fn permits(&self, current: Option<Version>) -> bool {
+        match self {
+            Modifier::Ttl(_) => true,
+            Modifier::OnlyIf(Expected::Nothing) => current.is_none(),
+            Modifier::OnlyIf(Expected::Version(version)) => current == Some(*version),
+            Modifier::IfMatch(versions) => current.is_some_and(|current| versions.contains(current)),
+            Modifier::IfNoneMatch(versions) => !current.is_some_and(|current| versions.contains(current)),
+        }
+    }
+}
+
+impl Write {
+    /// Creates an empty write.
+    pub fn new() -> Write {
+        Write::default()
+    }
+
+    fn change(mut self, key: String, value: Option<Vec<u8>>, optional: bool) -> Write {
+        self.changes.push(Change { key, value, optional, modifiers: Vec::new() });
+        self
+    }
+
+    fn modify(mut self, modifier: Modifier) -> Write {
+        self.changes.last_mut().map_or(&mut self.leading, |change| &mut change.modifiers).push(modifier);
+        self
+    }
+
+    /// Sets the value of a key.
+    pub fn put(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Write {
+        self.change(key.into(), Some(value.into()), false)
+    }
+
+    /// Deletes a key. The write fails with [`Refused::Unknown`] if the key has no value.
+    pub fn delete(self, key: impl Into<String>) -> Write {
+        self.change(key.into(), None, false)
+    }
+
+    /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is skipped returns
+    /// `Version::default()` as its version and is stored on no node.
+    pub fn delete_if_exists(self, key: impl Into<String>) -> Write {
+        self.change(key.into(), None, true)
+    }
+
+    /// Makes the value expire after `ttl`. A second call for the same value replaces the first.
+    #[doc(alias = "expire")]
+    pub fn ttl(self, ttl: Duration) -> Write {
+        self.modify(Modifier::Ttl(ttl))
+    }
+
+    /// Requires that the key has the expected version, or no value; otherwise the write fails with [`Refused::Changed`].
+    /// Conditions are checked on this node only: another node may write the key concurrently.
+    #[doc(alias = "compare_and_swap")]
+    pub fn only_if(self, expected: Expected) -> Write {
+        self.modify(Modifier::OnlyIf(expected))
+    }
+
+    /// Like [`only_if`](Write::only_if), but requires that the key has a value with one of these versions.
+    pub fn if_match(self, versions: Versions) -> Write {
+        self.modify(Modifier::IfMatch(versions))
+    }
+
+    /// Like [`only_if`](Write::only_if), but requires that the key has no value, or one with none of these versions.
+    pub fn if_none_match(self, versions: Versions) -> Write {
+        self.modify(Modifier::IfNoneMatch(versions))
+    }
+
+    /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
+    #[doc(alias = "quorum")]
+    pub fn wait_for_acks(mut self, nodes: u32, within: Duration) -> Write {
+        self.ack = Some(Ack { nodes, within });
+        self
+    }
+
+    /// Validates the options, and returns the changes with their options attached.
+    fn validate(mut self) -> Result<Vec<Change>, InvalidWrite> {
+        match (&mut self.changes[..], self.leading.first()) {
+            ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
+            ([_, _, ..], Some(modifier)) => return Err(InvalidWrite::AmbiguousOption(modifier.method())),
+            _ => {}
+        }
+        for change in &self.changes {
+            if change.value.is_none() && change.ttl().is_some() {
+                return Err(InvalidWrite::TtlOnDelete(change.key.clone()));
+            }
+            let mut conditions = change.expected();
+            if conditions.next().is_some_and(|first| conditions.any(|other| other != first)) {
+                return Err(InvalidWrite::ConflictingConditions(change.key.clone()));
+            }
+        }
+        Ok(self.changes)
+    }
+}
+
+impl Change {
+    fn ttl(&self) -> Option<Duration> {
+        self.modifiers.iter().rev().find_map(|modifier| if let Modifier::Ttl(ttl) = modifier { Some(*ttl) } else { None })
+    }
+
+    fn expected(&self) -> impl Iterator<Item = Expected> {
+        self.modifiers
+            .iter()
+            .filter_map(|modifier| if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None })
+    }
+
+    /// Reduces the conditions to the single one that the replica checks, given the key's `current` version. Leaving the refusal
+    /// to the replica keeps its order of errors, and covers a value that expires in the same turn.
+    fn condition(&self, current: Option<Version>) -> Option<Expected> {
+        if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
+            let current = current.unwrap_or_default();
+            let other = Version { by: PeerId(!current.by.0), ..current };
+            return Some(Expected::Version(other));
+        }
+        let needs_value = !self.modifiers.iter().all(|modifier| modifier.permits(None));
+        current.filter(|_| needs_value).map(Expected::Version)
+    }
+}
+
+/// Applies `changes` within one turn of the node. Returns `None` if all of them were skipped.
+fn apply(
+    full: &mut Full,
+    cx: &mut Context<'_, Full>,
+    changes: Vec<Change>,
+    ack: Option<Ack>,
+) -> Result<Option<Accepted>, CallError> {
+    let kv = full.kv().ok_or(CallError::NoKv)?;
+    kv.check_readable()?;
+    if !(1..=MAX_CHANGES).contains(&changes.len()) {
+        return Err(Refused::TooMany(changes.len()).into());
+    }
+    let mut keys = BTreeSet::new();
+    if let Some(repeated) = changes.iter().find(|change| !keys.insert(&change.key)) {
+        return Err(Refused::Twice(repeated.key.clone()).into());
+    }
+    let (mut mutations, mut optional) = (Vec::new(), Vec::new());
+    for change in changes {
+        let current = kv.table().row(&change.key).map(Row::version);
+        let (ttl, only_if) = (change.ttl(), change.condition(current));
+        if change.optional && current.is_none() && only_if.is_none() {
+            continue;
+        }
+        optional.push(change.optional);
+        mutations.push(Mutation { key: change.key, value: change.value, ttl, only_if });
+    }
+    while !mutations.is_empty() {
+        let refused = match full.write(cx, &mutations, ack).ok_or(CallError::NoKv)? {
+            Ok(accepted) => return Ok(Some(accepted)),
+            Err(refused) => refused,
+        };
+        // The replica expires values before it writes, so a key that was found above may be gone.
+        let expired = mutations.iter().position(|mutation| matches!(&refused, Refused::Unknown(key) if *key == mutation.key));
+        let index = expired.filter(|index| optional[*index]).ok_or(refused)?;
+        mutations.remove(index);
+        optional.remove(index);
+    }
+    Ok(None)
+}
+
+impl Database<'_> {
+    /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed writes to its own log.
+    fn check_storage(&self) -> Result<(), Refused> {
+        if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
+    }
+
+    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would refuse that write. Returns
+    /// once the write is on disk.
+    pub(crate) async fn write_shared<R: Send + 'static>(
+        &self,
+        (key, value): (Key, Option<String>),
+        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+    ) -> Result<R, CallError> {
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        self.check_storage()?;
+        let (report, outcome) = oneshot::channel();
+        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            full.check_store_accepts(&key, value.as_deref())?;
+            let result = change(full, cx)?;
+            let pending = full.confirm_shared_write(cx, &key);
+            if let Some(accepted) = pending {
+                waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
+            }
+            Ok::<_, CallError>((result, pending))
+        };
+        let (result, pending) = self.handle.command(submit).await??;
+        let Some(accepted) = pending else { return Ok(result) };
+        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        if done { Ok(result) } else { Err(CallError::NotSafe { written: Written { version: accepted.stamp, safe }, wanted: 1 }) }
+    }
+
+    /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
+    /// directory) and on as many other nodes as [`Write::wait_for_acks`] requires.
+    ///
+    /// # Errors
+    /// - [`CallError::Kv`] or [`CallError::InvalidWrite`]: nothing was written.
+    /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes confirmed it in time.
+    /// - [`CallError::NoKv`] or [`CallError::Stopped`]: the store is not enabled, or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// The write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
+    pub async fn write(&self, write: Write) -> Result<Written, CallError> {
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        let ack = write.ack;
+        let changes = write.validate()?;
+        self.check_storage()?;
+        let (report, outcome) = oneshot::channel();
+        let commands = self.handle.commands().clone();
+        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            let Some(accepted) = apply(full, cx, changes, ack)? else { return Ok(None) };
+            // The outcome is reported in a later turn.
+            let id = accepted.id;
+            waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(id, report);
+            let slot =
+                ack.map(|_| ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))));
+            Ok::<_, CallError>(Some((accepted, slot)))
+        };
+        let Some((accepted, slot)) = self.handle.command(submit).await?? else {
+            return Ok(Written { version: Version::default(), safe: Durability::default() });
+        };
+        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        if let Some(slot) = slot {
+            slot.disarm();
+        }
+        let written = Written { version: accepted.stamp, safe };
+        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: ack.map_or(1, |ack| ack.nodes) }) }
+    }
+}

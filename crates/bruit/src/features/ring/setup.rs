@@ -1,0 +1,113 @@
+//! Enables the hash ring on a node.
+
+use super::tasks::Tasks;
+use super::{Config, RingHandle, RingState, RingStatus, Role};
+use crate::features::state::setup::Required;
+use crate::features::{Feature, Plan, Prepared};
+use crate::node::Node;
+use crate::node::extension::{Extension, Extensions, FeatureSettings};
+use crate::node::settings::Builder;
+use crate::runtime::driver::Local;
+use crate::types::error::{CallError, StartError};
+use bruit_proto::{Context, PeerId, Tags};
+use bruit_stacks::Full;
+use bruit_stacks::Membership;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+impl FeatureSettings {
+    pub(crate) fn enable_ring(&mut self, config: Config) {
+        self.set(Arc::new(config));
+        self.set(Required);
+    }
+}
+
+impl Builder {
+    /// Enables the hash ring, [`Node::ring`], with these settings, which must be the same on all nodes.
+    ///
+    /// The node owns no keys until its status is [`Ready`](crate::ring::RingStatus::Ready). This also enables
+    /// [`state`](Builder::state), in which nodes publish their ring status.
+    pub fn ring(mut self, config: Config) -> Builder {
+        self.features.enable_ring(config);
+        self
+    }
+
+    /// Sets the initial status of this node in the [ring](Builder::ring). The node owns slots only once it has discovered the
+    /// cluster.
+    ///
+    /// With this option, the last [`set_status`](crate::ring::RingHandle::set_status) or
+    /// [`drain`](crate::ring::RingHandle::drain) is stored in the data directory. It overrides `status` after a restart, until
+    /// the node is started with a different `status`.
+    pub fn ring_status(mut self, status: RingStatus) -> Builder {
+        self.features.set(status);
+        self
+    }
+}
+
+impl Node {
+    /// Returns a handle to the [hash ring](crate::ring), which [`Builder::ring`] enables.
+    pub fn ring(&self) -> RingHandle<'_> {
+        RingHandle { node: self, state: self.extension() }
+    }
+}
+
+impl Extension for RingState {
+    fn check_tags(&self, tags: &Tags) -> Result<(), CallError> {
+        Ok(self.config.check(tags)?)
+    }
+}
+
+/// Releases the slots that are held for a member that an operator has removed. The node need not be a ring member.
+#[derive(Debug)]
+struct ReleaseSlots;
+
+impl Extension for ReleaseSlots {
+    fn on_force_leave(&self, full: &mut Full, cx: &mut Context<'_, Full>, member: PeerId) -> Result<(), CallError> {
+        Ok(full.release_claim(cx, member)?)
+    }
+}
+
+pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
+    let Some(config) = plan.settings.get::<Arc<Config>>().cloned() else { return Ok(Some(Box::new(NonMember))) };
+    if plan.membership == Membership::Partial {
+        return Err(StartError::Partial("the ring"));
+    }
+    config.check(plan.tags)?;
+    Ok(Some(Box::new(Member { config, status: plan.settings.get().copied(), seeds: plan.seeds.to_vec(), tasks: None })))
+}
+
+/// A node without the ring, which may have been a member before its restart.
+struct NonMember;
+
+impl Feature for NonMember {
+    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+        extensions.add(ReleaseSlots);
+        full.without_ring(&local.restored)
+    }
+}
+
+struct Member {
+    config: Arc<Config>,
+    status: Option<RingStatus>,
+    seeds: Vec<String>,
+    /// The tasks, from when the ring is installed until the node starts.
+    tasks: Option<Tasks>,
+}
+
+impl Feature for Member {
+    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+        let (role_sender, role) = watch::channel(Role::default());
+        let (tasks, state) = Tasks::new(local.record.id(), Arc::clone(&self.config), role);
+        self.tasks = Some(tasks);
+        extensions.add(state);
+        extensions.add(ReleaseSlots);
+        let listener = Box::new(move |role: &Role| _ = role_sender.send_replace(role.clone()));
+        let mut full = full.with_ring(Arc::clone(&self.config), self.status, &local.restored, listener);
+        full.set_ring_awaiting_seeds(!self.seeds.is_empty());
+        full
+    }
+
+    fn start(self: Box<Self>, node: &Node) {
+        self.tasks.expect("the ring was installed").spawn(node, self.seeds);
+    }
+}

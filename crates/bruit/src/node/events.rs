@@ -1,0 +1,105 @@
+//! Broadcasts events, and converts those of the protocol stack into an [`Event`].
+
+use crate::runtime::handle::Handle;
+use crate::runtime::subscribers::Lagged;
+use crate::runtime::task::Inspect;
+use crate::types::error::CallError;
+use crate::types::event::Event;
+use bruit_node::Mismatch;
+use bruit_proto::{Change, Context, Peers};
+use bruit_stacks::events::Refused;
+use bruit_stacks::swim::Member;
+use bruit_stacks::{Full, history};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms periods.
+const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The minimum time between two [`Event::Missed`]. Losses in between are added up.
+const MISSED_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+impl From<Lagged> for Event {
+    fn from(Lagged(n): Lagged) -> Event {
+        Event::Lagged(n)
+    }
+}
+
+/// Converts a configuration mismatch into an event.
+pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
+    Some(Event::Mismatch { address, why })
+}
+
+/// Reports each increase of the number of missed events.
+pub(crate) fn report_missed() -> Inspect<Full, Event> {
+    let (mut reported, mut next_report) = (0, Instant::now());
+    Box::new(move |full| {
+        let missed = full.events().missed();
+        if missed == reported || Instant::now() < next_report {
+            return None;
+        }
+        next_report = Instant::now() + MISSED_REPORT_INTERVAL;
+        Some(Event::Missed(missed - std::mem::replace(&mut reported, missed)))
+    })
+}
+
+/// Runs `send` in the node's task as soon as the event rate limit allows another event.
+pub(crate) async fn send_rate_limited<R: Send + 'static>(
+    handle: &Handle<Full, Event>,
+    send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
+) -> Result<R, CallError> {
+    let (send, end) = (Arc::new(send), Instant::now() + RATE_LIMIT_TIMEOUT);
+    loop {
+        let send = Arc::clone(&send);
+        let turn =
+            move |full: &mut Full, cx: &mut Context<'_, Full>| match full.events().throttle_delay(cx.now, full.swim().len()) {
+                Some(pause) => Err(pause),
+                None => Ok(send(full, cx)),
+            };
+        match handle.command(turn).await? {
+            Ok(sent) => return Ok(sent?),
+            Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
+            Err(pause) => sleep(pause).await,
+        }
+    }
+}
+
+/// Converts an event of the history.
+pub(crate) fn from_history_event(full: &Full, event: history::Event) -> Option<Event> {
+    match event {
+        history::Event::Stored(id) => full.history().log().get(&id).cloned().map(Event::Recorded),
+        history::Event::Learned(entry) => Some(Event::Recorded(entry)),
+        history::Event::Lost(id) => Some(Event::NotRecorded(id)),
+        history::Event::Shared(id) => Some(Event::HandedOn(id)),
+        history::Event::Unsaved(entries) => Some(Event::Unsaved(entries)),
+    }
+}
+
+/// Converts a membership or user event, resolving peer ids to members.
+pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option<Event> {
+    let member = |peer, make: fn(Member) -> Event| full.swim().last_known(peer).cloned().map(make);
+    match event {
+        bruit_stacks::Event::Member { peer, change: Change::Up } => member(peer, Event::Up),
+        bruit_stacks::Event::Member { peer, change: Change::Down } => member(peer, Event::Down),
+        bruit_stacks::Event::Member { peer, change: Change::Left } => member(peer, Event::Left),
+        bruit_stacks::Event::Member { peer, change: Change::Changed } => member(peer, Event::Changed),
+        // The separate `Suspected` event below also names the accuser.
+        bruit_stacks::Event::Member { change: Change::Suspected, .. } => None,
+        bruit_stacks::Event::Suspected { peer, by } => {
+            full.swim().member(peer).cloned().map(|member| Event::Suspect { member, by })
+        }
+        bruit_stacks::Event::Refuted { peer } => member(peer, Event::Refuted),
+        bruit_stacks::Event::Joined { contact } => Some(Event::Joined { contact }),
+        bruit_stacks::Event::JoinFailed { contact, why } => Some(Event::JoinFailed { contact, why }),
+        bruit_stacks::Event::Pinged { peer, seq, rtt } => Some(Event::Pinged { peer, seq, rtt }),
+        bruit_stacks::Event::NameTaken => Some(Event::NameTaken),
+        bruit_stacks::Event::Gone => Some(Event::Gone),
+        bruit_stacks::Event::Isolated(is) => Some(Event::Isolated(is)),
+        bruit_stacks::Event::Delivered(delivered) => Some(Event::Delivered(delivered)),
+        bruit_stacks::Event::Quiet(id) => Some(Event::Quiet(id)),
+        bruit_stacks::Event::Covered(id) => Some(Event::Covered(id)),
+        bruit_stacks::Event::Traced { peer, id, trace } => Some(Event::Traced { peer, id, trace }),
+    }
+}

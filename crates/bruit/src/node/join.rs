@@ -1,0 +1,140 @@
+//! Joins a cluster on request, and explains why that failed.
+
+use crate::node::Node;
+use crate::node::operator_log::record_joins;
+use crate::node::seeds::join;
+use crate::runtime::resolve::{Contact, resolve_all};
+use crate::types::error::{JoinError, Stopped};
+use crate::types::event::Event;
+use bruit_node::Mismatch;
+use bruit_proto::{CloseReason, PeerId};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+impl Node {
+    /// Joins the cluster through these seeds, each a `host:port`, and waits until one of them has sent its member list.
+    ///
+    /// The seeds are contacted concurrently, and the result refers only to them, even if the node already has other peers. The
+    /// join is recorded in the history once the node has received the history.
+    ///
+    /// # Errors
+    /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at most. The node keeps running.
+    ///
+    /// # Cancel safety
+    /// The join continues in the background.
+    pub async fn join<S: AsRef<str>>(&self, seeds: impl IntoIterator<Item = S>) -> Result<(), JoinError> {
+        let end = Instant::now() + Node::JOIN_MAX;
+        let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.as_ref().to_owned()).collect();
+        let (mut addresses, mut failed, mut unresolved) = (Vec::new(), JoinFailures::default(), None);
+        for (seed, found) in seeds.iter().zip(resolve_all(&seeds, end).await) {
+            match found.into_result() {
+                Ok(found) => {
+                    self.names.insert(seed, &found);
+                    addresses.extend(found);
+                }
+                Err(source) => {
+                    failed.unresolved(seed, &source);
+                    unresolved.get_or_insert(JoinError::Resolve { seed: seed.clone(), source });
+                }
+            }
+        }
+        if let Some(error) = unresolved.filter(|_| addresses.is_empty()) {
+            return Err(error);
+        }
+        let mut events = self.events();
+        let mut pending: Vec<(PeerId, SocketAddr)> =
+            join(self.handle.commands(), addresses.clone()).await?.into_iter().zip(addresses).collect();
+        while !pending.is_empty() {
+            let Ok(event) = timeout_at(end, events.next()).await else {
+                pending.drain(..).for_each(|(_, at)| failed.add(self.names.contact(at), CloseReason::Late, None));
+                break;
+            };
+            match event.ok_or(Stopped)? {
+                Event::Joined { contact } if pending.iter().any(|x| x.0 == contact) => {
+                    self.pending_joins.push(Arc::clone(&self.requester));
+                    tokio::spawn(record_joins(self.handle.commands().clone(), self.pending_joins.clone()));
+                    return Ok(());
+                }
+                Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
+                Event::Gone => return Err(Stopped.into()),
+                Event::JoinFailed { contact, why } => {
+                    let mismatch = self.handle.mismatch(contact).await?;
+                    if mismatch == Some(Mismatch::Name) {
+                        return Err(JoinError::NameTaken { name: self.name().into() });
+                    }
+                    let over = pending.extract_if(.., |x| x.0 == contact);
+                    over.for_each(|(_, at)| {
+                        match self.loopback_problem(at).filter(|_| mismatch.is_none() && why != CloseReason::Refused) {
+                            Some(problem) => failed.unroutable(self.names.contact(at), &problem),
+                            None => failed.add(self.names.contact(at), why, mismatch),
+                        }
+                    });
+                }
+                // The result may be among the dropped events, so contact the remaining seeds again.
+                Event::Lagged(_) => {
+                    join(self.handle.commands(), pending.iter().map(|x| x.1).collect()).await?;
+                }
+                _ => {}
+            }
+        }
+        Err(failed.error())
+    }
+
+    /// The maximum duration of [`join`](Node::join). Trying 256 unresponsive addresses takes 42 s.
+    pub const JOIN_MAX: Duration = Duration::from_secs(50);
+
+    /// Returns the address and seed name of the contact in an [`Event::Joined`] or [`Event::JoinFailed`], or `None` if the
+    /// contact has been evicted.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn contact(&self, contact: PeerId) -> Result<Option<Contact>, Stopped> {
+        let address = self.handle.call(move |node, _| node.address(contact)).await?;
+        Ok(address.map(|address| self.names.contact(address)))
+    }
+}
+
+/// Collects the reason why each seed of a join failed.
+#[derive(Debug, Default)]
+struct JoinFailures {
+    seeds: Vec<String>,
+    /// Whether any seed was unreachable, as opposed to incompatible.
+    any_unreachable: bool,
+}
+
+impl JoinFailures {
+    /// Records an address that was unreachable or rejected the join.
+    fn add(&mut self, contact: Contact, why: CloseReason, mismatch: Option<Mismatch>) {
+        self.any_unreachable |= mismatch.is_none();
+        self.seeds.push(match mismatch {
+            Some(mismatch) => format!("{contact} (it {mismatch})"),
+            None => format!("{contact} ({})", format!("{why:?}").to_lowercase()),
+        });
+    }
+
+    /// Records an address that this node cannot reach because of its own configuration.
+    fn unroutable(&mut self, contact: Contact, problem: &str) {
+        self.seeds.push(format!("{contact} ({problem})"));
+    }
+
+    /// Records a seed whose name did not resolve.
+    fn unresolved(&mut self, seed: &str, why: &io::Error) {
+        self.seeds.push(format!("{seed} ({why})"));
+    }
+
+    /// Combines the failures into one error, with a remedy if any seed was unreachable.
+    fn error(self) -> JoinError {
+        let remedy = if self.any_unreachable {
+            ": check that a node of this cluster runs there and that UDP and TCP reach it"
+        } else {
+            ""
+        };
+        JoinError::Unreachable { seeds: self.seeds.join(", ") + remedy }
+    }
+}

@@ -1,0 +1,162 @@
+//! [`Builder`] and the settings that every node has. Features add their own methods, and the builder layer starts the node.
+
+#[cfg(doc)]
+use crate::node::Node;
+use crate::node::extension::FeatureSettings;
+use crate::runtime::driver::Driver;
+use crate::runtime::encrypt::Encrypt;
+use bruit_node::KeyRing;
+use bruit_stacks::swim::Profile;
+use bruit_stacks::{CoreConfig, Membership};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// Configures and starts a [`Node`]. Created by [`Node::bind`].
+#[derive(Clone, Debug)]
+#[must_use = "the node does not run until `start` is called"]
+pub struct Builder {
+    pub(crate) driver: Driver,
+    pub(crate) config: CoreConfig,
+    pub(crate) membership: Membership,
+    pub(crate) seeds: Vec<String>,
+    pub(crate) features: FeatureSettings,
+}
+
+impl Builder {
+    pub(crate) fn new(address: impl Into<String>) -> Builder {
+        Builder {
+            driver: Driver::bind(address),
+            config: CoreConfig::default(),
+            membership: Membership::Full,
+            seeds: Vec::new(),
+            features: FeatureSettings::default(),
+        }
+    }
+
+    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults to the advertised address.
+    pub fn name(mut self, name: impl Into<String>) -> Builder {
+        self.driver = self.driver.name(name);
+        self
+    }
+
+    /// Adds seed nodes through which to join the cluster. Each is a `host:port` or, with the feature `srv`, a DNS SRV name such
+    /// as `_bruit._udp.example.org`.
+    ///
+    /// The node retries its seeds for as long as it has no peers, and resolves names again every minute. The list may include
+    /// the node's own address.
+    pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
+        self.seeds.extend(seeds.into_iter().map(Into::into));
+        self
+    }
+
+    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`](crate::Tags::MAX) bytes.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Builder {
+        self.driver = self.driver.tag(key, value);
+        self
+    }
+
+    /// Applies the membership and event settings for a type of network. The default is [`Profile::Lan`].
+    pub fn profile(mut self, profile: Profile) -> Builder {
+        let CoreConfig { swim, events, .. } = CoreConfig::of(profile);
+        (self.config.swim, self.config.events.quiet) = (swim, events.quiet);
+        self
+    }
+
+    /// Replaces all membership and event settings. Nodes in one process can share clones of the same configuration.
+    pub fn config(mut self, config: CoreConfig) -> Builder {
+        self.config = config;
+        self
+    }
+
+    /// Selects full or partial membership. The default is [`Membership::Full`], in which every node tracks every member.
+    ///
+    /// With [`Membership::Partial`] the cost per node is independent of cluster size and churn. [`Node::members`] then returns
+    /// only the neighbours, and [`Node::view`] returns the active and passive views. Events still reach all members. Endpoint
+    /// state, the key-value store, the ring and the history require full membership, as does waiting for an event to reach
+    /// all members or a percentage of them.
+    ///
+    /// To switch a running cluster, do a rolling restart into [`Membership::Both`], and then another into the target mode.
+    pub fn membership(mut self, membership: Membership) -> Builder {
+        self.membership = membership;
+        self
+    }
+
+    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default is empty.
+    pub fn label(mut self, label: impl Into<String>) -> Builder {
+        self.driver = self.driver.label(label);
+        self
+    }
+
+    /// Adds an address at which other nodes can reach this one, in order of preference, up to eight. Port 0 stands for the
+    /// bound port.
+    ///
+    /// The default is the bound address. A node bound to all interfaces uses the source address of the route to a seed, or
+    /// else that of the default route.
+    pub fn advertise(mut self, address: SocketAddr) -> Builder {
+        self.driver = self.driver.advertise(address);
+        self
+    }
+
+    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels. Messages are never
+    /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
+    pub fn max_packet_size(mut self, bytes: usize) -> Builder {
+        self.driver = self.driver.max_packet_size(bytes);
+        self
+    }
+
+    /// Sets an IP multicast group, such as `239.77.0.1:7947`, which must be the same for all nodes on a link.
+    ///
+    /// Each event is then sent in one datagram to all members on the link of the bound address. Members that miss it, have not
+    /// joined the group or are on another link receive it by gossip.
+    pub fn multicast(mut self, group: SocketAddr) -> Builder {
+        self.driver = self.driver.multicast(group);
+        self
+    }
+
+    /// Sets the encryption [key file](crate::read_keys), which is read at startup.
+    ///
+    /// With a key, all traffic is encrypted unless [`encrypt`](Builder::encrypt) sets another mode. Without a key, the node
+    /// starts only on a loopback address or with [`Encrypt::Off`].
+    pub fn key_file(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.driver = self.driver.key_file(path);
+        self
+    }
+
+    /// Sets the encryption keys directly instead of reading a [key file](Builder::key_file).
+    pub fn keys(mut self, ring: KeyRing) -> Builder {
+        self.driver = self.driver.keys(ring);
+        self
+    }
+
+    /// Sets the encryption mode. The default is [`Encrypt::Require`] if there is a key.
+    pub fn encrypt(mut self, encrypt: Encrypt) -> Builder {
+        self.driver = self.driver.encrypt(encrypt);
+        self
+    }
+
+    /// Sets the data directory, which is created if necessary and must not be shared with another node.
+    ///
+    /// The node persists its incarnation, its known members, the ids of delivered events and the history there. After a restart
+    /// it rejoins through the stored members and needs no seeds. [`Node::damage`] reports corruption found at startup. Without
+    /// a data directory, all state is lost when the process exits.
+    pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Builder {
+        self.driver = self.driver.data_dir(path);
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn profile_applies_to_events_and_keeps_other_settings() {
+        let mut config = CoreConfig::default();
+        config.events.window += 1;
+        let window = config.events.window;
+        let builder = Builder::new("127.0.0.1:0").config(config).profile(Profile::Wan);
+        let wan = CoreConfig::of(Profile::Wan);
+        assert_eq!((builder.config.events.quiet, builder.config.events.window), (wan.events.quiet, window));
+        assert_eq!(format!("{:?}", builder.config.swim), format!("{:?}", wan.swim));
+    }
+}

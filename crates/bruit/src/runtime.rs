@@ -1,0 +1,22 @@
+//! Runs any protocol on tokio: the node's task, its sockets and its disk, and the handle that controls it.
+
+pub(crate) mod address;
+mod connection;
+pub(crate) mod disk;
+pub(crate) mod driver;
+pub(crate) mod encrypt;
+pub(crate) mod faults;
+pub(crate) mod handle;
+pub(crate) mod interfaces;
+mod ip_multicast;
+pub(crate) mod request;
+pub(crate) mod resolve;
+mod sockets;
+#[cfg(feature = "srv")]
+mod srv;
+pub(crate) mod subscribers;
+pub(crate) mod task;
+#[cfg(all(test, target_os = "linux"))]
+pub(crate) mod test_namespace;
+pub(crate) mod traffic;
+mod write_ahead;

@@ -1,0 +1,372 @@
+//! Starts a node: binds its sockets, establishes its identity and spawns its task.
+
+use crate::runtime::address;
+use crate::runtime::disk::{Directory, Disk, Opened, Recovered, SeparateLog};
+use crate::runtime::encrypt::{Encrypt, Keys};
+use crate::runtime::faults::InjectedFaults;
+use crate::runtime::handle::Handle;
+use crate::runtime::sockets::Sockets;
+use crate::runtime::subscribers::{Lagged, Notification, Subscribers};
+use crate::runtime::task::{Inspect, OnDamage, Task};
+use crate::runtime::traffic::Meter;
+use crate::runtime::write_ahead::{self, WriteAhead};
+use crate::types::error::StartError;
+use bruit_node::{KeyRing, Mismatch, Node, Settings};
+use bruit_proto::{NoPeers, Protocol, Record, Restored, Tags, Wire};
+use bruit_store::Options;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+/// The capacity of a node's command queue. Callers wait while it is full.
+const COMMAND_QUEUE_CAPACITY: usize = 64;
+
+/// A protocol that the [`Driver`] can run: its messages have a wire format, and it can be sent between threads.
+pub trait Stack: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static {}
+
+impl<P: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static> Stack for P {}
+
+/// An event type that can be delivered to subscribers. It must be able to represent dropped events as [`Lagged`].
+pub trait SubscriberEvent: Clone + Send + From<Lagged> + 'static {}
+
+impl<E: Clone + Send + From<Lagged> + 'static> SubscriberEvent for E {}
+
+/// Converts a protocol event into a subscriber event, or filters it out.
+pub(crate) type MapEvent<P, E> = fn(&P, <P as Protocol>::Event) -> Option<E>;
+
+/// Converts a configuration mismatch with a peer into a subscriber event, or filters it out.
+pub(crate) type MapMismatch<E> = fn(SocketAddr, Mismatch) -> Option<E>;
+
+/// The identity and restored state of the local node, from which its protocol is constructed.
+#[derive(Clone, Debug)]
+pub struct Local {
+    /// The node's name, session, advertised addresses and tags.
+    pub record: Arc<Record>,
+    /// The seed of all the node's random number generators.
+    pub seed: u64,
+    /// The rows that were restored from the [data directory](Driver::data_dir).
+    pub restored: Restored,
+}
+
+/// Runs any protocol or composition of protocols over UDP and TCP. To run the default stack, use [`Node`](crate::Node).
+///
+/// ```no_run
+/// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError> where P::Event: Clone {
+/// let handle = bruit::Driver::bind("0.0.0.0:7946").key_file("cluster.key").run(|local| mine(local)).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+#[must_use = "the node does not run until `run` is called"]
+pub struct Driver {
+    bind: String,
+    name: Option<String>,
+    label: String,
+    tags: Vec<(String, String)>,
+    advertise: Vec<SocketAddr>,
+    seeds: Vec<String>,
+    packet: usize,
+    multicast: Option<SocketAddr>,
+    keys: Keys,
+    encrypt: Option<Encrypt>,
+    seed: Option<u64>,
+    data_dir: Option<PathBuf>,
+    separate_log: Option<SeparateLog>,
+}
+
+impl Driver {
+    /// Creates a driver that will bind `host:port`. UDP and TCP use the same port; port 0 selects one that is free for both. A
+    /// link-local address must name its interface, as in `[fe80::1%eth0]:7946`.
+    pub fn bind(address: impl Into<String>) -> Driver {
+        Driver {
+            bind: address.into(),
+            name: None,
+            label: String::new(),
+            tags: Vec::new(),
+            advertise: Vec::new(),
+            seeds: Vec::new(),
+            packet: 1200,
+            multicast: None,
+            keys: Keys::None,
+            encrypt: None,
+            seed: None,
+            data_dir: None,
+            separate_log: None,
+        }
+    }
+
+    /// Sets the node's name, which must be unique in the cluster and 1 to 128 bytes long. Defaults to the advertised address.
+    pub fn name(mut self, name: impl Into<String>) -> Driver {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Sets the cluster label. Traffic from nodes with a different label is rejected. The default is empty.
+    pub fn label(mut self, label: impl Into<String>) -> Driver {
+        self.label = label.into();
+        self
+    }
+
+    /// Adds a tag to the node's member record. All tags together may take at most [`Tags::MAX`] bytes.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Driver {
+        self.tags.push((key.into(), value.into()));
+        self
+    }
+
+    /// Adds an address at which other nodes can reach this one, in order of preference, up to eight. Port 0 stands for the
+    /// bound port.
+    ///
+    /// The default is the bound address. A node bound to all interfaces uses the source address of the route to a seed, or
+    /// else that of the default route.
+    pub fn advertise(mut self, address: SocketAddr) -> Driver {
+        self.advertise.push(address);
+        self
+    }
+
+    /// Returns whether the advertised address is detected rather than configured.
+    pub(crate) fn detects_address(&self) -> bool {
+        self.advertise.is_empty()
+    }
+
+    /// Sets the seeds whose routes select the advertised address of a node that is bound to all interfaces.
+    pub(crate) fn seeds(mut self, seeds: Vec<String>) -> Driver {
+        self.seeds = seeds;
+        self
+    }
+
+    /// Sets the maximum datagram size in bytes. The default is 1,200, which fits through tunnels. Messages are never
+    /// fragmented: one that exceeds a lower limit is sent in its own datagram of up to 1,200 bytes.
+    pub fn max_packet_size(mut self, bytes: usize) -> Driver {
+        self.packet = bytes;
+        self
+    }
+
+    /// Sets an IP multicast group, such as `239.77.0.1:7947`, on the link of the bound address. The protocol can then reach all
+    /// nodes on that link with one [`send_group`](bruit_proto::Context::send_group). They must all use the same group.
+    pub fn multicast(mut self, group: SocketAddr) -> Driver {
+        self.multicast = Some(group);
+        self
+    }
+
+    /// Sets the encryption [key file](crate::read_keys), which is read at startup.
+    ///
+    /// With a key, all traffic is encrypted unless [`encrypt`](Driver::encrypt) sets another mode. Without a key, the node
+    /// starts only on a loopback address or with [`Encrypt::Off`].
+    pub fn key_file(mut self, path: impl Into<PathBuf>) -> Driver {
+        self.keys = Keys::File(path.into());
+        self
+    }
+
+    /// Sets the encryption keys directly instead of reading a [key file](Driver::key_file).
+    pub fn keys(mut self, ring: KeyRing) -> Driver {
+        self.keys = Keys::Ring(ring);
+        self
+    }
+
+    /// Sets the encryption mode. The default is [`Encrypt::Require`] if there is a key.
+    pub fn encrypt(mut self, encrypt: Encrypt) -> Driver {
+        self.encrypt = Some(encrypt);
+        self
+    }
+
+    /// Sets the directory in which the protocol's state is persisted. It is created if necessary and must not be shared with
+    /// another node. Without a data directory, all state is lost when the process exits.
+    pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Driver {
+        self.data_dir = Some(path.into());
+        self
+    }
+
+    /// Stores the keys that start with the byte `prefix` in a separate log, so that large or frequent writes to them do not
+    /// delay other writes. This suits a protocol with much data in a composition, where each protocol has its own prefix.
+    ///
+    /// A batch must not mix keys with and without the prefix.
+    pub fn separate_log(self, prefix: u8) -> Driver {
+        self.separate_log_with(prefix, Options::default())
+    }
+
+    /// Like [`separate_log`](Driver::separate_log), with options for that log.
+    pub(crate) fn separate_log_with(mut self, prefix: u8, options: Options) -> Driver {
+        self.separate_log = Some(SeparateLog { prefix, options });
+        self
+    }
+
+    /// Seeds the node's random number generators, for tests. By default the seed comes from the operating system.
+    pub fn seed(mut self, seed: u64) -> Driver {
+        self.seed = Some(seed);
+        self
+    }
+
+    /// Binds the sockets, constructs the protocol with `make` and spawns it on the current tokio runtime.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start, and no socket or task is left behind.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn run<P: Stack>(self, make: impl FnOnce(&Local) -> P) -> Result<Handle<P>, StartError>
+    where
+        P::Event: Clone,
+    {
+        self.run_with(make, |_, event| Some(Notification::Event(event))).await
+    }
+
+    /// Like [`run`](Driver::run), but `map_event` converts or filters the protocol's events before subscribers receive them. It
+    /// runs in the node's task, between calls into the protocol.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`], and leaves no socket or task behind.
+    ///
+    /// # Cancel safety
+    /// The node does not start, and no socket or task is left behind.
+    ///
+    /// # Panics
+    /// Panics if called outside a tokio runtime with I/O and time enabled.
+    pub async fn run_with<P: Stack, E: SubscriberEvent>(
+        self,
+        make: impl FnOnce(&Local) -> P,
+        map_event: fn(&P, P::Event) -> Option<E>,
+    ) -> Result<Handle<P, E>, StartError> {
+        let bound = self.open().await?;
+        let loaded = bound.load(bound.loader()).await?;
+        bound.run(loaded, |local| make(local), (map_event, |_, _| None, |_, _| {}), Box::new(|_| None))
+    }
+
+    /// Locks the data directory and binds the sockets.
+    pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
+        // Lock first. If a second copy of the node is started, that is a clearer error than a port in use.
+        let dir = match self.data_dir.clone() {
+            Some(path) => Some(Arc::new(unblock(|| Directory::lock(path)).await.map_err(|source| self.data_error(source))?)),
+            None => None,
+        };
+        let mut sockets = Sockets::bind(&self.bind).await?;
+        let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
+        let local = self.local(sockets.local()).await?;
+        let encryption =
+            std::mem::take(&mut self.keys).encryption_config(self.encrypt, sockets.local(), local.record.session())?;
+        let settings = Settings::new(local.record.id(), local.seed).label(self.label.clone()).packet(self.packet);
+        Ok(Bound { driver: self, dir, sockets, local, settings: Settings { encryption, group, ..settings } })
+    }
+
+    pub(crate) fn has_data_dir(&self) -> bool {
+        self.data_dir.is_some()
+    }
+
+    pub(crate) fn tags(&self) -> Tags {
+        self.tags.iter().cloned().collect()
+    }
+
+    fn data_error(&self, source: io::Error) -> StartError {
+        let path = self.data_dir.clone().unwrap_or_default();
+        match source.kind() {
+            ErrorKind::ResourceBusy => StartError::DataInUse { path, source },
+            // Only this crate attaches a message to `Unsupported`. An operating system error has just a code.
+            ErrorKind::Unsupported if source.get_ref().is_some() => StartError::DataLater { path, why: source.to_string() },
+            _ => StartError::Data { path, source },
+        }
+    }
+
+    async fn local(&self, bound: SocketAddr) -> Result<Local, StartError> {
+        let mut addresses: Vec<SocketAddr> = self.advertise.iter().copied().map(Sockets::inward).collect();
+        addresses.iter_mut().filter(|a| a.port() == 0).for_each(|a| a.set_port(bound.port()));
+        if addresses.is_empty() {
+            addresses.push(address::initial(bound, &self.seeds).await?);
+        }
+        let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
+        let record = Arc::new(Record::new(&name, entropy()?, addresses, self.tags())?);
+        Ok(Local { record, seed: self.seed.map_or_else(entropy, Ok)?, restored: Restored::default() })
+    }
+}
+
+/// The logs of a data directory, if there is one, and their contents.
+pub(crate) type Loaded = (Option<Opened>, Recovered);
+
+/// A node that has its sockets and its identity, and has not read its data directory yet.
+pub(crate) struct Bound {
+    driver: Driver,
+    dir: Option<Arc<Directory>>,
+    sockets: Sockets,
+    local: Local,
+    settings: Settings,
+}
+
+impl Bound {
+    pub(crate) fn record(&self) -> &Arc<Record> {
+        &self.local.record
+    }
+
+    /// Returns a blocking function that reads the data directory.
+    pub(crate) fn loader(&self) -> impl FnOnce() -> io::Result<Loaded> + Send + use<> {
+        let (dir, separate_log) = (self.dir.clone(), self.driver.separate_log.clone());
+        move || match dir {
+            Some(dir) => {
+                let (opened, mut found) = Opened::open(&dir, separate_log)?;
+                found.restored.add_missing(write_ahead::recover(dir.path()));
+                Ok((Some(opened), found))
+            }
+            None => Ok(Loaded::default()),
+        }
+    }
+
+    /// Runs a function that is built on [`loader`](Bound::loader), without blocking the runtime.
+    pub(crate) fn load<T: Send + 'static, F: FnOnce() -> io::Result<T> + Send + 'static>(
+        &self,
+        loader: F,
+    ) -> impl Future<Output = Result<T, StartError>> + Send + use<'_, T, F> {
+        let driver = &self.driver;
+        async move {
+            let loaded = if driver.data_dir.is_some() { unblock(loader).await } else { loader() };
+            loaded.map_err(|source| driver.data_error(source))
+        }
+    }
+
+    /// Converts a failure of the [`loader`](Bound::loader) into a start error.
+    pub(crate) fn data_error(&self, source: io::Error) -> StartError {
+        self.driver.data_error(source)
+    }
+
+    /// Constructs the protocol and spawns the node's task. `make` may move the restored rows out instead of copying them.
+    pub(crate) fn run<P: Stack, E: SubscriberEvent>(
+        self,
+        (opened, found): Loaded,
+        make: impl FnOnce(&mut Local) -> P,
+        (map_event, map_mismatch, on_damage): (MapEvent<P, E>, MapMismatch<E>, OnDamage<P>),
+        inspect: Inspect<P, E>,
+    ) -> Result<Handle<P, E>, StartError> {
+        let Bound { driver, dir, sockets, mut local, settings } = self;
+        local.restored = found.restored;
+        let (at, record) = (sockets.local(), Arc::clone(&local.record));
+        let faults = InjectedFaults::none(local.seed, record.id());
+        let mut node = Node::new(settings, make(&mut local), Box::new(NoPeers));
+        let (v4, v6) = sockets.families();
+        node.set_address_families(v4, v6);
+        let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
+        let subscribers = Arc::new(Subscribers::default());
+        let meter = Arc::new(Meter::default());
+        let (ended, end) = mpsc::channel(1);
+        let disk = match opened {
+            Some(opened) => opened.run(end).map_err(|source| driver.data_error(source))?,
+            None => Disk::None,
+        };
+        let write_ahead = WriteAhead::start(dir.as_deref().map(Directory::path).zip(disk.write_ahead_reporter()))
+            .map_err(|source| driver.data_error(source))?;
+        let storage = disk.watch();
+        let publishing = (map_event, map_mismatch, Arc::clone(&subscribers));
+        let task =
+            Task::new(sockets, node, control, (faults, disk, on_damage), publishing, (write_ahead, inspect), Arc::clone(&meter));
+        let (identity, disk) = ((task.epoch, at, record, driver.label), (ended, found.damage, storage));
+        Ok(Handle::new(commands, subscribers, meter, identity, disk, tokio::spawn(task.run()).abort_handle()))
+    }
+}
+
+/// Runs blocking I/O on a thread of the runtime's blocking pool.
+async fn unblock<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+fn entropy() -> Result<u64, StartError> {
+    getrandom::u64().map_err(|e| StartError::Entropy(e.to_string()))
+}

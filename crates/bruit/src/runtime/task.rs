@@ -1,0 +1,461 @@
+//! The node's task, which connects a sans-IO [`bruit_node::Node`] to sockets, the clock and the disk. It works with any protocol.
+//!
+//! Each iteration, or turn, waits for a packet, a command, a connection event, a disk outcome, an incoming connection or the
+//! next deadline. It handles a bounded amount of that input, runs the timers that are due, and executes the node's outputs.
+//! Nothing else wakes the task.
+
+use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
+use crate::runtime::disk::{Disk, Outcome};
+use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
+use crate::runtime::faults::{Direction, InjectedFaults, Partition};
+use crate::runtime::sockets::Sockets;
+use crate::runtime::subscribers::Subscribers;
+use crate::runtime::traffic::Meter;
+use crate::runtime::write_ahead::WriteAhead;
+use bruit_node::{Node, Now, Output};
+use bruit_proto::{CloseReason, StreamId, Time, Wall};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::{Future, poll_fn};
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, SystemTime};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, Sleep, sleep_until};
+use tracing::{info, trace};
+
+/// The target of the driver's log lines.
+pub(crate) const LOG_TARGET: &str = "bruit::driver";
+/// The maximum number of packets read from a socket in one turn, after which timers and other tasks can run.
+const MAX_PACKETS_PER_TURN: usize = 64;
+/// The number of input sources: the unicast socket, commands, connection events, the disk, the multicast socket, the listener.
+const SOURCES: u8 = 6;
+/// The size of the receive buffer, which holds any UDP payload.
+const RECEIVE_BUFFER_SIZE: usize = 65_536;
+/// The pause after `accept` fails, which usually means that the process is out of file descriptors.
+const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+thread_local! {
+    /// The receive buffer. It is per thread rather than per node, because a process may run many nodes.
+    static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A closure that runs in the node's task.
+pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
+
+/// Informs a protocol that damaged records were dropped from its log and a marker row was added.
+pub(crate) type OnDamage<P> = fn(&mut P, &mut bruit_proto::Context<'_, P>);
+
+/// Inspects the protocol after each turn, for a notification that its own event type has no variant for.
+pub(crate) type Inspect<P, E> = Box<dyn FnMut(&P) -> Option<E> + Send>;
+
+/// A request from a handle to the node's task.
+pub(crate) enum ControlMessage<P: Stack> {
+    Command(Command<P>),
+    Pause { paused: oneshot::Sender<()>, until: oneshot::Receiver<()> },
+    Partition(Partition),
+    SetPacketLoss(u32),
+}
+
+/// One of the node's UDP sockets.
+#[derive(Clone, Copy)]
+enum SocketKind {
+    Unicast,
+    Multicast,
+}
+
+/// The input that starts a turn.
+enum Wake<P: Stack> {
+    Packets,
+    Control(Option<ControlMessage<P>>),
+    Report(Option<(StreamId, ConnectionEvent)>),
+    Stored(Outcome),
+    Damaged,
+    WrittenAhead,
+    Accepted(io::Result<(TcpStream, SocketAddr)>),
+    Deadline,
+}
+
+pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
+    node: Node<P>,
+    sockets: Sockets,
+    connections: ConnectionContext,
+    streams: BTreeMap<StreamId, Connection>,
+    reports: mpsc::Receiver<(StreamId, ConnectionEvent)>,
+    commands: mpsc::Receiver<ControlMessage<P>>,
+    map_event: MapEvent<P, E>,
+    map_mismatch: MapMismatch<E>,
+    subscribers: Arc<Subscribers<E>>,
+    faults: InjectedFaults,
+    disk: Disk,
+    write_ahead: WriteAhead<E>,
+    inspect: Inspect<P, E>,
+    on_damage: OnDamage<P>,
+    /// The origin of the node's monotonic clock.
+    pub(crate) epoch: Instant,
+    /// The index of the input source to poll next.
+    next_source: u8,
+    timer: Pin<Box<Sleep>>,
+    armed: Option<Instant>,
+    accept_at: Option<Instant>,
+}
+
+impl<P: Stack, E: SubscriberEvent> Task<P, E> {
+    pub(crate) fn new(
+        sockets: Sockets,
+        node: Node<P>,
+        commands: mpsc::Receiver<ControlMessage<P>>,
+        (faults, disk, on_damage): (InjectedFaults, Disk, OnDamage<P>),
+        (map_event, map_mismatch, subscribers): (MapEvent<P, E>, MapMismatch<E>, Arc<Subscribers<E>>),
+        (write_ahead, inspect): (WriteAhead<E>, Inspect<P, E>),
+        meter: Arc<Meter>,
+    ) -> Task<P, E> {
+        let (report_sender, reports) = mpsc::channel(EVENT_CAPACITY);
+        let connections = ConnectionContext { reports: report_sender, meter, local: sockets.local() };
+        let epoch = Instant::now();
+        Task {
+            node,
+            sockets,
+            connections,
+            streams: BTreeMap::new(),
+            reports,
+            commands,
+            map_event,
+            map_mismatch,
+            subscribers,
+            faults,
+            disk,
+            write_ahead,
+            inspect,
+            on_damage,
+            epoch,
+            next_source: 0,
+            timer: Box::pin(sleep_until(epoch)),
+            armed: None,
+            accept_at: None,
+        }
+    }
+
+    /// Runs the node until the last handle is dropped.
+    pub(crate) async fn run(mut self) {
+        // Until tokio has seen its first readiness event, a socket reports `WouldBlock` on send.
+        let _ = self.sockets.udp.writable().await;
+        let now = self.now();
+        self.node.report_failures();
+        self.node.start(now);
+        let mut more = false;
+        loop {
+            self.execute_outputs();
+            self.publish_mismatches();
+            self.log_failures();
+            self.arm();
+            if more {
+                tokio::task::yield_now().await;
+            }
+            more = match poll_fn(|cx| self.poll_wake(cx)).await {
+                // Read multicast first, so that gossip copies of the same events are recognised as duplicates.
+                Wake::Packets => self.receive_packets(SocketKind::Multicast) | self.receive_packets(SocketKind::Unicast),
+                Wake::Control(None) => return,
+                Wake::Control(Some(ControlMessage::Pause { paused, until })) => {
+                    let _ = paused.send(());
+                    let _ = until.await;
+                    self.receive_packets(SocketKind::Unicast)
+                }
+                Wake::Control(Some(control)) => self.handle_control(control),
+                Wake::Report(report) => report.is_some_and(|(stream, report)| self.handle_connection_event(stream, report)),
+                Wake::Stored((receipt, outcome)) => {
+                    let now = self.now();
+                    self.node.stored(now, receipt, outcome);
+                    false
+                }
+                Wake::Damaged => {
+                    let now = self.now();
+                    self.node.command(now, self.on_damage);
+                    false
+                }
+                Wake::Accepted(result) => self.accept(result),
+                Wake::WrittenAhead | Wake::Deadline => false,
+            };
+            let now = self.now();
+            if self.node.deadline().is_some_and(|(at, _)| at <= now.mono) {
+                self.node.tick(now);
+            }
+        }
+    }
+
+    /// Polls the inputs before the timer, so that a reply that arrived in time is handled before its timeout even if the task
+    /// runs late. The inputs are polled round-robin, so that a flood on one cannot starve the others.
+    fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
+        if self.write_ahead.poll_progress(cx).is_ready() {
+            return Poll::Ready(Wake::WrittenAhead);
+        }
+        for _ in 0..SOURCES {
+            let wake = match self.next_source {
+                0 => self.poll_packets(cx, SocketKind::Unicast),
+                1 => self.commands.poll_recv(cx).map(Wake::Control),
+                2 => self.reports.poll_recv(cx).map(Wake::Report),
+                3 if self.disk.poll_marked(cx).is_ready() => Poll::Ready(Wake::Damaged),
+                3 => self.disk.poll_outcome(cx).map(Wake::Stored),
+                4 => self.poll_packets(cx, SocketKind::Multicast),
+                _ => self.poll_accept(cx).map(Wake::Accepted),
+            };
+            self.next_source = (self.next_source + 1) % SOURCES;
+            if wake.is_ready() {
+                return wake;
+            }
+        }
+        match self.armed {
+            Some(_) if self.timer.as_mut().poll(cx).is_ready() => {
+                self.armed = None;
+                Poll::Ready(Wake::Deadline)
+            }
+            _ => Poll::Pending,
+        }
+    }
+
+    fn socket(&self, kind: SocketKind) -> Option<&UdpSocket> {
+        match kind {
+            SocketKind::Unicast => Some(&self.sockets.udp),
+            SocketKind::Multicast => self.sockets.group.as_ref(),
+        }
+    }
+
+    fn poll_packets(&self, cx: &mut Context<'_>, kind: SocketKind) -> Poll<Wake<P>> {
+        self.socket(kind).map_or(Poll::Pending, |socket| socket.poll_recv_ready(cx).map(|_| Wake::Packets))
+    }
+
+    fn poll_accept(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
+        self.accept_at = self.accept_at.filter(|at| Instant::now() < *at);
+        if self.accept_at.is_none() && self.faults.accepts_connections() {
+            self.sockets.tcp.poll_accept(cx)
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Reads a batch of packets. Returns whether more may be waiting.
+    fn receive_packets(&mut self, kind: SocketKind) -> bool {
+        let now = self.now();
+        BUFFER.with_borrow_mut(|buffer| {
+            buffer.resize(RECEIVE_BUFFER_SIZE, 0);
+            for _ in 0..MAX_PACKETS_PER_TURN {
+                let Some(socket) = self.socket(kind) else { return false };
+                match socket.try_recv_from(buffer) {
+                    Ok((n, from)) => self.receive_packet(now, kind, Sockets::inward(from), &buffer[..n]),
+                    Err(e) if e.kind() == ErrorKind::WouldBlock => return false,
+                    // An ICMP error for an earlier send. The socket itself still works.
+                    Err(_) => self.connections.meter.receive_errors.add(1),
+                }
+            }
+            true
+        })
+    }
+
+    fn receive_packet(&mut self, now: Now, kind: SocketKind, from: SocketAddr, bytes: &[u8]) {
+        if self.faults.drops(from, Direction::In) {
+            return self.connections.meter.packets_faulted.add(1);
+        }
+        trace!(target: LOG_TARGET, %from, bytes = bytes.len(), "packet received");
+        self.connections.meter.packets_in.add(1);
+        self.connections.meter.packet_bytes_in.add(bytes.len());
+        match kind {
+            SocketKind::Unicast => self.node.receive(now, from, bytes),
+            SocketKind::Multicast => self.node.receive_group(now, from, bytes),
+        }
+    }
+
+    fn handle_control(&mut self, control: ControlMessage<P>) -> bool {
+        match control {
+            ControlMessage::Command(f) => {
+                let now = self.now();
+                f(&mut self.node, now);
+            }
+            ControlMessage::SetPacketLoss(ppm) => self.faults.loss_ppm = ppm,
+            ControlMessage::Partition(partition) => {
+                self.faults.partition = partition;
+                self.reset_partitioned_streams();
+            }
+            ControlMessage::Pause { .. } => unreachable!("`run` handles a pause itself"),
+        }
+        false
+    }
+
+    /// Resets the connections that cross the injected partition.
+    fn reset_partitioned_streams(&mut self) {
+        let now = self.now();
+        let broken: Vec<StreamId> =
+            self.streams.iter().filter(|x| self.faults.blocks_connections(x.1.peer)).map(|x| *x.0).collect();
+        for stream in broken {
+            self.node.stream_failed(now, stream, CloseReason::Reset);
+        }
+    }
+
+    /// Returns whether to yield. During a fast transfer this task and its connection are always runnable, so the runtime would
+    /// rarely poll for I/O, and probes would time out while their replies wait unseen in the UDP socket.
+    fn handle_connection_event(&mut self, stream: StreamId, report: ConnectionEvent) -> bool {
+        // Events may still be queued for a stream that the node has dropped.
+        if !self.streams.contains_key(&stream) {
+            return false;
+        }
+        let now = self.now();
+        let is_bulk = matches!(report, ConnectionEvent::Received(_) | ConnectionEvent::Sent(_));
+        match report {
+            ConnectionEvent::Opened => self.node.stream_opened(now, stream),
+            ConnectionEvent::Received(bytes) => self.node.stream_receive(now, stream, &bytes),
+            ConnectionEvent::Sent(n) => self.node.stream_sent(now, stream, n),
+            ConnectionEvent::Ended => self.node.stream_ended(now, stream),
+            ConnectionEvent::Failed(why) => self.node.stream_failed(now, stream, why),
+        }
+        is_bulk
+    }
+
+    fn accept(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) -> bool {
+        let now = self.now();
+        match accepted {
+            Ok((socket, from)) => match self.node.stream_accepted(now, Sockets::inward(from)) {
+                Some(stream) => {
+                    let connection = self.connections.accepted(stream, socket, Sockets::inward(from));
+                    self.streams.insert(stream, connection);
+                }
+                None => self.connections.meter.streams_refused.add(1),
+            },
+            Err(_) => {
+                self.connections.meter.accept_errors.add(1);
+                self.accept_at = Some(Instant::now() + ACCEPT_RETRY_INTERVAL);
+            }
+        }
+        false
+    }
+
+    /// Executes the node's pending outputs.
+    fn execute_outputs(&mut self) {
+        while let Some(output) = self.node.poll() {
+            match output {
+                Output::Packet { to, bytes } => {
+                    trace!(target: LOG_TARGET, %to, bytes = bytes.len(), "packet sent");
+                    self.send(to, &bytes);
+                }
+                Output::Dial { stream, to } => {
+                    let connection = self.connections.connect(stream, to, self.faults.blocks_connections(to));
+                    self.streams.insert(stream, connection);
+                }
+                Output::Write { stream, bytes } => {
+                    if let Some(connection) = self.streams.get(&stream) {
+                        connection.write(&bytes);
+                    }
+                }
+                Output::Shut { stream } => {
+                    if let Some(connection) = self.streams.get(&stream) {
+                        connection.shut();
+                    }
+                }
+                Output::Drop { stream } => drop(self.streams.remove(&stream)),
+                Output::Persist { receipt, batch } => {
+                    if let Some(outcome) = self.disk.persist(receipt, batch) {
+                        let now = self.now();
+                        self.node.stored(now, receipt, outcome);
+                    }
+                }
+                Output::WriteAhead(key) => self.write_ahead.write(&key),
+                Output::Event(event) => {
+                    if let Some(event) = (self.map_event)(self.node.protocol(), event) {
+                        self.publish(event);
+                    }
+                }
+            }
+        }
+        if let Some(event) = (self.inspect)(self.node.protocol()) {
+            self.publish(event);
+        }
+        self.publish_held();
+    }
+
+    fn publish(&mut self, event: E) {
+        if let Some(event) = self.write_ahead.admit(event) {
+            self.subscribers.publish(&event);
+        }
+    }
+
+    /// Publishes the events whose write-ahead keys have been written.
+    fn publish_held(&mut self) {
+        while let Some(event) = self.write_ahead.release() {
+            self.subscribers.publish(&event);
+        }
+    }
+
+    fn log_failures(&mut self) {
+        while let Some(failure) = self.node.next_failure() {
+            let peer = failure.peer.and_then(|peer| self.node.name(peer));
+            let (address, suppressed) =
+                (failure.address.map(tracing::field::display), Some(failure.suppressed).filter(|n| *n > 0));
+            info!(target: LOG_TARGET, peer, address, reason = failure.reason, suppressed, "{} failed", failure.exchange);
+        }
+    }
+
+    /// Publishes the configuration mismatches that the node has detected.
+    fn publish_mismatches(&mut self) {
+        while let Some((address, why)) = self.node.next_mismatch() {
+            if let Some(event) = (self.map_mismatch)(address, why) {
+                self.subscribers.publish(&event);
+            }
+        }
+    }
+
+    /// Sends a datagram. If the operating system refuses it, that is counted and treated as packet loss.
+    fn send(&mut self, to: SocketAddr, bytes: &[u8]) {
+        let meter = &self.connections.meter;
+        if self.faults.drops(to, Direction::Out) {
+            return meter.packets_faulted.add(1);
+        }
+        match self.sockets.send(bytes, to) {
+            Ok(n) => {
+                meter.packets_out.add(1);
+                meter.packet_bytes_out.add(n);
+            }
+            Err(e) if is_too_large(&e) => {
+                meter.packets_too_large.add(1);
+                self.node.packet_too_large(to, bytes.len());
+            }
+            Err(_) => meter.packets_refused.add(1),
+        }
+    }
+
+    /// Sets the timer to the earliest of the node's deadline, the next `accept` retry and the write-ahead deadline.
+    fn arm(&mut self) {
+        let due = self.node.deadline().map(|(at, _)| self.epoch + Duration::from_micros(at.0));
+        let at = due.into_iter().chain(self.accept_at).chain(self.write_ahead.deadline()).min();
+        if let Some(at) = at
+            && self.armed != Some(at)
+        {
+            self.timer.as_mut().reset(at);
+        }
+        self.armed = at;
+    }
+
+    fn now(&self) -> Now {
+        let mono = Time(self.epoch.elapsed().as_micros() as u64);
+        let wall = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |d| d.as_millis() as u64);
+        Now { mono, wall: Wall(wall) }
+    }
+}
+
+impl<P: Stack, E: SubscriberEvent> Drop for Task<P, E> {
+    fn drop(&mut self) {
+        self.publish_held();
+        self.subscribers.close();
+    }
+}
+
+/// The error code for an oversized datagram, which has no [`ErrorKind`].
+#[cfg(unix)]
+const EMSGSIZE: i32 = libc::EMSGSIZE;
+#[cfg(not(unix))]
+const EMSGSIZE: i32 = 10_040;
+
+fn is_too_large(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(EMSGSIZE)
+}

@@ -1,0 +1,385 @@
+//! [Write-ahead keys](bruit_proto::Context::write_ahead): a notification reaches the subscribers only after the keys that
+//! precede it have been written.
+//!
+//! The keys go to a ring of fixed-size slots in a file of their own. A dedicated thread writes them and never syncs, so a
+//! notification waits for one `write` to the page cache, never for an fsync of the table, and a stalled disk cannot stall the
+//! node.
+//!
+//! ```text
+//! slot   checksum 4 | key length 1 | key, padded with zeros to 27
+//! ```
+//!
+//! Each write ends with an empty slot, which marks where the next process continues.
+//!
+//! A file that was deleted or replaced is created again. A failed write is logged, and reported like a failure of a log.
+
+use crate::runtime::disk::{LOCK_FILE, LOG_INTERVAL, LogReporter, VERIFY_INTERVAL, is_displaced, receive, verify_identity};
+use bruit_proto::mix;
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tracing::warn;
+
+const LOG_TARGET: &str = "bruit::disk";
+const FILE_NAME: &str = "write-ahead";
+/// A divisor of the sector size, so that a slot is never torn.
+const SLOT_SIZE: usize = 32;
+const MAX_KEY: usize = SLOT_SIZE - 5;
+/// Two windows of events, 256 KiB. The file has one more slot for the end marker.
+const CAPACITY: usize = 8_192;
+const SLOTS: usize = CAPACITY + 1;
+/// A write that takes longer counts as stalled: notifications are released without it until the writer has caught up.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Notifications held at most, 16,384 of about 100 bytes. Beyond that the writer counts as stalled, too.
+const MAX_HELD: usize = 2 * CAPACITY;
+
+type Slot = [u8; SLOT_SIZE];
+
+fn checksum(bytes: &[u8]) -> [u8; 4] {
+    (bytes.iter().fold(1, |sum, byte| mix(sum ^ u64::from(*byte))) as u32).to_be_bytes()
+}
+
+/// Returns `None` if the key is too long.
+fn encode(key: &[u8]) -> Option<Slot> {
+    let mut slot = [0; SLOT_SIZE];
+    slot[5..].get_mut(..key.len())?.copy_from_slice(key);
+    slot[4] = key.len() as u8;
+    let checksum = checksum(&slot[4..]);
+    slot[..4].copy_from_slice(&checksum);
+    Some(slot)
+}
+
+/// Returns `None` for an empty or damaged slot.
+fn decode(slot: &Slot) -> Option<&[u8]> {
+    let length = usize::from(slot[4]);
+    ((1..=MAX_KEY).contains(&length) && slot[..4] == checksum(&slot[4..])).then(|| &slot[5..5 + length])
+}
+
+/// Reads the slots. A missing or unreadable file counts as empty, since all but the newest keys are in the table as well.
+fn read_slots(path: &Path) -> Vec<Slot> {
+    let mut bytes = Vec::new();
+    let _ = File::open(path).and_then(|file| file.take((SLOTS * SLOT_SIZE) as u64).read_to_end(&mut bytes));
+    bytes.as_chunks().0.to_vec()
+}
+
+/// Returns the keys that earlier processes wrote in this data directory. Blocks.
+pub(crate) fn recover(dir: &Path) -> Vec<Vec<u8>> {
+    read_slots(&dir.join(FILE_NAME)).iter().filter_map(decode).map(<[u8]>::to_vec).collect()
+}
+
+/// Returns whether a recurring problem is due to be logged again, and if so records the time in `last`.
+fn is_log_due(last: &mut Option<Instant>) -> bool {
+    let is_due = last.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
+}
+
+/// The file, which is created by the first write.
+struct RingFile {
+    path: PathBuf,
+    /// The data directory's lock file and its path, by which a replaced directory is recognised. This handle holds no lock.
+    lock: (File, PathBuf),
+    file: Option<File>,
+    next_slot: usize,
+    is_failing: bool,
+    last_logged: Option<Instant>,
+}
+
+impl RingFile {
+    fn open(dir: &Path) -> io::Result<RingFile> {
+        let (path, lock) = (dir.join(FILE_NAME), dir.join(LOCK_FILE));
+        Ok(RingFile { path, lock: (File::open(&lock)?, lock), file: None, next_slot: 0, is_failing: false, last_logged: None })
+    }
+
+    /// Continues after the keys of the previous process. Blocks.
+    fn find_end(&mut self) {
+        self.next_slot = read_slots(&self.path).iter().take_while(|slot| decode(slot).is_some()).count() % SLOTS;
+    }
+
+    /// Appends the slots and logs a failure. Without slots, checks that the file is in place, or can be written again.
+    fn store(&mut self, slots: &[Slot]) -> io::Result<()> {
+        let outcome = self.append(slots).and_then(|()| self.restore_if_displaced());
+        self.is_failing = outcome.is_err();
+        outcome.inspect_err(|error| {
+            if is_log_due(&mut self.last_logged) {
+                warn!(target: LOG_TARGET, operation = "write ahead", file = %self.path.display(), %error, "a disk operation failed");
+            }
+        })
+    }
+
+    /// Copies the open file back to its path if it was deleted or replaced. Writes to such a file succeed, so this follows them.
+    fn restore_if_displaced(&mut self) -> io::Result<()> {
+        let Some(mut old) = self.file.as_ref() else { return Ok(()) };
+        match verify_identity(old, &self.path, None) {
+            Err(error) if is_displaced(&error) => {}
+            outcome => return outcome,
+        }
+        let mut new = self.open_for_writing()?;
+        old.rewind()?;
+        let length = io::copy(&mut old, &mut new)?;
+        new.set_len(length)?;
+        self.file = Some(new);
+        warn!(target: LOG_TARGET, file = %self.path.display(), "the file was deleted or replaced, and has been created again");
+        Ok(())
+    }
+
+    fn append(&mut self, mut slots: &[Slot]) -> io::Result<()> {
+        if slots.is_empty() && !self.is_failing {
+            return Ok(());
+        }
+        let mut file = self.file.take().map_or_else(|| self.open_for_writing(), Ok)?;
+        if slots.is_empty() {
+            // Writing the end marker again shows whether the disk has recovered.
+            file.seek(SeekFrom::Start((self.next_slot * SLOT_SIZE) as u64))?;
+            file.write_all(&[0; SLOT_SIZE])?;
+        }
+        while !slots.is_empty() {
+            let (fitting, rest) = slots.split_at(slots.len().min(SLOTS - self.next_slot));
+            let end = self.next_slot + fitting.len();
+            let mut bytes = fitting.concat();
+            if end < SLOTS {
+                bytes.extend([0; SLOT_SIZE]);
+            }
+            file.seek(SeekFrom::Start((self.next_slot * SLOT_SIZE) as u64))?;
+            file.write_all(&bytes)?;
+            (self.next_slot, slots) = (end % SLOTS, rest);
+        }
+        self.file = Some(file);
+        Ok(())
+    }
+
+    fn open_for_writing(&self) -> io::Result<File> {
+        // A directory that has replaced this node's may belong to another process.
+        verify_identity(&self.lock.0, &self.lock.1, None)?;
+        let mut options = File::options();
+        options.create(true).truncate(false).read(true).write(true);
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        options.open(&self.path)
+    }
+}
+
+/// The node's side of the writer thread, with the notifications that wait for it.
+pub(crate) struct WriteAhead<E> {
+    /// `None` without a data directory.
+    writer: Option<Writer>,
+    /// The number of keys that were passed to the writer.
+    submitted: u64,
+    /// Notifications in order, each with the number of keys that precede it and the time until which it waits.
+    held: VecDeque<(u64, Instant, E)>,
+    is_stalled: bool,
+    stall_logged: Option<Instant>,
+}
+
+struct Writer {
+    slots: mpsc::Sender<Slot>,
+    completed: Arc<AtomicU64>,
+    progress: mpsc::Receiver<()>,
+}
+
+impl Writer {
+    fn spawn<W: FnMut(&[Slot])>(make_write: impl FnOnce() -> W + Send + 'static) -> io::Result<Writer> {
+        let (slots, mut queue) = mpsc::channel(CAPACITY);
+        let (wake, progress) = mpsc::channel(1);
+        let completed = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&completed);
+        std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
+            let (mut write, mut batch) = (make_write(), Vec::new());
+            // After a timeout the batch is empty, which only checks the file.
+            while receive(&mut queue, &mut batch, CAPACITY, VERIFY_INTERVAL) != Some(0) {
+                write(&batch);
+                counter.fetch_add(batch.len() as u64, Ordering::Release);
+                batch.clear();
+                // If the channel is full, the node will wake anyway.
+                let _ = wake.try_send(());
+            }
+        })?;
+        Ok(Writer { slots, completed, progress })
+    }
+}
+
+impl<E> WriteAhead<E> {
+    /// Starts the writer for a data directory. Without one, keys are dropped and notifications never wait.
+    pub(crate) fn start(dir: Option<(&Path, LogReporter)>) -> io::Result<WriteAhead<E>> {
+        let Some((dir, reporter)) = dir else { return Ok(WriteAhead::with(None)) };
+        let mut ring = RingFile::open(dir)?;
+        let writer = Writer::spawn(move || {
+            ring.find_end();
+            move |slots: &[Slot]| {
+                let outcome = reporter.watched("a write to the write-ahead file", || ring.store(slots));
+                reporter.report(outcome.err().as_ref());
+            }
+        })?;
+        Ok(WriteAhead::with(Some(writer)))
+    }
+
+    fn with(writer: Option<Writer>) -> WriteAhead<E> {
+        WriteAhead { writer, submitted: 0, held: VecDeque::new(), is_stalled: false, stall_logged: None }
+    }
+
+    /// Queues a key. The queue is full only if the disk has stalled, in which case the key is dropped.
+    pub(crate) fn write(&mut self, key: &[u8]) {
+        if self.completed() == self.submitted {
+            self.is_stalled = false;
+        }
+        if let Some(writer) = &self.writer
+            && encode(key).is_some_and(|slot| writer.slots.try_send(slot).is_ok())
+        {
+            self.submitted += 1;
+        }
+    }
+
+    fn completed(&self) -> u64 {
+        self.writer.as_ref().map_or(0, |writer| writer.completed.load(Ordering::Acquire))
+    }
+
+    /// Returns the notification if it need not wait. Otherwise holds it for [`release`](WriteAhead::release).
+    pub(crate) fn admit(&mut self, notification: E) -> Option<E> {
+        if self.held.is_empty() && (self.is_stalled || self.completed() == self.submitted) {
+            return Some(notification);
+        }
+        self.held.push_back((self.submitted, Instant::now() + STALL_TIMEOUT, notification));
+        None
+    }
+
+    /// Returns the oldest held notification, if it need not wait any longer.
+    pub(crate) fn release(&mut self) -> Option<E> {
+        let &(keys, deadline, _) = self.held.front()?;
+        if keys > self.completed() {
+            self.is_stalled |= self.held.len() >= MAX_HELD || Instant::now() >= deadline;
+            if !self.is_stalled {
+                return None;
+            }
+            if is_log_due(&mut self.stall_logged) {
+                warn!(target: LOG_TARGET, "a write to the write-ahead file has stalled: a crash now may deliver events again");
+            }
+        }
+        self.held.pop_front().map(|(.., notification)| notification)
+    }
+
+    /// When the oldest held notification stops waiting.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.held.front().map(|(_, deadline, _)| *deadline)
+    }
+
+    /// Ready when notifications are held and the writer has made progress.
+    pub(crate) fn poll_progress(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(writer) = self.writer.as_mut().filter(|_| !self.held.is_empty()) else { return Poll::Pending };
+        match writer.progress.poll_recv(cx) {
+            Poll::Ready(Some(())) => Poll::Ready(()),
+            Poll::Ready(None) | Poll::Pending => Poll::Pending,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::future::poll_fn;
+
+    fn slots(numbers: std::ops::Range<usize>) -> Vec<Slot> {
+        numbers.map(|number| encode(&number.to_be_bytes()).unwrap()).collect()
+    }
+
+    fn data_dir(test: &str) -> PathBuf {
+        let dir = std::env::temp_dir().join(format!("bruit-write-ahead-{test}-{}", std::process::id()));
+        std::fs::create_dir_all(&dir).unwrap();
+        File::create(dir.join(LOCK_FILE)).unwrap();
+        dir
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn a_deleted_or_replaced_file_is_created_again_or_fails() {
+        let dir = data_dir("displaced");
+        let (mut ring, path) = (RingFile::open(&dir).unwrap(), dir.join(FILE_NAME));
+        ring.store(&slots(0..2)).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        ring.store(&slots(2..3)).unwrap();
+        assert_eq!(recover(&dir).len(), 3);
+
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(&path, slots(10..20).concat()).unwrap();
+        ring.store(&[]).unwrap();
+        assert_eq!(recover(&dir).len(), 3, "an idle writer restores the file as well");
+
+        std::fs::remove_file(&path).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        assert!(ring.store(&slots(3..4)).is_err() && ring.store(&[]).is_err() && ring.last_logged.is_some());
+        std::fs::remove_dir(&path).unwrap();
+        ring.store(&[]).unwrap();
+        assert_eq!(recover(&dir).len(), 4);
+
+        std::fs::remove_dir_all(&dir).unwrap();
+        assert_eq!(data_dir("displaced"), dir);
+        assert!(ring.store(&slots(4..5)).is_err() && !path.exists(), "another directory is left alone");
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn the_ring_keeps_the_latest_keys_across_restarts() {
+        let dir = data_dir("restarts");
+        let mut written = 0;
+        for count in [3, CAPACITY - 3, 1, 5, CAPACITY, 7] {
+            let mut ring = RingFile::open(&dir).unwrap();
+            ring.find_end();
+            ring.store(&slots(written..written + count)).unwrap();
+            written += count;
+            let keys = recover(&dir);
+            let mut numbers: Vec<usize> = keys.iter().map(|key| usize::from_be_bytes(key[..].try_into().unwrap())).collect();
+            numbers.sort_unstable();
+            assert!(numbers.len() <= SLOTS);
+            assert!(numbers.ends_with(&(written.saturating_sub(CAPACITY)..written).collect::<Vec<_>>()), "after {written} keys");
+        }
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn damaged_slots_and_oversized_keys_are_skipped() {
+        let mut slot = encode(&[7; MAX_KEY]).unwrap();
+        assert_eq!(decode(&slot), Some(&[7; MAX_KEY][..]));
+        slot[9] ^= 1;
+        assert_eq!((decode(&slot), decode(&[0; SLOT_SIZE]), encode(&[7; MAX_KEY + 1])), (None, None, None));
+    }
+
+    /// Each write blocks until the returned sender permits it.
+    fn with_blocking_disk() -> (WriteAhead<u32>, mpsc::Sender<()>) {
+        let (permit, mut permits) = mpsc::channel(8);
+        let writer = Writer::spawn(move || move |_: &[Slot]| _ = permits.blocking_recv()).unwrap();
+        (WriteAhead::with(Some(writer)), permit)
+    }
+
+    #[tokio::test]
+    async fn notifications_wait_for_earlier_keys_and_stay_in_order() {
+        let (mut log, permit) = with_blocking_disk();
+        assert_eq!(log.admit(1), Some(1));
+        log.write(b"key");
+        assert_eq!((log.admit(2), log.admit(3)), (None, None));
+        log.held[0].1 += 600 * STALL_TIMEOUT;
+        assert_eq!(log.release(), None);
+        permit.send(()).await.unwrap();
+        poll_fn(|cx| log.poll_progress(cx)).await;
+        assert_eq!((log.release(), log.release(), log.release()), (Some(2), Some(3), None));
+    }
+
+    #[tokio::test]
+    async fn a_stalled_disk_delays_notifications_only_once() {
+        let (mut log, _permit) = with_blocking_disk();
+        log.write(b"first");
+        assert_eq!(log.admit(1), None);
+        log.held[0].1 = Instant::now();
+        assert_eq!(log.release(), Some(1));
+        assert!(log.stall_logged.is_some());
+        log.write(b"second");
+        assert_eq!(log.admit(2), Some(2));
+    }
+}

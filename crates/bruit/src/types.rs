@@ -1,0 +1,7 @@
+//! The lowest layer: the errors and events that all other layers return. It contains no I/O.
+
+pub mod capture;
+pub(crate) mod error;
+pub(crate) mod event;
+#[cfg(feature = "kv")]
+pub(crate) mod write;

@@ -1,0 +1,353 @@
+//! Error types.
+//!
+//! Each message includes its cause, so [`source`](std::error::Error::source) does not return the cause again; an error chain
+//! would print it twice. Spelling the field `r#source` stops thiserror from treating it as the source.
+//!
+//! A variant depends on a cargo feature only if the type that it contains does. A new feature defines its errors in its own
+//! module.
+
+use bruit_proto::BadRecord;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// An error from starting a node. No socket or task is left behind.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The named feature requires full membership, but the node is configured for partial membership.
+    #[error("{0} requires full membership, but this node uses partial membership; disable it or change the membership mode")]
+    Partial(&'static str),
+    /// The bind address cannot be parsed or resolved.
+    #[error("cannot resolve the bind address {address:?} ({source}); expected host:port, such as 0.0.0.0:7946")]
+    Resolve {
+        /// The configured bind address.
+        address: String,
+        /// The resolver's error.
+        r#source: io::Error,
+    },
+    /// Another process is using the port.
+    #[error("{address} is in use by another process (UDP or TCP); stop it, or bind another port (port 0 selects a free one)")]
+    InUse {
+        /// The address that could not be bound.
+        address: SocketAddr,
+    },
+    /// No local interface has the bind address.
+    #[error("{address} is not an address of this machine; bind a local address, or bind 0.0.0.0 and advertise this one")]
+    NotOurs {
+        /// The address that could not be bound.
+        address: SocketAddr,
+    },
+    /// The operating system denied permission to bind the address.
+    #[error("no permission to bind {address}: ports below 1024 are privileged; use a higher port")]
+    Forbidden {
+        /// The address that could not be bound.
+        address: SocketAddr,
+    },
+    /// Binding failed for another reason.
+    #[error("cannot bind {address}: {source}")]
+    Socket {
+        /// The address that could not be bound.
+        address: SocketAddr,
+        /// The operating system's error.
+        r#source: io::Error,
+    },
+    /// The multicast group is not a multicast address.
+    #[error(
+        "{group} is not an IP multicast address; use one in 224.0.0.0 to 239.255.255.255, such as 239.77.0.1:7947, or in ff00::/8"
+    )]
+    NoGroup {
+        /// The configured group.
+        group: SocketAddr,
+    },
+    /// The multicast group cannot be joined on the link of the bound address.
+    #[error(
+        "cannot join the multicast group {group} from {bound}: {source}; bind an address of the intended interface, in the \
+         group's address family and with a different port; a group in ff02::/16 needs the interface index, as in \
+         [ff02::77%2]:7947"
+    )]
+    Group {
+        /// The configured group.
+        group: SocketAddr,
+        /// The bound address.
+        bound: SocketAddr,
+        /// The operating system's error.
+        r#source: io::Error,
+    },
+    /// The node is bound to all interfaces, and no route selects an address to advertise.
+    #[error(
+        "bound to {bound}, but there is no route to a seed and no default route to take an address from; \
+         set the address to advertise"
+    )]
+    NoAddress {
+        /// The bound address.
+        bound: SocketAddr,
+    },
+    /// There is no encryption key, although encryption was requested or the node is bound to a non-loopback address.
+    #[error(
+        "bound to {bound} without an encryption key; set a key file (`bruit keys generate` creates one), bind a loopback \
+         address, or allow plaintext by turning encryption off"
+    )]
+    NoKey {
+        /// The bound address.
+        bound: SocketAddr,
+    },
+    /// The key file is unreadable or invalid.
+    #[error(transparent)]
+    Keys(#[from] KeyFileError),
+    /// Another process has locked the data directory.
+    #[error("data directory {path:?} is in use ({source}); each node needs its own: stop that process or use another directory")]
+    DataInUse {
+        /// The configured data directory.
+        path: PathBuf,
+        /// The error that names the other process.
+        r#source: io::Error,
+    },
+    /// A newer version of bruit wrote to the data directory. The directory was not modified.
+    #[error(
+        "data directory {path:?} was written by a later version than this one ({}): {why}; run that version again, or use \
+         another directory",
+        env!("CARGO_PKG_VERSION")
+    )]
+    DataLater {
+        /// The configured data directory.
+        path: PathBuf,
+        /// The file that has an unsupported format, and the details.
+        why: String,
+    },
+    /// The data directory cannot be created, read or written.
+    #[error("data directory {path:?}: {source}")]
+    Data {
+        /// The configured data directory.
+        path: PathBuf,
+        /// The operating system's error.
+        r#source: io::Error,
+    },
+    /// The node's name, addresses or tags exceed their limits.
+    #[error(transparent)]
+    Record(#[from] BadRecord),
+    /// The event configuration is invalid.
+    #[error(transparent)]
+    Events(#[from] bruit_stacks::events::BadConfig),
+    /// The endpoint state configuration is invalid.
+    #[cfg(feature = "state")]
+    #[error(transparent)]
+    State(#[from] bruit_stacks::state::BadConfig),
+    /// The key-value store configuration is invalid.
+    #[error("invalid key-value store configuration: {0}")]
+    Kv(String),
+    /// The aggregate configuration is invalid.
+    #[error("invalid aggregate configuration: {0}")]
+    Aggregate(String),
+    /// The node's zone name is too long.
+    #[cfg(feature = "ring")]
+    #[error(transparent)]
+    Zone(#[from] bruit_stacks::sharing::ZoneTooLong),
+    /// The operating system could not provide entropy for the random seed and the session id.
+    #[error("cannot get entropy from the operating system: {0}")]
+    Entropy(String),
+}
+
+impl StartError {
+    pub(crate) fn binding(address: SocketAddr, source: io::Error) -> StartError {
+        match source.kind() {
+            ErrorKind::AddrInUse => StartError::InUse { address },
+            ErrorKind::AddrNotAvailable => StartError::NotOurs { address },
+            ErrorKind::PermissionDenied => StartError::Forbidden { address },
+            _ => StartError::Socket { address, source },
+        }
+    }
+}
+
+/// An error from reading an encryption key file.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyFileError {
+    /// The file cannot be read.
+    #[error("cannot read key file {path:?}: {source}")]
+    Unreadable {
+        /// The path of the key file.
+        path: PathBuf,
+        /// The operating system's error.
+        r#source: io::Error,
+    },
+    /// The file's contents are invalid.
+    #[error("key file {path:?}: {source}")]
+    Bad {
+        /// The path of the key file.
+        path: PathBuf,
+        /// The parse error, which never includes key material.
+        r#source: bruit_node::BadKeys,
+    },
+}
+
+/// The call had no effect because the node has left the cluster, was stopped, or its runtime has shut down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the node has stopped")]
+pub struct Stopped;
+
+/// An error from [`Node::join`](crate::Node::join). The node keeps running, and retries the seeds while it has no peers.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum JoinError {
+    /// No seed could be resolved. The error describes the first one.
+    #[error("cannot resolve seed {seed:?} ({source}); expected the host:port of a running node")]
+    Resolve {
+        /// The seed as it was passed in.
+        seed: String,
+        /// The resolver's error.
+        r#source: io::Error,
+    },
+    /// Every seed was unreachable or rejected this node.
+    #[error("cannot join through any seed: {seeds}")]
+    Unreachable {
+        /// Each seed with the reason for its failure, followed by a suggested remedy.
+        seeds: String,
+    },
+    /// Another running node in the cluster has the same name.
+    #[error("another running node is called {name:?}; stop it, or start this node under another name")]
+    NameTaken {
+        /// This node's name.
+        name: String,
+    },
+    /// The node stopped during the join.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
+/// An error from a call to a running node. Unless a variant states otherwise, the call had no effect.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The named operation requires full membership, but the node uses partial membership.
+    #[error("{0} requires full membership, but this node uses partial membership")]
+    Partial(&'static str),
+    /// The membership protocol rejected the call.
+    #[error(transparent)]
+    Membership(#[from] bruit_stacks::swim::Refused),
+    /// The event is invalid.
+    #[error(transparent)]
+    Event(#[from] bruit_stacks::events::Refused),
+    /// The cluster's event rate stayed above the limit for reliable delivery for the five seconds that the call waited.
+    #[error("too many events: sending this one could evict events that some members have not received; try again in a second")]
+    TooManyEvents,
+    /// Encryption was requested without a key.
+    #[error("encryption requires a key; set a key file, or turn encryption off")]
+    NoKey,
+    /// The history rejected the entry.
+    #[error(transparent)]
+    History(#[from] bruit_stacks::history::Refused),
+    /// Endpoint state rejected the call.
+    #[cfg(feature = "state")]
+    #[error(transparent)]
+    State(#[from] bruit_stacks::state::Refused),
+    /// A key could not be removed from endpoint state.
+    #[cfg(feature = "state")]
+    #[error(transparent)]
+    NotRemoved(#[from] bruit_stacks::state::NotRemoved),
+    /// The write or removal would change a key of endpoint state that a protocol uses.
+    #[cfg(feature = "state")]
+    #[error("cannot change state key {0}: it is reserved, because nodes announce their protocols with it; use another name")]
+    ReservedKey(bruit_stacks::state::Key),
+    /// Endpoint state is not enabled on this node.
+    #[error("endpoint state is not enabled; call `Builder::state`")]
+    NoState,
+    /// The aggregation protocol rejected the call.
+    #[error(transparent)]
+    Aggregate(#[from] bruit_stacks::aggregate::Refused),
+    /// No queried member has the gauge.
+    #[error("no member has a gauge named {name:?}; existing gauges: {known}")]
+    NoNumber {
+        /// The name of the requested gauge.
+        name: String,
+        /// The names of the existing gauges, separated by commas.
+        known: String,
+    },
+    /// Aggregates are not enabled on this node.
+    #[error("aggregates are not enabled; call `Builder::aggregate`")]
+    NoAggregate,
+    /// The key-value store rejected the call.
+    #[error(transparent)]
+    Kv(#[from] bruit_stacks::kv::Refused),
+    /// The options of a write cannot be applied.
+    #[cfg(feature = "kv")]
+    #[error(transparent)]
+    InvalidWrite(#[from] super::write::InvalidWrite),
+    /// The write was applied, but too few nodes acknowledged it before the timeout or a disk failed. It is not rolled back.
+    #[cfg(feature = "kv")]
+    #[error(
+        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full or a node is unreachable; \
+         it is not rolled back",
+        written.safe.nodes()
+    )]
+    NotSafe {
+        /// The write's version, and the number of nodes that have stored it.
+        written: super::write::Written,
+        /// The number of acknowledgements that the write required.
+        wanted: u32,
+    },
+    /// No other replica confirmed this node's data in time. The node still runs, and accepts writes again.
+    #[error("no other replica confirmed this node's key-value data within {timeout:?}; leaving now may lose acknowledged writes")]
+    NotHandedOver {
+        /// How long the node waited.
+        timeout: std::time::Duration,
+    },
+    /// The key-value store is not enabled on this node.
+    #[error("the key-value store is not enabled; call `Builder::kv`")]
+    NoKv,
+    /// No member of the ring owns any keys.
+    #[cfg(feature = "ring")]
+    #[error(transparent)]
+    Unowned(#[from] bruit_stacks::sharing::Unowned),
+    /// The ring is not enabled on this node.
+    #[error("the ring is not enabled on this node; call `Builder::ring`, or start the agent with `--ring ready`")]
+    NoRing,
+    /// The ring has no member with this name.
+    #[error("no member of the ring is called {0:?}")]
+    NotInRing(String),
+    /// The node's zone name is too long.
+    #[cfg(feature = "ring")]
+    #[error(transparent)]
+    Zone(#[from] bruit_stacks::sharing::ZoneTooLong),
+    /// A direct message was not acknowledged.
+    #[error(transparent)]
+    Undelivered(#[from] bruit_stacks::unicast::Undelivered),
+    /// The history entry could not be written to disk.
+    #[error("cannot write the history entry to disk; check whether the disk is full")]
+    NotRecorded,
+    /// The node has stopped.
+    #[error(transparent)]
+    Stopped(#[from] Stopped),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::error::Error;
+
+    #[test]
+    fn error_chain_names_each_cause_once() {
+        let cause = || io::Error::other("the cause");
+        let address = SocketAddr::from(([127, 0, 0, 1], 1));
+        let path = PathBuf::from("a");
+        let all: [Box<dyn Error>; 9] = [
+            Box::new(StartError::Resolve { address: "a".into(), source: cause() }),
+            Box::new(StartError::Socket { address, source: cause() }),
+            Box::new(StartError::Group { group: address, bound: address, source: cause() }),
+            Box::new(StartError::DataInUse { path: path.clone(), source: cause() }),
+            Box::new(StartError::Data { path: path.clone(), source: cause() }),
+            Box::new(StartError::Keys(KeyFileError::Unreadable { path: path.clone(), source: cause() })),
+            Box::new(KeyFileError::Unreadable { path, source: cause() }),
+            Box::new(JoinError::Resolve { seed: "a".into(), source: cause() }),
+            Box::new(StartError::Entropy("the cause".into())),
+        ];
+        for error in all {
+            let (mut text, mut next) = (String::new(), Some(&*error));
+            while let Some(error) = next {
+                text += &format!("{error}\n");
+                next = error.source();
+            }
+            assert_eq!(text.matches("the cause").count(), 1, "{text}");
+        }
+    }
+}
