@@ -14,13 +14,49 @@
 //! [`Cluster::new`] takes the place of the [`Builder`](crate::Builder). The simulated nodes run the same protocol code as real
 //! ones, and an hour of virtual time takes about a second. Application logic that performs no I/O can take its events from
 //! [`Cluster::events`] in tests and from [`Node::events`](crate::Node::events) in production.
+//!
+//! # State, key-value store, ring, aggregates and direct messages
+//!
+//! Enable a feature with the method that the builder has for it. [`Cluster::node`] then offers the methods of a real
+//! [`Node`](crate::Node). They are not `async`: a call that has to wait advances virtual time.
+//!
+//! ```
+//! # #[cfg(feature = "kv")]
+//! # fn main() -> Result<(), bruit::CallError> {
+//! # use bruit::testkit::Cluster;
+//! # use std::time::Duration;
+//! let mut cluster = Cluster::new(3).kv(bruit::kv::Config::default());
+//! for i in 0..3 {
+//!     assert!(cluster.node(i).kv().ready(Duration::from_secs(30))?);
+//! }
+//! cluster.partition(&[0]);
+//! cluster.node(0).kv().put("colour", "blue")?;
+//! cluster.restart(0);
+//! cluster.heal();
+//! let has_key = |cluster: &mut Cluster| matches!(cluster.node(2).kv().get("colour"), Ok(Some(_)));
+//! cluster.wait_for(has_key).expect("the write survives the crash and is replicated");
+//! # Ok(()) }
+//! # #[cfg(not(feature = "kv"))]
+//! # fn main() {}
+//! ```
 
+#[cfg(feature = "aggregate")]
+mod aggregate;
+mod assembly;
 mod deprecated;
+#[cfg(feature = "kv")]
+mod kv;
+mod node;
+#[cfg(feature = "ring")]
+mod ring;
+#[cfg(feature = "state")]
+mod state;
 
 use crate::builder::base_stack;
 use crate::features::from_stack_event;
 use crate::runtime::driver::{Local, Stack};
 use crate::types::event::Event;
+use assembly::Assembly;
 use bruit_node::{Node, Settings};
 use bruit_proto::guest;
 use bruit_proto::{Context, NoPeers, PeerId, Peers, Protocol, Record, Tags, Wire};
@@ -30,6 +66,8 @@ use bruit_stacks::history::{self, Entry, EntryId, Operation};
 use bruit_stacks::swim::{Member, Status};
 use bruit_stacks::{CoreConfig, Full, Membership};
 use std::any::Any;
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -39,10 +77,25 @@ pub use self::deprecated::PATIENCE;
 pub use bruit_sim::{Birth, Told};
 pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
 
+#[cfg(feature = "aggregate")]
+pub use aggregate::SimAggregates;
+#[cfg(feature = "kv")]
+pub use kv::SimDatabase;
+pub use node::SimNode;
+#[cfg(feature = "ring")]
+pub use ring::SimRing;
+#[cfg(feature = "state")]
+pub use state::SimState;
+
 /// The virtual time after which [`Cluster::run_until`] gives up.
 pub const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 
-type Make<P> = Box<dyn FnMut(&Local) -> P>;
+/// The virtual time between two checks of a condition, and between two runs of a [`Background`] function.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+type Make<P> = Box<dyn FnMut(&mut Local) -> P>;
+/// Does the work that a feature's task does on a real node. Returns whether there is work left.
+type Background<P> = fn(&mut World<P>) -> bool;
 pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 
 /// A simulated cluster whose nodes are numbered from 0 and named `node-000`, `node-001` and so on.
@@ -59,6 +112,9 @@ pub struct Cluster<P: Protocol = Full> {
     protocol_events: Vec<Vec<P::Event>>,
     /// The events that custom protocols emitted, each with the name of its node.
     custom_events: CustomEvents,
+    /// The features of the nodes, if they have any. Shared with `make`.
+    assembly: Option<Rc<RefCell<Assembly>>>,
+    background: Background<P>,
 }
 
 type CustomEvents = Arc<Mutex<Vec<(String, Box<dyn Any + Send>)>>>;
@@ -71,7 +127,8 @@ impl Cluster<Full> {
     /// Creates a cluster of `n` nodes with the default protocol stack.
     pub fn new(n: u32) -> Cluster<Full> {
         let config = CoreConfig::default();
-        Cluster::with_protocol(n, move |local: &Local| base_stack(config.clone(), Membership::Full, local), Full::join)
+        let make = move |local: &Local| base_stack(config.clone(), Membership::Full, local);
+        Cluster::with_protocol(n, make, Full::join).with_features(|_| {})
     }
 
     /// Adds a custom protocol to every node, as [`Builder::custom_protocol`](crate::Builder::custom_protocol) does.
@@ -90,26 +147,6 @@ impl Cluster<Full> {
             let publish = move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
             full(local).with_guest(guest::Guest::new(name, make(local), publish))
         }));
-        self
-    }
-
-    /// Makes each node a member of the ring, as [`Builder::ring`](crate::Builder::ring) and
-    /// [`Builder::ring_status`](crate::Builder::ring_status) do. [`Full::command_ring`] changes a node's status.
-    ///
-    /// # Panics
-    /// Panics if the cluster is already running.
-    #[cfg(feature = "ring")]
-    #[must_use]
-    pub fn ring(mut self, config: crate::features::ring::Config, status: crate::features::ring::RingStatus) -> Cluster<Full> {
-        let (mut full, config) = (self.make.take().expect("set the ring before the cluster runs"), Arc::new(config));
-        self.make = Some(Box::new(move |local| {
-            let full = full(local).with_state(Arc::default(), &local.restored);
-            full.with_ring(Arc::clone(&config), Some(status), &local.restored, Box::new(|_| {}))
-        }));
-        self.join = |full, cx, seeds| {
-            full.set_ring_awaiting_seeds(true);
-            full.join(cx, seeds);
-        };
         self
     }
 
@@ -175,18 +212,20 @@ impl Cluster<Full> {
 
 impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Creates a cluster of `n` nodes that run the protocol built by `make`. `join` makes a node join through the given contacts.
-    pub fn with_protocol(n: u32, make: impl FnMut(&Local) -> P + 'static, join: Join<P>) -> Cluster<P> {
+    pub fn with_protocol(n: u32, mut make: impl FnMut(&Local) -> P + 'static, join: Join<P>) -> Cluster<P> {
         assert!(n > 0, "a cluster needs at least one node");
         let protocol_events = (0..n).map(|_| Vec::new()).collect();
         Cluster {
             n,
             seed: 1,
             links: Links::default(),
-            make: Some(Box::new(make)),
+            make: Some(Box::new(move |local| make(local))),
             join,
             world: None,
             protocol_events,
             custom_events: Arc::default(),
+            assembly: None,
+            background: |_| false,
         }
     }
 
@@ -243,12 +282,38 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 
     /// Advances virtual time by `span`.
     pub fn run(&mut self, span: Duration) {
-        self.world().run(span);
+        let (background, world, mut left) = (self.background, self.world(), span);
+        while background(world) && left > POLL_INTERVAL {
+            world.run(POLL_INTERVAL);
+            left -= POLL_INTERVAL;
+        }
+        world.run(left);
     }
 
     /// Advances virtual time until `done` returns true. Returns the elapsed time, or `None` after [`RUN_TIMEOUT`].
     pub fn run_until(&mut self, mut done: impl FnMut(&World<P>) -> bool) -> Option<Duration> {
-        self.world().run_until(RUN_TIMEOUT, |world| done(world))
+        let background = self.background;
+        self.world().run_until(RUN_TIMEOUT, |world| {
+            background(world);
+            done(world)
+        })
+    }
+
+    /// Like [`run_until`](Cluster::run_until), but `done` can call the cluster's methods. It is checked every 100 ms.
+    pub fn wait_for(&mut self, done: impl FnMut(&mut Cluster<P>) -> bool) -> Option<Duration> {
+        self.poll(POLL_INTERVAL, RUN_TIMEOUT, done)
+    }
+
+    /// Advances virtual time in steps of `interval` until `done` returns true. Returns the elapsed time, or `None` on timeout.
+    fn poll(&mut self, interval: Duration, timeout: Duration, mut done: impl FnMut(&mut Cluster<P>) -> bool) -> Option<Duration> {
+        let start = self.world().now();
+        while !done(self) {
+            if self.world().now() - start >= timeout {
+                return None;
+            }
+            self.run(interval);
+        }
+        Some(self.world().now() - start)
     }
 
     /// Runs `f` with mutable access to the protocol of node `i`.
@@ -282,7 +347,11 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
                 let record = Record::new(&name(birth.node), birth.seed, vec![birth.address], Tags::default());
                 let record = Arc::new(record.expect("a short name and one address"));
                 let settings = Settings::new(record.id(), birth.seed);
-                Node::new(settings, make(&Local { record, seed: birth.seed, restored: birth.disk.restored() }), Box::new(NoPeers))
+                Node::new(
+                    settings,
+                    make(&mut Local { record, seed: birth.seed, restored: birth.disk.restored() }),
+                    Box::new(NoPeers),
+                )
             };
             self.world = Some(World::new(self.n, self.seed, self.links.clone(), make_node));
             (0..self.n).for_each(|i| self.start(i));
@@ -293,9 +362,14 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
     /// Starts node `i` and joins it through the first other running node.
     fn start(&mut self, i: u32) {
         let (n, join) = (self.n, self.join);
+        let seed = (0..n).find(|j| *j != i && self.world().is_up(*j));
+        if let Some(assembly) = &self.assembly {
+            assembly.borrow_mut().seeds = seed.into_iter().map(name).collect();
+            self.world().disk(i).set_damage_marker(&Full::KV_DAMAGE_MARKER);
+        }
         let world = self.world();
         world.start(i);
-        if let Some(seed) = (0..n).find(|j| *j != i && world.is_up(*j)) {
+        if let Some(seed) = seed {
             let contact = world.contact(i, seed);
             world.command(i, |p, cx| join(p, cx, &[contact]));
         }

@@ -123,6 +123,22 @@ impl Summary {
         }
     }
 
+    /// Summarises the answer to a one-off query.
+    pub(crate) fn of_answer(full: &Full, Answer { question: query, mut asked, totals, .. }: Answer) -> Summary {
+        asked.sort_unstable();
+        Summary::new(full.swim(), &query, &totals, |peer| asked.binary_search(&peer).is_ok())
+    }
+
+    /// Returns whether all members responded and none has the gauge.
+    pub(crate) fn proves_gauge_absent(&self) -> bool {
+        self.count == 0 && self.answered > 0 && self.answered == self.expected()
+    }
+
+    /// Converts the result of [`Query::names`] into the error for a gauge that is not among them.
+    pub(crate) fn into_unknown_gauge(self, name: &str) -> CallError {
+        CallError::NoNumber { name: name.into(), known: self.names.into_keys().collect::<Vec<_>>().join(", ") }
+    }
+
     /// Summarises one round of a standing query. Members that its initiator did not know count as missing and unnamed.
     fn of_standing_query(full: &Full, query: &Query, totals: &Totals) -> Summary {
         let summary = Summary::new(full.swim(), query, totals, |peer| full.runs_aggregation(peer));
@@ -224,9 +240,8 @@ impl<'a> Aggregates<'a> {
         let deadline = Instant::now() + wait.min(aggregate::MAX_WAIT);
         let summary = self.query_once(query.clone(), deadline).await?;
         match query.gauge() {
-            Some(name) if summary.count == 0 && summary.answered > 0 && summary.answered == summary.expected() => {
-                let known = self.query_once(Query::names().within(query.group().clone()), deadline).await?.names;
-                Err(CallError::NoNumber { name: name.to_string(), known: known.into_keys().collect::<Vec<_>>().join(", ") })
+            Some(name) if summary.proves_gauge_absent() => {
+                Err(self.query_once(Query::names().within(query.group().clone()), deadline).await?.into_unknown_gauge(name))
             }
             _ => Ok(summary),
         }
@@ -250,10 +265,7 @@ impl<'a> Aggregates<'a> {
                 match events.next().await.ok_or(Stopped)? {
                     Notification::Event(aggregate::Event::Answered(answer)) if answer.id == id => {
                         slot.disarm();
-                        let Answer { question: query, mut asked, totals, .. } = *answer;
-                        asked.sort_unstable();
-                        let covers = move |peer| asked.binary_search(&peer).is_ok();
-                        return Ok(self.handle.inspect(move |full| Summary::new(full.swim(), &query, &totals, covers)).await?);
+                        return Ok(self.handle.inspect(move |full| Summary::of_answer(full, *answer)).await?);
                     }
                     // The result may be among the dropped events, so repeat the query.
                     Notification::Lagged(_) => break,

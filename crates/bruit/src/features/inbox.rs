@@ -40,7 +40,7 @@ use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
-const APPLICATION_PORT: u8 = 0;
+pub(crate) const APPLICATION_PORT: u8 = 0;
 /// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
 const INBOX_CAPACITY: usize = 256;
 
@@ -67,6 +67,11 @@ impl Inbox {
     pub async fn next(&mut self) -> Option<Received> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
+
+    /// Returns the next message without waiting, or `None` if none is queued.
+    pub fn try_next(&mut self) -> Option<Received> {
+        self.0.try_recv().ok()
+    }
 }
 
 impl Stream for Inbox {
@@ -85,10 +90,13 @@ pub(crate) struct Inboxes {
     slots: Slots,
 }
 
+/// Reports the outcome of a send to its caller.
+type Report = oneshot::Sender<Result<(), Undelivered>>;
+
 #[derive(Debug, Default)]
 struct Queues {
     inboxes: BTreeMap<u8, mpsc::Sender<Received>>,
-    senders: BTreeMap<StreamId, (oneshot::Sender<Result<(), Undelivered>>, Slot)>,
+    senders: BTreeMap<StreamId, (Report, Option<Slot>)>,
 }
 
 impl Inboxes {
@@ -104,7 +112,26 @@ impl Inboxes {
         Inbox(inbox)
     }
 
-    fn take(&self, from: PeerId, DirectMessage { port, payload }: DirectMessage) -> Result<(), CallError> {
+    /// Sends a message to another member. The `slot` is held until the outcome is reported.
+    pub(crate) fn submit(
+        &self,
+        full: &mut Full,
+        cx: &mut bruit_proto::Context<'_, Full>,
+        (to, message): (PeerId, DirectMessage),
+        report: Report,
+        slot: Option<Slot>,
+    ) -> Result<(), Undelivered> {
+        if report.is_closed() {
+            return Ok(());
+        }
+        let id = full.send(cx, to, message).expect("each node has a mailbox")?;
+        if let Some(queues) = &mut *self.queues() {
+            queues.senders.insert(id, (report, slot));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn take(&self, from: PeerId, DirectMessage { port, payload }: DirectMessage) -> Result<(), CallError> {
         let queues = self.queues();
         let inbox = queues.as_ref().ok_or(Stopped)?.inboxes.get(&port).ok_or(Undelivered::Refused)?;
         Ok(inbox.try_send(Received { from, payload }).map_err(|_| Undelivered::Refused)?)
@@ -183,18 +210,8 @@ impl Node {
             return inboxes.take(to, message);
         }
         let slot = inboxes.slots.acquire(to).await;
-        let (sender, outcome) = oneshot::channel();
-        let sent = self.handle().command(move |full, cx| {
-            if sender.is_closed() {
-                return Ok(());
-            }
-            let id = full.send(cx, to, message).expect("each node has a mailbox")?;
-            if let Some(queues) = &mut *inboxes.queues() {
-                queues.senders.insert(id, (sender, slot));
-            }
-            Ok::<_, Undelivered>(())
-        });
-        sent.await??;
+        let (report, outcome) = oneshot::channel();
+        self.handle().command(move |full, cx| inboxes.submit(full, cx, (to, message), report, Some(slot))).await??;
         Ok(outcome.await.map_err(|_| Stopped)??)
     }
 }

@@ -31,8 +31,8 @@ mod deprecated;
 mod memory;
 mod seed_check;
 pub(super) mod setup;
-mod watch;
-mod write;
+pub(crate) mod watch;
+pub(crate) mod write;
 
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::deprecated::Seen;
@@ -137,6 +137,15 @@ impl Entry {
             via: kv.table().received_from(row),
         }
     }
+
+    pub(crate) fn get(kv: &Kv, key: &str) -> Result<Option<Entry>, Refused> {
+        Ok(kv.get(key)?.map(|row| Entry::new(kv, row)))
+    }
+
+    pub(crate) fn list(kv: &Kv, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, Refused> {
+        kv.check_readable()?;
+        Ok(page(kv.table().scan(prefix, after)).take(limit).map(|row| Entry::new(kv, row)).collect())
+    }
 }
 
 /// The status of the local replica, returned by [`Database::status`].
@@ -168,6 +177,27 @@ pub struct Status {
     pub fast_clock: Option<(PeerId, Duration)>,
     /// The replica's write and replication counters.
     pub counters: Counters,
+}
+
+impl Status {
+    pub(crate) fn of(kv: &Kv) -> Status {
+        let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
+        Status {
+            stage: kv.stage(),
+            id: kv.id(),
+            keys: table.len(),
+            deleted: table.tombstones(),
+            bytes: table.bytes(),
+            max: kv.max(),
+            sum: table.checksum(),
+            unsaved,
+            failing,
+            with: kv.replicas().to_vec(),
+            apart: kv.conflicting_peers().collect(),
+            fast_clock: table.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
+            counters: kv.counters(),
+        }
+    }
 }
 
 /// A handle to the local replica of the key-value store, returned by [`Node::kv`](crate::Node::kv).
@@ -253,7 +283,7 @@ impl Database<'_> {
     /// This method is cancel safe.
     pub async fn get(&self, key: &str) -> Result<Option<Entry>, CallError> {
         let key = key.to_owned();
-        Ok(self.inspect(move |kv| kv.get(&key).map(|row| row.map(|row| Entry::new(kv, row)))).await??)
+        Ok(self.inspect(move |kv| Entry::get(kv, &key)).await??)
     }
 
     /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after the key `after` if given.
@@ -269,12 +299,7 @@ impl Database<'_> {
     /// This method is cancel safe.
     pub async fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
         let (prefix, after) = (prefix.to_owned(), after.map(str::to_owned));
-        let rows = move |kv: &Kv| {
-            kv.check_readable()?;
-            let rows = page(kv.table().scan(&prefix, after.as_deref())).take(limit);
-            Ok::<_, Refused>(rows.map(|row| Entry::new(kv, row)).collect())
-        };
-        Ok(self.inspect(rows).await??)
+        Ok(self.inspect(move |kv| Entry::list(kv, &prefix, after.as_deref(), limit)).await??)
     }
 
     /// Sets the value of a key. Returns once the local replica has stored it; replication continues in the background.
@@ -324,25 +349,7 @@ impl Database<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn status(&self) -> Result<Status, CallError> {
-        self.inspect(|kv| {
-            let (table, (unsaved, failing)) = (kv.table(), kv.unsaved());
-            Status {
-                stage: kv.stage(),
-                id: kv.id(),
-                keys: table.len(),
-                deleted: table.tombstones(),
-                bytes: table.bytes(),
-                max: kv.max(),
-                sum: table.checksum(),
-                unsaved,
-                failing,
-                with: kv.replicas().to_vec(),
-                apart: kv.conflicting_peers().collect(),
-                fast_clock: table.fast_clock().map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
-                counters: kv.counters(),
-            }
-        })
-        .await
+        self.inspect(Status::of).await
     }
 
     /// Forces the replica out of a stalled bootstrap or a conflict between databases. This cannot be undone.

@@ -56,7 +56,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// How long a command waits for its effect to show in this node's ring.
-const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of members queried for their versions per millisecond. A socket's buffer holds 256 replies.
 const QUERY_BATCH: usize = 64;
 /// How long to wait for replies after each round of queries, in milliseconds.

@@ -24,6 +24,7 @@
 //! ```
 
 pub(crate) mod deprecated;
+pub(crate) mod operations;
 pub(super) mod setup;
 
 use crate::runtime::handle::Handle;
@@ -59,10 +60,6 @@ pub struct SharedValue {
     pub value: Value,
 }
 
-fn check_unreserved(full: &Full, key: &Key, value: Option<&str>) -> Result<(), CallError> {
-    if full.is_reserved(key, value) { Err(CallError::ReservedKey(key.clone())) } else { Ok(()) }
-}
-
 impl State<'_> {
     /// Sets one of this node's own keys, and returns the new version.
     ///
@@ -74,11 +71,7 @@ impl State<'_> {
     /// The key may or may not have been set.
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
         let (key, value) = (Key::own(key), value.to_owned());
-        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            check_unreserved(full, &key, Some(&value))?;
-            Ok(full.in_also(cx, |state, cx| state.set(cx, &key.name, &value)).ok_or(CallError::NoState)??)
-        };
-        self.0.command(change).await?
+        self.0.command(move |full, cx| operations::set(full, cx, &key, &value)).await?
     }
 
     /// Sets a shared key, and returns its version on this node. With the key-value store, this returns once the write is on this
@@ -93,11 +86,7 @@ impl State<'_> {
     pub async fn set_in(&self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
         let (key, value) = (Key::shared(namespace, key), value.to_owned());
         let write = (key.clone(), Some(value.clone()));
-        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            check_unreserved(full, &key, Some(&value))?;
-            Ok(full.in_also(cx, |state, cx| state.set_in(cx, &key.namespace, &key.name, &value)).ok_or(CallError::NoState)??)
-        };
-        self.write_shared(write, change).await
+        self.write_shared(write, move |full, cx| operations::set_in(full, cx, &key, &value)).await
     }
 
     /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store if there is one.
@@ -124,11 +113,7 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove(&self, key: &str) -> Result<(), CallError> {
         let key = Key::own(key);
-        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            check_unreserved(full, &key, None)?;
-            Ok(full.in_also(cx, |state, cx| state.remove(cx, &key.name)).ok_or(CallError::NoState)??)
-        };
-        self.0.command(change).await?
+        self.0.command(move |full, cx| operations::remove(full, cx, &key)).await?
     }
 
     /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and can fail like one.
@@ -143,12 +128,7 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
-        let write = (key.clone(), None);
-        let change = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            check_unreserved(full, &key, None)?;
-            Ok(full.in_also(cx, |state, cx| state.remove_in(cx, &key.namespace, &key.name)).ok_or(CallError::NoState)??)
-        };
-        self.write_shared(write, change).await
+        self.write_shared((key.clone(), None), move |full, cx| operations::remove_in(full, cx, &key)).await
     }
 
     /// Returns the value of one of the named node's own keys, from the local copy of its state.
@@ -172,12 +152,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<SharedValue>, Stopped> {
         let (namespace, key) = (namespace.to_owned(), key.to_owned());
-        self.0
-            .inspect(move |full| {
-                let latest = full.state()?.get_in(&namespace, &key)?;
-                Some(SharedValue { writer: latest.writer, value: latest.value.clone() })
-            })
-            .await
+        self.0.inspect(move |full| operations::get_in(full, &namespace, &key)).await
     }
 
     /// Returns the named node's complete endpoint state, including its generation, or `None` if the node is unknown.
@@ -211,16 +186,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn shared(&self) -> Result<BTreeMap<Key, SharedValue>, Stopped> {
-        self.0
-            .inspect(|full| {
-                let Some(state) = full.state() else { return BTreeMap::new() };
-                let latest = |key: &Key| {
-                    let latest = state.get_in(&key.namespace, &key.name)?;
-                    Some((key.clone(), SharedValue { writer: latest.writer, value: latest.value.clone() }))
-                };
-                state.shared().filter_map(latest).collect()
-            })
-            .await
+        self.0.inspect(operations::shared).await
     }
 
     /// Returns the phi accrual statistics of every other known node. An entry is `None` if no heartbeat has been received from

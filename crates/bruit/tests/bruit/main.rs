@@ -22,5 +22,6 @@ mod slots;
 mod small_packets;
 mod state;
 mod streams;
+mod testkit;
 mod view;
 mod wait;

@@ -19,7 +19,7 @@ pub(super) struct Slots {
 
 /// The right to have one message in flight.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     _slot: OwnedSemaphorePermit,
     _claim: Option<OwnedSemaphorePermit>,
 }

@@ -170,6 +170,21 @@ impl Position {
     }
 }
 
+/// Reads all events that a watch at `cursor` would deliver now, and advances the cursor. Reads nothing if the node is not synced.
+#[cfg(feature = "testkit")]
+pub(crate) fn read_all(kv: &Kv, prefix: &str, cursor: &mut Cursor) -> Vec<WatchEvent> {
+    let (mut all, mut position) = (Vec::new(), Position::Journal(*cursor));
+    while let Some(Page { events, next, more }) = position.read(kv, prefix, 0) {
+        all.extend(events.into_iter().map(|(event, _)| event));
+        if let (Position::Journal(end), false) = (&next, more) {
+            *cursor = *end;
+            break;
+        }
+        position = next;
+    }
+    all
+}
+
 /// The changes after `cursor`, or `None` if the journal no longer has them.
 fn read_journal(kv: &Kv, prefix: &str, mut cursor: Cursor) -> Option<Page> {
     let (mut events, mut bytes, mut more) = (VecDeque::new(), 0, true);

@@ -1,6 +1,6 @@
 //! The builder for a write, and how it is submitted.
 
-use super::{Ack, Database, Durability, Expected, InvalidWrite, Refused, Version, Written};
+use super::{Ack, Database, Durability, Expected, InvalidWrite, Refused, Version, Waiters, Written};
 use crate::node::release::ReleaseOnDrop;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
@@ -156,8 +156,8 @@ impl Write {
         self
     }
 
-    /// Validates the options, and returns the changes with their options attached.
-    fn validate(mut self) -> Result<Vec<Change>, InvalidWrite> {
+    /// Validates the options, and attaches them to their changes.
+    pub(crate) fn validate(mut self) -> Result<ValidWrite, InvalidWrite> {
         match (&mut self.changes[..], self.leading.first()) {
             ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
             ([_, _, ..], Some(modifier)) => return Err(InvalidWrite::AmbiguousOption(modifier.method())),
@@ -172,8 +172,14 @@ impl Write {
                 return Err(InvalidWrite::ConflictingConditions(change.key.clone()));
             }
         }
-        Ok(self.changes)
+        Ok(ValidWrite { changes: self.changes, ack: self.ack })
     }
+}
+
+/// A write whose options are consistent.
+pub(crate) struct ValidWrite {
+    changes: Vec<Change>,
+    ack: Option<Ack>,
 }
 
 impl Change {
@@ -240,14 +246,71 @@ fn apply(
     Ok(None)
 }
 
+/// A write that the replica has applied, and whose outcome it reports in a later turn.
+pub(crate) struct PendingWrite {
+    accepted: Accepted,
+    wanted: u32,
+    /// The nodes that have stored the write, and whether they suffice.
+    pub(crate) outcome: oneshot::Receiver<(Durability, bool)>,
+}
+
+impl PendingWrite {
+    pub(crate) fn result(&self, (safe, done): (Durability, bool)) -> Result<Written, CallError> {
+        let written = Written { version: self.accepted.stamp, safe };
+        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: self.wanted }) }
+    }
+
+    async fn wait(mut self) -> Result<Written, CallError> {
+        let outcome = (&mut self.outcome).await.map_err(|_| Stopped)?;
+        self.result(outcome)
+    }
+}
+
+impl Written {
+    /// The result of a write in which every change was skipped.
+    pub(crate) fn skipped() -> Written {
+        Written { version: Version::default(), safe: Durability::default() }
+    }
+}
+
+impl Waiters {
+    fn register(&self, accepted: Accepted, wanted: u32) -> PendingWrite {
+        let (report, outcome) = oneshot::channel();
+        self.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
+        PendingWrite { accepted, wanted, outcome }
+    }
+
+    /// Applies a write. Returns `None` if all of its changes were skipped.
+    pub(crate) fn submit(
+        &self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        ValidWrite { changes, ack }: ValidWrite,
+    ) -> Result<Option<PendingWrite>, CallError> {
+        Ok(apply(full, cx, changes, ack)?.map(|accepted| self.register(accepted, ack.map_or(1, |ack| ack.nodes))))
+    }
+
+    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would refuse that write.
+    pub(crate) fn submit_shared<R>(
+        &self,
+        full: &mut Full,
+        cx: &mut Context<'_, Full>,
+        (key, value): (&Key, Option<&str>),
+        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
+    ) -> Result<(R, Option<PendingWrite>), CallError> {
+        full.check_store_accepts(key, value)?;
+        let result = change(full, cx)?;
+        Ok((result, full.confirm_shared_write(cx, key).map(|accepted| self.register(accepted, 1))))
+    }
+}
+
 impl Database<'_> {
     /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed writes to its own log.
     fn check_storage(&self) -> Result<(), Refused> {
         if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
     }
 
-    /// Runs `change`, which sets or removes a shared key in endpoint state, unless the store would refuse that write. Returns
-    /// once the write is on disk.
+    /// Changes a shared key with [`Waiters::submit_shared`], and returns once the write is on disk.
     pub(crate) async fn write_shared<R: Send + 'static>(
         &self,
         (key, value): (Key, Option<String>),
@@ -255,20 +318,12 @@ impl Database<'_> {
     ) -> Result<R, CallError> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         self.check_storage()?;
-        let (report, outcome) = oneshot::channel();
-        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            full.check_store_accepts(&key, value.as_deref())?;
-            let result = change(full, cx)?;
-            let pending = full.confirm_shared_write(cx, &key);
-            if let Some(accepted) = pending {
-                waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
-            }
-            Ok::<_, CallError>((result, pending))
-        };
-        let (result, pending) = self.handle.command(submit).await??;
-        let Some(accepted) = pending else { return Ok(result) };
-        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
-        if done { Ok(result) } else { Err(CallError::NotSafe { written: Written { version: accepted.stamp, safe }, wanted: 1 }) }
+        let (result, pending) =
+            self.handle.command(move |full, cx| waiters.submit_shared(full, cx, (&key, value.as_deref()), change)).await??;
+        if let Some(pending) = pending {
+            pending.wait().await?;
+        }
+        Ok(result)
     }
 
     /// Applies all changes of `write`, or none. Returns once they are on this node's disk (in its memory if it has no data
@@ -283,28 +338,22 @@ impl Database<'_> {
     /// The write may or may not be applied. The node stops waiting for acknowledgements of other nodes.
     pub async fn write(&self, write: Write) -> Result<Written, CallError> {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
-        let ack = write.ack;
-        let changes = write.validate()?;
+        let write = write.validate()?;
         self.check_storage()?;
-        let (report, outcome) = oneshot::channel();
-        let commands = self.handle.commands().clone();
+        let commands = write.ack.map(|_| self.handle.commands().clone());
         let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            let Some(accepted) = apply(full, cx, changes, ack)? else { return Ok(None) };
-            // The outcome is reported in a later turn.
-            let id = accepted.id;
-            waiters.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(id, report);
-            let slot =
-                ack.map(|_| ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))));
-            Ok::<_, CallError>(Some((accepted, slot)))
+            let Some(pending) = waiters.submit(full, cx, write)? else { return Ok(None) };
+            let id = pending.accepted.id;
+            let slot = commands.map(|commands| {
+                ReleaseOnDrop::new(commands, move |full, cx| _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id)))
+            });
+            Ok::<_, CallError>(Some((pending, slot)))
         };
-        let Some((accepted, slot)) = self.handle.command(submit).await?? else {
-            return Ok(Written { version: Version::default(), safe: Durability::default() });
-        };
-        let (safe, done) = outcome.await.map_err(|_| Stopped)?;
+        let Some((pending, slot)) = self.handle.command(submit).await?? else { return Ok(Written::skipped()) };
+        let result = pending.wait().await;
         if let Some(slot) = slot {
             slot.disarm();
         }
-        let written = Written { version: accepted.stamp, safe };
-        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: ack.map_or(1, |ack| ack.nodes) }) }
+        result
     }
 }

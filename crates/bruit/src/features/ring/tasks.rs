@@ -62,12 +62,12 @@ pub(crate) struct RingState {
     #[cfg_attr(not(feature = "forward"), allow(dead_code))]
     pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
     /// The node's role. The sender lives in the protocol stack, so the channel closes when the node stops.
-    pub(super) role: watch::Receiver<Role>,
+    pub(crate) role: watch::Receiver<Role>,
 }
 
 impl RingState {
     /// Whether the node has stopped, or is leaving the cluster. Other members then take over its keys.
-    pub(super) fn has_departed(&self) -> bool {
+    pub(crate) fn has_departed(&self) -> bool {
         self.role.has_changed().is_err() || self.role.borrow().has_departed
     }
 

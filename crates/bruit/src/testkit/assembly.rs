@@ -1,0 +1,58 @@
+//! Adds the features to simulated nodes, with the code that [`Builder`](crate::Builder) uses.
+
+use super::Cluster;
+use crate::features::{Features, Plan};
+use crate::node::extension::{Extensions, FeatureSettings};
+use crate::runtime::driver::Local;
+use bruit_proto::PeerId;
+use bruit_stacks::Full;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+#[derive(Default)]
+pub(super) struct Assembly {
+    settings: FeatureSettings,
+    /// The seeds of the node that starts next.
+    pub(super) seeds: Vec<String>,
+    /// The latest process of each node.
+    pub(super) processes: BTreeMap<PeerId, Rc<Process>>,
+}
+
+/// The state that a simulated process has outside its protocol stack.
+#[derive(Default)]
+pub(super) struct Process {
+    pub(super) extensions: Extensions,
+    /// The ring when it was last read.
+    #[cfg(feature = "ring")]
+    pub(super) ring: RefCell<Option<std::sync::Arc<crate::features::ring::RingSnapshot>>>,
+}
+
+impl Assembly {
+    fn add_features(&mut self, full: Full, local: &mut Local) -> Full {
+        let (membership, tags) = (full.core().membership(), local.record.tags());
+        let plan = Plan { settings: &self.settings, membership, tags, seeds: &self.seeds, has_disk: true };
+        let mut features = Features::prepare(&plan).unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
+        features.restore(local.record.id(), &mut local.restored);
+        let mut process = Process::default();
+        let full = features.install(full, local, &mut process.extensions);
+        self.processes.insert(local.record.id(), Rc::new(process));
+        full
+    }
+}
+
+impl Cluster<Full> {
+    /// Changes the settings of the features. The first call makes the cluster add its features to each node that starts.
+    pub(super) fn with_features(mut self, change: impl FnOnce(&mut FeatureSettings)) -> Cluster<Full> {
+        assert!(self.world.is_none(), "enable features before the cluster runs");
+        let assembly = self.assembly.get_or_insert_with(|| {
+            let mut base = self.make.take().expect("the cluster is not running");
+            let assembly = Rc::new(RefCell::new(Assembly::default()));
+            let shared = Rc::clone(&assembly);
+            self.make = Some(Box::new(move |local| shared.borrow_mut().add_features(base(local), local)));
+            assembly
+        });
+        change(&mut assembly.borrow_mut().settings);
+        self
+    }
+}

@@ -1,0 +1,147 @@
+//! The key-value store on simulated nodes.
+
+use super::{Cluster, SimNode, World};
+use crate::features::kv::write::PendingWrite;
+use crate::features::kv::{Config, Cursor, Entry, Status, Waiters, WatchEvent, Write, Written, watch};
+use crate::types::error::CallError;
+use bruit_proto::{Context, Peers};
+use bruit_stacks::Full;
+use bruit_stacks::kv::Kv;
+use bruit_stacks::state::Key;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl Cluster<Full> {
+    /// Enables the key-value store on every node, as [`Builder::kv`](crate::Builder::kv) does with a data directory.
+    ///
+    /// # Panics
+    /// Panics if the cluster is already running. An invalid configuration causes a panic when the cluster is first used.
+    #[must_use]
+    pub fn kv(mut self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
+        self.background = check_seeds;
+        self.with_features(|settings| settings.enable_kv(config.into()))
+    }
+}
+
+/// Reports to each replica that it has reached its seed, once its node has a peer. Returns whether a replica is still waiting.
+fn check_seeds(world: &mut World<Full>) -> bool {
+    let is_awaiting = |world: &World<Full>, i| world.is_up(i) && world.protocol(i).kv().is_some_and(Kv::is_awaiting_seeds);
+    for i in 0..world.len() {
+        if is_awaiting(world, i) && !world.is_paused(i) && !world.protocol(i).swim().is_empty() {
+            world.command(i, |full, cx| {
+                full.in_kv(cx, |kv, cx| {
+                    kv.set_awaiting_seeds(false);
+                    kv.poll(cx);
+                })
+            });
+        }
+    }
+    (0..world.len()).any(|i| is_awaiting(world, i))
+}
+
+impl SimNode<'_> {
+    /// Returns a handle to the node's replica of the key-value store, which [`Cluster::kv`] enables.
+    pub fn kv(&mut self) -> SimDatabase<'_> {
+        SimDatabase(self.reborrow())
+    }
+}
+
+/// The key-value store of a simulated node. It mirrors [`Database`](crate::kv::Database).
+#[derive(Debug)]
+pub struct SimDatabase<'a>(SimNode<'a>);
+
+impl SimDatabase<'_> {
+    fn replica(&self) -> Result<&Kv, CallError> {
+        self.0.stack()?.kv().ok_or(CallError::NoKv)
+    }
+
+    fn waiters(&self) -> Result<Arc<Waiters>, CallError> {
+        self.0.process().extensions.get().cloned().ok_or(CallError::NoKv)
+    }
+
+    fn wait(&mut self, mut pending: PendingWrite) -> Result<Written, CallError> {
+        let outcome = self.0.wait(|| pending.outcome.try_recv().ok());
+        pending.result(outcome)
+    }
+
+    /// Waits at most `within` for the replica to become ready, and returns whether it did.
+    ///
+    /// # Errors
+    /// Fails like [`Database::ready`](crate::kv::Database::ready).
+    pub fn ready(&mut self, within: Duration) -> Result<bool, CallError> {
+        self.replica()?;
+        Ok(self.0.wait_until(within, |node| node.stack().is_ok_and(|full| full.kv().is_some_and(Kv::is_ready))))
+    }
+
+    /// Reads a key from the local replica. Returns `None` if the key has no value.
+    ///
+    /// # Errors
+    /// Fails like [`Database::get`](crate::kv::Database::get).
+    pub fn get(&self, key: &str) -> Result<Option<Entry>, CallError> {
+        Ok(Entry::get(self.replica()?, key)?)
+    }
+
+    /// Returns a page of up to `limit` entries whose keys start with `prefix`, starting after the key `after` if given.
+    ///
+    /// # Errors
+    /// Fails like [`Database::list`](crate::kv::Database::list).
+    pub fn list(&self, prefix: &str, after: Option<&str>, limit: usize) -> Result<Vec<Entry>, CallError> {
+        Ok(Entry::list(self.replica()?, prefix, after, limit)?)
+    }
+
+    /// Sets the value of a key, and waits until it is on the node's disk.
+    ///
+    /// # Errors
+    /// Fails like [`Database::put`](crate::kv::Database::put).
+    pub fn put(&mut self, key: &str, value: impl Into<Vec<u8>>) -> Result<Written, CallError> {
+        self.write(Write::new().put(key, value))
+    }
+
+    /// Deletes a key, and waits until the tombstone is on the node's disk.
+    ///
+    /// # Errors
+    /// Fails like [`Database::delete`](crate::kv::Database::delete).
+    pub fn delete(&mut self, key: &str) -> Result<Written, CallError> {
+        self.write(Write::new().delete(key))
+    }
+
+    /// Applies all changes of `write` or none, and waits until enough nodes have stored them.
+    ///
+    /// # Errors
+    /// Fails like [`Database::write`](crate::kv::Database::write).
+    pub fn write(&mut self, write: Write) -> Result<Written, CallError> {
+        let (waiters, write) = (self.waiters()?, write.validate()?);
+        let pending = self.0.command(|full, cx| waiters.submit(full, cx, write))??;
+        pending.map_or(Ok(Written::skipped()), |pending| self.wait(pending))
+    }
+
+    pub(super) fn write_shared<R>(
+        &mut self,
+        write: (&Key, Option<&str>),
+        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
+    ) -> Result<R, CallError> {
+        let waiters = self.waiters()?;
+        let (result, pending) = self.0.command(|full, cx| waiters.submit_shared(full, cx, write, change))??;
+        if let Some(pending) = pending {
+            self.wait(pending)?;
+        }
+        Ok(result)
+    }
+
+    /// Returns the events that a [`Watch`](crate::kv::Watch) of `prefix` would have delivered since `cursor`, and advances the
+    /// cursor. `Cursor::default()` starts with a snapshot. A replica that is not synced has no events.
+    ///
+    /// # Errors
+    /// Fails like [`Database::watch`](crate::kv::Database::watch).
+    pub fn watch(&self, prefix: &str, cursor: &mut Cursor) -> Result<Vec<WatchEvent>, CallError> {
+        Ok(watch::read_all(self.replica()?, prefix, cursor))
+    }
+
+    /// Returns the size, health and counters of the replica.
+    ///
+    /// # Errors
+    /// Fails like [`Database::status`](crate::kv::Database::status).
+    pub fn status(&self) -> Result<Status, CallError> {
+        self.replica().map(Status::of)
+    }
+}
