@@ -14,7 +14,7 @@ use crate::table::Effect;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
-use bruit_proto::{Context, Origin, PeerId, Time, Wall, mutant};
+use bruit_proto::{Context, Origin, PeerId, Time, Wall};
 
 impl<S: Spread> State<S> {
     /// Applies a delta, and returns whether it was new. `push` is set for a pushed update, which is forwarded if it is new.
@@ -64,7 +64,7 @@ impl<S: Spread> State<S> {
         }
         self.counters.news += 1;
         if push || !delta.values.is_empty() {
-            self.last_change = Some(cx.now);
+            self.exchanges.record_change(cx.now);
         }
         for (key, value) in outcome.changed {
             cx.notify(Event::Changed { node, key, value });
@@ -131,44 +131,13 @@ impl<S: Spread> State<S> {
             Effect::Newer => {}
             Effect::Shutdown => self.mark_dead(cx, node),
             Effect::Removed => {
-                self.live.retain(|peer| *peer != node);
+                self.detection.remove_live(node);
                 self.validator.forget(node);
                 self.spread.forget(node);
                 cx.notify(Event::Removed(node));
             }
         }
         true
-    }
-
-    pub(crate) fn is_quarantined(&self, cx: &Context<'_, Self>, node: PeerId, generation: u64) -> bool {
-        self.quarantine.get(&node).is_some_and(|(gone, until)| generation <= *gone && cx.now < *until)
-    }
-
-    /// Handles a digest that may describe the local node.
-    ///
-    /// A generation or version ahead of the local one comes from an earlier process, so the node moves to a higher generation
-    /// regardless of its clock. A removal of the current generation stops the node instead.
-    pub(crate) fn on_own_digest(&mut self, cx: &mut Context<'_, Self>, digest: Digest) {
-        if digest.node != self.me {
-            return;
-        }
-        let own = self.own().digest(self.me);
-        if mutant("a life that was forgotten is not renewed")
-            || (digest.generation, digest.version) <= (own.generation, own.version)
-        {
-            return;
-        }
-        if digest.generation == own.generation && digest.version == HeartBeat::REMOVED {
-            self.stop(cx);
-            cx.notify(Event::Removed(self.me));
-        } else {
-            self.counters.renewed += 1;
-            // The generation cannot grow beyond the maximum, so advance the version instead.
-            if digest.generation == HeartBeat::MAX_GENERATION {
-                self.last_version = self.last_version.max(digest.version.min(HeartBeat::MAX_VERSION / 2));
-            }
-            self.switch_generation(cx, self.unique_generation(digest.generation + 1));
-        }
     }
 
     /// Sends a restarted node the shared values of its previous generation, which would otherwise be lost. Only does so if the
@@ -206,7 +175,7 @@ impl<S: Spread> State<S> {
 
     /// Adds a shared value to this node's state with its original timestamp. Returns whether there was room.
     pub(crate) fn republish(&mut self, cx: &mut Context<'_, Self>, key: &Key, value: &Value) -> bool {
-        let version = self.next_version();
+        let version = self.versions.issue();
         let is_stored = self.table.put(self.me, key, Value { version, ..value.clone() }).is_ok();
         if is_stored {
             self.persist_shared(cx, key);

@@ -9,11 +9,16 @@ use crate::store_cache::SharedWrite;
 use crate::table::LastSeen;
 use crate::value::{Key, Value};
 use bruit_proto::{Context, Duration, PeerId, mutant};
+use std::collections::BTreeSet;
 
 /// The maximum number of peers that are notified of a shutdown directly. They forward it to the rest.
 const MAX_SHUTDOWN_NOTICES: usize = 1_000;
 /// The delay before an announcement is repeated. On a LAN, the first copy has reached every node well before then.
 const ANNOUNCE_REPEAT_DELAY: Duration = Duration::from_millis(100);
+
+/// The announced keys that are waiting for their second dissemination.
+#[derive(Debug, Default)]
+pub(crate) struct Repeats(BTreeSet<Key>);
 
 impl<S: Spread> State<S> {
     /// Sets one of this node's own keys, and returns the version of the value.
@@ -35,14 +40,14 @@ impl<S: Spread> State<S> {
     pub fn announce(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
         let version = self.set(cx, key, value)?;
         if self.is_running() {
-            self.announced.insert(Key::own(key));
+            self.repeats.0.insert(Key::own(key));
             cx.set(Timer::Shadow, ANNOUNCE_REPEAT_DELAY);
         }
         Ok(version)
     }
 
     pub(crate) fn repeat_announcements(&mut self, cx: &mut Context<'_, Self>) {
-        for key in std::mem::take(&mut self.announced) {
+        for key in std::mem::take(&mut self.repeats.0) {
             if let Some(value) = self.own().get(&key).map(|current| current.value.clone()) {
                 // If the repeat is refused, the value has still been disseminated once.
                 _ = self.write(cx, key, &value);
@@ -67,7 +72,7 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
-        let (me, above, version) = (self.me, self.own().max_version(), self.last_version + 1);
+        let (me, above, version) = (self.me, self.own().max_version(), self.versions.peek());
         let stamp = key.is_shared().then(|| self.hlc.tick(cx.wall));
         let value = Value { value: text.into(), version, stamp };
         self.check(cx, &key, &value)?;
@@ -78,10 +83,10 @@ impl<S: Spread> State<S> {
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
         self.table.put(me, &key, value.clone()).map_err(|_| Refused::Full)?;
-        self.next_version();
-        self.removed.remove(&key);
+        self.versions.issue();
+        self.tombstones.clear(&key);
         self.persist_shared(cx, &key);
-        self.last_change = Some(cx.now);
+        self.exchanges.record_change(cx.now);
         if !same {
             cx.notify(Event::Changed { node: me, key, value: value.value });
         }
@@ -111,7 +116,7 @@ impl<S: Spread> State<S> {
         self.beat();
         self.table.change(me, |own| own.status = Status::Shutdown);
         if let Some(delta) = self.table.delta(me, above, cx.now) {
-            for peer in self.live.iter().take(MAX_SHUTDOWN_NOTICES) {
+            for peer in self.detection.live().iter().take(MAX_SHUTDOWN_NOTICES) {
                 cx.send(*peer, Message::News(delta.clone()));
             }
         }

@@ -7,13 +7,53 @@ use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::table::{Entry, LastSeen};
 use bruit_kit::ArrivalWindow;
-use bruit_proto::{Context, PeerId, Sorted, Time};
+use bruit_proto::{Context, Duration, PeerId, Sorted, Time};
 
 /// The maximum number of nodes declared dead or dropped in one round; the rest follow in the next. It keeps a turn within its
 /// limit of 10,000 events.
 pub(crate) const MAX_NODES_PER_ROUND: usize = 2_000;
 
+#[derive(Debug, Default)]
+pub(crate) struct Detection {
+    seeds: Vec<PeerId>,
+    live: Vec<PeerId>,
+    /// The index of the next step within the current round.
+    round_step: u32,
+    /// The time before which phi is not evaluated, after a local pause.
+    phi_suspended_until: Time,
+}
+
+impl Detection {
+    pub(crate) fn seeds(&self) -> &[PeerId] {
+        &self.seeds
+    }
+
+    /// Returns the remote nodes that are alive, sorted by id.
+    pub(crate) fn live(&self) -> &[PeerId] {
+        &self.live
+    }
+
+    pub(crate) fn remove_live(&mut self, node: PeerId) {
+        if let Ok(i) = self.live.binary_search(&node) {
+            self.live.remove(i);
+        }
+    }
+}
+
 impl<S: Spread> State<S> {
+    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides liveness.
+    pub fn set_seeds(&mut self, seeds: &[PeerId]) {
+        self.detection.seeds = seeds.iter().copied().filter(|seed| *seed != self.me).collect();
+        self.detection.seeds.sort();
+        self.detection.seeds.dedup();
+    }
+
+    /// Keeps phi from counting a pause of the local node against its peers.
+    pub(crate) fn discount_pause(&mut self, now: Time, lost: Duration) {
+        self.detection.phi_suspended_until = now + self.config.guard;
+        self.table.iter_mut().filter_map(|(_, entry)| entry.arrivals.as_mut()).for_each(|arrivals| arrivals.pause(lost));
+    }
+
     /// Returns the suspicion level of `node`, or `None` if it is the local node or none of its heartbeats has arrived.
     pub fn phi(&self, node: PeerId, now: Time) -> Option<f64> {
         let arrivals = self.table.get(node)?.arrivals.as_ref()?;
@@ -24,8 +64,8 @@ impl<S: Spread> State<S> {
     /// drops expired nodes, and may contact an unreachable peer and a seed.
     pub(crate) fn round(&mut self, cx: &mut Context<'_, Self>) {
         cx.set(Timer::Round, self.config.every / self.config.round.live);
-        let first = self.round_step == 0;
-        self.round_step = (self.round_step + 1) % self.config.round.live;
+        let first = self.detection.round_step == 0;
+        self.detection.round_step = (self.detection.round_step + 1) % self.config.round.live;
         if first {
             self.counters.rounds += 1;
             self.beat();
@@ -33,11 +73,11 @@ impl<S: Spread> State<S> {
             self.sweep(cx);
         }
         let mut out = Vec::new();
-        let (liveness, live) = (self.liveness(), Sorted(&self.live));
+        let (liveness, live) = (self.liveness(), Sorted(&self.detection.live));
         let peers = liveness.peers(&live, cx.peers);
         let live: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).collect();
         let unreachable: Vec<PeerId> = self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
-        let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &self.seeds };
+        let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &self.detection.seeds };
         Round { others: first && self.config.round.others, ..self.config.round }.pick(cx.rng, candidates, &mut out);
         for peer in out {
             self.send_all_syns(cx, peer);
@@ -46,14 +86,14 @@ impl<S: Spread> State<S> {
 
     /// Returns the remote nodes that are not alive. Skips the scan in the common case that there are none.
     pub(crate) fn dead_nodes(&self) -> impl Iterator<Item = (PeerId, &Entry)> {
-        let all = if self.live.len() + 1 < self.table.len() { self.table.len() } else { 0 };
+        let all = if self.detection.live.len() + 1 < self.table.len() { self.table.len() } else { 0 };
         self.table.iter().take(all).filter(|(node, entry)| *node != self.me && !entry.alive)
     }
 
     /// Evaluates phi for every node, and reports the nodes for which it has begun to contradict the recorded liveness.
     fn evaluate_phi(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        if now < self.phi_suspended_until {
+        if now < self.detection.phi_suspended_until {
             return;
         }
         let (me, form, threshold) = (self.me, self.config.form, self.config.threshold);
@@ -111,15 +151,15 @@ impl<S: Spread> State<S> {
         entry.left = false;
         entry.phi_disagrees = false;
         entry.last_seen = LastSeen::from(cx.now);
-        if let Err(i) = self.live.binary_search(&node) {
-            self.live.insert(i, node);
+        if let Err(i) = self.detection.live.binary_search(&node) {
+            self.detection.live.insert(i, node);
         }
         cx.notify(Event::Alive(node));
     }
 
     /// Marks a node as dead, and emits [`Event::Dead`] if it was alive.
     pub(crate) fn mark_dead(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
-        self.live.retain(|peer| *peer != node);
+        self.detection.remove_live(node);
         let Some(entry) = self.table.get_mut(node) else { return };
         entry.echo = None;
         if std::mem::replace(&mut entry.alive, false) {

@@ -32,7 +32,30 @@ pub(crate) enum Destination {
     Reply(Origin),
 }
 
+#[derive(Debug, Default)]
+pub(crate) struct Exchanges {
+    /// The time of the last local or received change.
+    last_change: Option<Time>,
+    /// The earliest time at which a checksum mismatch may start another exchange.
+    next_exchange: Time,
+    /// A peer, and its checksum of the nodes that its next SYN omits.
+    omitted_checksum: Option<(PeerId, u64)>,
+    pending_trace: Option<Exchange>,
+    trace: Option<Exchange>,
+}
+
+impl Exchanges {
+    pub(crate) fn record_change(&mut self, now: Time) {
+        self.last_change = Some(now);
+    }
+}
+
 impl<S: Spread> State<S> {
+    /// Returns the last exchange that this node initiated.
+    pub fn trace(&self) -> Option<&Exchange> {
+        self.exchanges.trace.as_ref()
+    }
+
     /// Sends the digests of an id range, in as many SYNs as needed. Nodes for which `omit` is true are only covered by a
     /// checksum.
     pub(crate) fn send_syns(
@@ -55,7 +78,7 @@ impl<S: Spread> State<S> {
                 Destination::Reply(origin) => origin.peer,
             }
         {
-            self.pending_trace = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
+            self.exchanges.pending_trace = Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
         }
         let (base, mut rest) = (base(&digests, &[]), &digests[..]);
         loop {
@@ -110,7 +133,7 @@ impl<S: Spread> State<S> {
     /// an exchange, at most twice per round, and not while a recent update may still be propagating.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         if self.config.beats() {
-            self.omitted_checksum = from.peer.map(|peer| (peer, sum));
+            self.exchanges.omitted_checksum = from.peer.map(|peer| (peer, sum));
             if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
                 entry.needs_all_digests = false;
             }
@@ -120,9 +143,10 @@ impl<S: Spread> State<S> {
             return;
         }
         self.counters.differing += 1;
-        let is_propagating = self.config.spread && self.last_change.is_some_and(|at| cx.now.since(at) < self.config.every / 5);
-        if !is_propagating && cx.now >= self.next_exchange {
-            self.next_exchange = cx.now + self.config.every / 2;
+        let is_propagating =
+            self.config.spread && self.exchanges.last_change.is_some_and(|at| cx.now.since(at) < self.config.every / 5);
+        if !is_propagating && cx.now >= self.exchanges.next_exchange {
+            self.exchanges.next_exchange = cx.now + self.config.every / 2;
             self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
     }
@@ -158,7 +182,7 @@ impl<S: Spread> State<S> {
 
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
         let (mut wants, mut to_send) = (Vec::new(), Vec::new());
-        let omitted_checksum = self.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
+        let omitted_checksum = self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
         let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
         let (mut dormant, is_dormant) = (Vec::new(), self.dormant_filter(cx.now));
         for (node, entry) in self.table.known(syn.from, syn.to) {
@@ -220,11 +244,11 @@ impl<S: Spread> State<S> {
         self.detect_legacy_peer(cx, from, &ack.deltas);
         let progress = self.apply_deltas(cx, from, &ack.deltas);
         let (deltas, more) = self.deltas(cx, &[], &to_send);
-        if self.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
-            && let Some(open) = self.pending_trace.take()
+        if self.exchanges.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
+            && let Some(open) = self.exchanges.pending_trace.take()
         {
             let Ack { wants, deltas: ack, .. } = ack;
-            self.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
+            self.exchanges.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
         }
         if !deltas.is_empty() || self.config.beats() {
             self.counters.ack2s += 1;

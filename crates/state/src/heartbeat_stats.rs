@@ -1,6 +1,8 @@
+use crate::event::Disagreement;
 use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Duration, PeerId, Time};
+use std::collections::VecDeque;
 
 /// Statistics on the heartbeats received for a remote node.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -30,8 +32,31 @@ pub struct SuspicionRecord {
 
 /// The maximum number of suspicion records, of 24 bytes each. It equals the number of suspicions that membership records.
 const MAX_SUSPICIONS: usize = 64;
+/// The maximum number of recorded disagreements, of 40 bytes each.
+const MAX_DISAGREEMENTS: usize = 256;
+
+/// The recent comparisons of phi with membership.
+#[derive(Debug, Default)]
+pub(crate) struct PhiLog {
+    disagreements: VecDeque<Disagreement>,
+    /// The latest suspicion record of each recently suspected node.
+    suspicions: VecDeque<SuspicionRecord>,
+}
 
 impl<S: Spread> State<S> {
+    /// Returns the last 256 disagreements between membership and phi, oldest first.
+    pub fn disagreements(&self) -> impl Iterator<Item = &Disagreement> {
+        self.phi_log.disagreements.iter()
+    }
+
+    pub(crate) fn record_disagreement(&mut self, disagreement: Disagreement) {
+        self.counters.disagreements += 1;
+        if self.phi_log.disagreements.len() == MAX_DISAGREEMENTS {
+            self.phi_log.disagreements.pop_front();
+        }
+        self.phi_log.disagreements.push_back(disagreement);
+    }
+
     /// Returns the heartbeat statistics of `node`, or `None` if it is the local node or none of its heartbeats has arrived.
     pub fn heartbeat_stats(&self, node: PeerId, now: Time) -> Option<HeartbeatStats> {
         let entry = self.table.get(node)?;
@@ -43,16 +68,16 @@ impl<S: Spread> State<S> {
 
     /// Returns the phi of `node` when membership last suspected it, or `None` if no phi was recorded then.
     pub fn phi_when_suspected(&self, node: PeerId) -> Option<SuspicionRecord> {
-        self.suspicions.iter().find(|record| record.node == node).copied()
+        self.phi_log.suspicions.iter().find(|record| record.node == node).copied()
     }
 
     /// Records the phi of a node that membership has begun to suspect.
     pub(crate) fn record_suspicion(&mut self, node: PeerId, now: Time) {
-        self.suspicions.retain(|record| record.node != node);
+        self.phi_log.suspicions.retain(|record| record.node != node);
         let Some(phi) = self.phi(node, now) else { return };
-        if self.suspicions.len() == MAX_SUSPICIONS {
-            self.suspicions.pop_front();
+        if self.phi_log.suspicions.len() == MAX_SUSPICIONS {
+            self.phi_log.suspicions.pop_front();
         }
-        self.suspicions.push_back(SuspicionRecord { node, at: now, phi });
+        self.phi_log.suspicions.push_back(SuspicionRecord { node, at: now, phi });
     }
 }

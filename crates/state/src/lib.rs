@@ -46,6 +46,7 @@ mod digest;
 mod endpoint;
 mod event;
 mod exchange;
+mod expiry;
 mod heart_beat;
 mod heartbeat_stats;
 mod inherit;
@@ -66,6 +67,7 @@ mod store_cache;
 mod table;
 mod validator;
 mod value;
+mod versions;
 pub mod wiki;
 mod wire;
 

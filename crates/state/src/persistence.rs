@@ -36,12 +36,14 @@ impl<S: Spread> State<S> {
         let mut persistence = Persistence::default();
         for (row, bytes) in restored.iter() {
             if row == GENERATION_KEY {
-                self.last_generation = bytes.try_into().ok().map(u64::from_be_bytes);
-                self.counters.unreadable += u64::from(self.last_generation.is_none());
+                match bytes.try_into() {
+                    Ok(bytes) => self.versions.restore(u64::from_be_bytes(bytes)),
+                    Err(_) => self.counters.unreadable += 1,
+                }
             } else {
                 match (decode_value(row, bytes), decode_tombstone(row, bytes)) {
                     (Some(found), _) => persistence.restored.push(found),
-                    (_, Some((key, at))) => drop(self.removed.insert(key, at)),
+                    (_, Some((key, at))) => self.tombstones.restore(key, at),
                     (None, None) => self.counters.unreadable += 1,
                 }
             }
@@ -59,9 +61,9 @@ impl<S: Spread> State<S> {
 
     /// Republishes the shared values of an earlier process, with their original timestamps.
     pub(crate) fn restore_shared(&mut self, cx: &mut Context<'_, Self>) {
-        for at in self.removed.values() {
+        for at in self.tombstones.timestamps() {
             // Later writes must be ordered after the removal. A timestamp that is too far ahead is ignored.
-            let _ = self.hlc.witness(*at, cx.wall);
+            let _ = self.hlc.witness(at, cx.wall);
         }
         let values = self.persistence.as_mut().map(|persistence| std::mem::take(&mut persistence.restored)).unwrap_or_default();
         self.adopt(cx, &values);
@@ -90,7 +92,7 @@ impl<S: Spread> State<S> {
         if generation {
             batch.push((GENERATION_KEY.to_vec(), Some(own.heart_beat.generation.to_be_bytes().to_vec())));
         }
-        let gone = |key| self.removed.get(key).map(|at| [&at.0.to_be_bytes()[..], TOMBSTONE].concat());
+        let gone = |key| self.tombstones.get(key).map(|at| [&at.0.to_be_bytes()[..], TOMBSTONE].concat());
         batch.extend(shared.iter().map(|key| (encode_key(key), own.get(key).map(encode_value).or_else(|| gone(key)))));
         if !batch.is_empty() {
             persistence.writing = Some((cx.persist(batch), generation, shared));

@@ -66,7 +66,7 @@ impl<S: Spread> State<S> {
         let Some((node, version)) = rebuild.remaining.iter().nth(i).map(|(node, version)| (*node, *version)) else { return };
         let generation = table.get(node).map_or(0, |entry| entry.endpoint.heart_beat.generation);
         let mut out = Vec::new();
-        self.liveness().peers(&Sorted(&self.live), cx.peers).pick(cx.rng, 1, &|_| false, &mut out);
+        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).pick(cx.rng, 1, &|_| false, &mut out);
         for peer in out {
             self.counters.acks += 1;
             let wants = vec![Digest { node, generation, version }];

@@ -8,12 +8,11 @@ use crate::event::Event;
 use crate::heart_beat::HeartBeat;
 use crate::spread::Spread;
 use crate::state::{Phase, State};
-use crate::table::Table;
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 
 /// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that was partitioned before all of
 /// these removals could restore a key that was removed earlier.
@@ -58,23 +57,27 @@ impl fmt::Display for NotRemoved {
 
 impl std::error::Error for NotRemoved {}
 
-impl Table {
-    /// Returns the values of `node` that reads return: its own keys, and the shared keys that it wrote last.
-    pub(crate) fn visible_values(&self, node: PeerId) -> Vec<(Key, Arc<str>)> {
-        let values = self.get(node).into_iter().flat_map(|entry| entry.endpoint.values());
-        let visible = values.filter_map(|(key, _)| Some((key, self.read(node, key)?)).filter(|_| self.is_visible(node, key)));
-        visible.map(|(key, value)| (key.clone(), Arc::clone(&value.value))).collect()
+/// The shared keys that this node removed, with the timestamps of the removals.
+#[derive(Debug, Default)]
+pub(crate) struct Tombstones(BTreeMap<Key, Hlc>);
+
+impl Tombstones {
+    pub(crate) fn get(&self, key: &Key) -> Option<Hlc> {
+        self.0.get(key).copied()
     }
 
-    /// Returns the keys of `before`, an earlier result of [`visible_values`](Table::visible_values), whose value is gone.
-    pub(crate) fn vanished(&self, node: PeerId, before: Vec<(Key, Arc<str>)>) -> Vec<Key> {
-        let gone = before.into_iter().filter(|(key, old)| self.read(node, key).is_none_or(|value| value.value != *old));
-        gone.map(|(key, _)| key).collect()
+    pub(crate) fn timestamps(&self) -> impl ExactSizeIterator<Item = Hlc> {
+        self.0.values().copied()
     }
 
-    /// Returns the visible value of a shared key, or the value of one of `node`'s own keys.
-    fn read(&self, node: PeerId, key: &Key) -> Option<&Value> {
-        if key.is_shared() { self.visible(key).map(|(_, value)| value) } else { self.get(node)?.endpoint.get(key) }
+    /// Adds a tombstone that an earlier process stored.
+    pub(crate) fn restore(&mut self, key: Key, at: Hlc) {
+        self.0.insert(key, at);
+    }
+
+    /// Drops the tombstone of a key that was written again.
+    pub(crate) fn clear(&mut self, key: &Key) {
+        self.0.remove(key);
     }
 }
 
@@ -102,7 +105,7 @@ impl<S: Spread> State<S> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(NotRemoved::Stopped);
         }
-        if key.is_shared() && self.store_status.is_some() {
+        if key.is_shared() && self.store.is_present() {
             if self.table.visible(&key).is_none() {
                 return Err(NotRemoved::Unknown(key));
             }
@@ -150,29 +153,29 @@ impl<S: Spread> State<S> {
         // During the shadow round, peers have not seen any generation of this process.
         if !withdrawn.is_empty() && self.is_running() {
             self.switch_generation(cx, HeartBeat::next_generation(Some(self.own().heart_beat.generation), None, 0));
-            self.last_change = Some(cx.now);
+            self.exchanges.record_change(cx.now);
         }
     }
 
     /// Records a tombstone for a shared key, because a partitioned peer may later send the old value back. The tombstone expires
     /// when no peer can still hold that value.
     fn add_tombstone(&mut self, cx: &mut Context<'_, Self>, key: Key) {
-        self.removed.insert(key.clone(), self.hlc.tick(cx.wall));
+        self.tombstones.0.insert(key.clone(), self.hlc.tick(cx.wall));
         self.persist_shared(cx, &key);
         let oldest = Hlc::at(Wall(cx.wall.0.saturating_sub(self.config.expire.as_millis() as u64)));
-        let mut forgotten: Vec<Key> = self.removed.iter().filter(|x| *x.1 < oldest).map(|x| x.0.clone()).collect();
-        if self.removed.len() > MAX_REMOVED {
-            forgotten.extend(self.removed.iter().min_by_key(|x| x.1).map(|x| x.0.clone()));
+        let mut forgotten: Vec<Key> = self.tombstones.0.iter().filter(|x| *x.1 < oldest).map(|x| x.0.clone()).collect();
+        if self.tombstones.0.len() > MAX_REMOVED {
+            forgotten.extend(self.tombstones.0.iter().min_by_key(|x| x.1).map(|x| x.0.clone()));
         }
         for key in forgotten {
-            self.removed.remove(&key);
+            self.tombstones.0.remove(&key);
             self.persist_shared(cx, &key);
         }
     }
 
     /// Returns whether this node removed `key` after `value` was written.
     pub(crate) fn was_removed(&self, key: &Key, value: &Value) -> bool {
-        self.removed.get(key).is_some_and(|at| value.stamp <= Some(*at))
+        self.tombstones.0.get(key).is_some_and(|at| value.stamp <= Some(*at))
     }
 
     /// Emits the events for a node that was removed or has expired, and for the keys that vanished with it.

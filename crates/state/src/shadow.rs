@@ -28,7 +28,7 @@ impl<S: Spread> State<S> {
 
     fn query_seeds(&mut self, cx: &mut Context<'_, Self>) {
         cx.set(Timer::Shadow, self.config.shadow_every);
-        for seed in &self.seeds {
+        for seed in self.detection.seeds() {
             self.counters.syns += 1;
             cx.send(*seed, Message::Syn(Syn { from: self.me, to: self.me, digests: Vec::new() }));
         }
@@ -57,7 +57,7 @@ impl<S: Spread> State<S> {
     }
 
     fn on_shadow_answer(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let (me, seeds) = (self.me, self.seeds.len());
+        let (me, seeds) = (self.me, self.detection.seeds().len());
         let Phase::Shadow(shadow) = &mut self.phase else { return };
         for delta in ack.deltas.into_iter().filter(|delta| delta.node == me) {
             shadow.seen = shadow.seen.max(Some(delta.generation));

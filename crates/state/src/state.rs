@@ -1,27 +1,30 @@
+use crate::command::Repeats;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::delta::{Delta, fit};
-use crate::detect::MAX_NODES_PER_ROUND;
-use crate::endpoint::{Endpoint, Status};
-use crate::event::{Disagreement, Event, SharedValue};
-use crate::heart_beat::HeartBeat;
-use crate::heartbeat_stats::SuspicionRecord;
+use crate::detect::Detection;
+use crate::endpoint::Endpoint;
+use crate::event::{Event, SharedValue};
+use crate::exchange::Exchanges;
+use crate::expiry::Expiry;
+use crate::heartbeat_stats::PhiLog;
 use crate::message::Message;
-use crate::notation::Exchange;
 use crate::persistence::Persistence;
 use crate::rebuild::Rebuild;
+use crate::remove::Tombstones;
 use crate::repair::Repair;
 use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
-use crate::store::StoreStatus;
+use crate::store::StoreLink;
 use crate::table::Table;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
+use crate::versions::Versions;
 use bruit_kit::{Hlc, Schema};
 use bruit_proto::{
-    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, Time, Wire, mutant,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room, Sorted, Wire, mutant,
 };
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A timer of [`State`].
@@ -51,8 +54,6 @@ pub(crate) enum Phase {
     Stopped,
 }
 
-/// The interval at which a node without rounds checks for expired nodes. It is short compared with the expiry of three days.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// The bytes reserved for the checksum when changes are piggybacked.
 const SUM_ROOM: usize = 8;
 
@@ -62,47 +63,22 @@ pub struct State<S: Spread = Relay> {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
     pub(crate) table: Table,
-    /// The last version issued. It never decreases, even across generations.
-    pub(crate) last_version: u64,
-    /// The highest generation that this node is known to have had.
-    pub(crate) last_generation: Option<u64>,
-    pub(crate) persistence: Option<Box<Persistence>>,
+    pub(crate) phase: Phase,
+    pub(crate) versions: Versions,
     pub(crate) hlc: Hlc,
-    /// The status of the key-value store that holds shared keys, if there is one.
-    pub(crate) store_status: Option<StoreStatus>,
-    /// The last key that was checked for mirroring to members without the store.
-    pub(crate) mirror_cursor: Option<Key>,
-    /// The tombstones of the shared keys that this node removed, with their timestamps.
-    pub(crate) removed: BTreeMap<Key, Hlc>,
     pub(crate) validator: Validator,
     /// The strategy that disseminates changes ahead of the exchange.
     pub(crate) spread: S,
-    pub(crate) seeds: Vec<PeerId>,
-    pub(crate) phase: Phase,
-    /// The remote nodes that are alive, sorted by id.
-    pub(crate) live: Vec<PeerId>,
-    /// The recently dropped nodes, with their generation and the end of their quarantine. Bounded by [`Config::nodes`].
-    pub(crate) quarantine: BTreeMap<PeerId, (u64, Time)>,
-    /// The index of the next step within the current round.
-    pub(crate) round_step: u32,
-    /// The time before which phi is not evaluated, after a local pause.
-    pub(crate) phi_suspended_until: Time,
-    /// The time of the last local or received change.
-    pub(crate) last_change: Option<Time>,
-    /// The earliest time at which a checksum mismatch may start another exchange.
-    pub(crate) next_exchange: Time,
-    sweeping: bool,
-    /// The announced keys that are waiting for their second dissemination.
-    pub(crate) announced: BTreeSet<Key>,
-    pub(crate) rebuild: Option<Rebuild>,
+    pub(crate) repeats: Repeats,
+    pub(crate) exchanges: Exchanges,
     pub(crate) repair: Repair,
-    /// A peer, and its checksum of the nodes that its next SYN omits.
-    pub(crate) omitted_checksum: Option<(PeerId, u64)>,
-    pub(crate) pending_trace: Option<Exchange>,
-    pub(crate) trace: Option<Exchange>,
-    pub(crate) disagreements: VecDeque<Disagreement>,
-    /// The latest suspicion record of each recently suspected node.
-    pub(crate) suspicions: VecDeque<SuspicionRecord>,
+    pub(crate) rebuild: Option<Rebuild>,
+    pub(crate) detection: Detection,
+    pub(crate) phi_log: PhiLog,
+    pub(crate) expiry: Expiry,
+    pub(crate) tombstones: Tombstones,
+    pub(crate) store: StoreLink,
+    pub(crate) persistence: Option<Box<Persistence>>,
     pub(crate) counters: Counters,
 }
 
@@ -126,42 +102,24 @@ impl<S: Spread> State<S> {
         State {
             me,
             table: Table::new(config.nodes),
-            last_version: 0,
-            last_generation: None,
-            persistence: None,
+            phase: Phase::Running,
+            versions: Versions::default(),
             hlc: Hlc::default(),
-            store_status: None,
-            mirror_cursor: None,
-            removed: BTreeMap::new(),
             validator: Validator::new(config.schemas.clone()),
             spread,
-            seeds: Vec::new(),
-            phase: Phase::Running,
-            live: Vec::new(),
-            quarantine: BTreeMap::new(),
-            round_step: 0,
-            phi_suspended_until: Time::ZERO,
-            last_change: None,
-            next_exchange: Time::ZERO,
-            sweeping: false,
-            announced: BTreeSet::new(),
-            rebuild: None,
+            repeats: Repeats::default(),
+            exchanges: Exchanges::default(),
             repair: Repair::default(),
-            omitted_checksum: None,
-            pending_trace: None,
-            trace: None,
-            disagreements: VecDeque::new(),
-            suspicions: VecDeque::new(),
+            rebuild: None,
+            detection: Detection::default(),
+            phi_log: PhiLog::default(),
+            expiry: Expiry::default(),
+            tombstones: Tombstones::default(),
+            store: StoreLink::default(),
+            persistence: None,
             counters: Counters::default(),
             config,
         }
-    }
-
-    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides liveness.
-    pub fn set_seeds(&mut self, seeds: &[PeerId]) {
-        self.seeds = seeds.iter().copied().filter(|seed| *seed != self.me).collect();
-        self.seeds.sort();
-        self.seeds.dedup();
     }
 
     /// Replaces the schemas for local writes and received values. Values that the old schemas rejected and the new ones allow are
@@ -210,16 +168,6 @@ impl<S: Spread> State<S> {
         matches!(self.phase, Phase::Running)
     }
 
-    /// Returns the last exchange that this node initiated.
-    pub fn trace(&self) -> Option<&Exchange> {
-        self.trace.as_ref()
-    }
-
-    /// Returns the last 256 disagreements between membership and phi, oldest first.
-    pub fn disagreements(&self) -> impl Iterator<Item = &Disagreement> {
-        self.disagreements.iter()
-    }
-
     /// Returns the number of schema violations by node and key.
     pub fn refusals(&self) -> impl Iterator<Item = (PeerId, &Key, u64)> {
         self.validator.refused()
@@ -237,7 +185,8 @@ impl<S: Spread> State<S> {
 
     /// Returns the total number of entries in the internal tables, as a measure of memory use.
     pub fn tracked_entries(&self) -> usize {
-        self.table.len() + self.validator.len() + self.quarantine.len() + self.removed.len() + self.table.store_cache.len()
+        let gone = self.expiry.quarantined() + self.tombstones.timestamps().len();
+        self.table.len() + self.validator.len() + gone + self.table.store_cache.len()
     }
 
     /// Returns the cumulative counters.
@@ -252,7 +201,7 @@ impl<S: Spread> State<S> {
 
     /// Returns the cluster size, from which transmission limits are derived.
     pub(crate) fn cluster_size(&self, cx: &Context<'_, Self>) -> u32 {
-        self.liveness().peers(&Sorted(&self.live), cx.peers).cluster_size()
+        self.liveness().peers(&Sorted(self.detection.live()), cx.peers).cluster_size()
     }
 
     /// Returns this node's own endpoint.
@@ -260,45 +209,12 @@ impl<S: Spread> State<S> {
         &self.table.get(self.me).expect("the local node's entry is created at the start").endpoint
     }
 
-    /// Issues the next version, for a heartbeat or a value.
-    pub(crate) fn next_version(&mut self) -> u64 {
-        self.last_version += 1;
-        self.last_version
-    }
-
-    pub(crate) fn beat(&mut self) {
-        let version = self.next_version();
-        self.table.change(self.me, |own| own.heart_beat.version = version);
-    }
-
-    /// Starts running in a generation above all known ones. `seen` is the generation that the shadow round found.
-    pub(crate) fn start(&mut self, cx: &mut Context<'_, Self>, seen: Option<u64>) {
-        self.phase = Phase::Running;
-        let generation = self.unique_generation(HeartBeat::next_generation(self.last_generation, seen, cx.wall.0 / 1000));
-        self.switch_generation(cx, generation);
-        self.restore_shared(cx);
-        if self.config.beats() {
-            let first = cx.rng.between(Duration::ZERO, self.config.every);
-            cx.set(Timer::Round, first);
-        }
-    }
-
-    /// Switches to `generation` and disseminates the whole state. Values keep their versions, because the counter never resets.
-    pub(crate) fn switch_generation(&mut self, cx: &mut Context<'_, Self>, generation: u64) {
-        self.last_generation = Some(generation);
-        self.table.change(self.me, |own| own.heart_beat.generation = generation);
-        self.persist_generation(cx);
-        self.beat();
-        self.spread.forget(self.me);
-        self.disseminate(cx, self.me, 0, None);
-    }
-
     /// Pushes the state of `node` above a version to a few peers, and queues it for piggybacking.
     pub(crate) fn disseminate(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
         if !self.config.spread {
             return;
         }
-        let (live, mut out) = (Sorted(&self.live), Vec::new());
+        let (live, mut out) = (Sorted(self.detection.live()), Vec::new());
         let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
         let Some(delta) = self.table.delta(node, above, cx.now) else { return };
@@ -308,59 +224,6 @@ impl<S: Spread> State<S> {
                 self.counters.relayed += 1;
                 cx.send(*peer, Message::News(delta.clone()));
             }
-        }
-    }
-
-    /// Schedules a sweep for expired nodes, unless one is scheduled or rounds perform it.
-    pub(crate) fn sweep_later(&mut self, cx: &mut Context<'_, Self>) {
-        if !self.config.beats() && !std::mem::replace(&mut self.sweeping, true) {
-            cx.set(Timer::Sweep, SWEEP_INTERVAL);
-        }
-    }
-
-    pub(crate) fn sweep(&mut self, cx: &mut Context<'_, Self>) {
-        let (now, expire) = (cx.now, self.config.expire);
-        self.inherit(cx);
-        self.quarantine.retain(|_, (_, until)| now < *until);
-        let (mut gone, mut has_dead) = (Vec::new(), false);
-        for (node, entry) in self.dead_nodes() {
-            has_dead = true;
-            if entry.last_seen.age(now) >= expire && gone.len() < MAX_NODES_PER_ROUND {
-                gone.push(node);
-            }
-        }
-        for node in gone {
-            self.drop_node(cx, node);
-        }
-        if !self.config.beats() && (has_dead || !self.quarantine.is_empty()) {
-            self.sweep_later(cx);
-        }
-    }
-
-    /// Makes room for a new live node if the table is full, by dropping the node that has been dormant longest.
-    pub(crate) fn make_room(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
-        if self.table.len() < self.config.nodes || self.table.get(node).is_some() {
-            return;
-        }
-        let is_dormant = self.dormant_filter(cx.now);
-        let gone = self.dead_nodes().filter(|x| is_dormant(x.1)).max_by_key(|x| x.1.last_seen.age(cx.now)).map(|x| x.0);
-        if let Some(gone) = gone {
-            self.drop_node(cx, gone);
-        }
-    }
-
-    /// Drops a node, and quarantines it so that peers that have not dropped it yet cannot bring it back.
-    fn drop_node(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
-        let before = self.table.visible_values(node);
-        let Some(entry) = self.table.remove(node) else { return };
-        self.validator.forget(node);
-        self.spread.forget(node);
-        if self.quarantine.len() < self.config.nodes {
-            let until = cx.now + self.config.quarantine;
-            self.quarantine.insert(node, (entry.endpoint.heart_beat.generation, until));
-        }
-        if entry.endpoint.status != Status::Removed {
-            self.notify_node_removed(cx, node, self.table.vanished(node, before));
         }
     }
 
@@ -443,10 +306,7 @@ impl<S: Spread> Protocol for State<S> {
             Timer::Shadow => self.retry_shadow(cx),
             Timer::Keep => self.flush(cx),
             Timer::Rebuild => self.rebuild(cx),
-            Timer::Sweep => {
-                self.sweeping = false;
-                self.sweep(cx);
-            }
+            Timer::Sweep => self.on_sweep_timer(cx),
         }
     }
 
@@ -464,8 +324,7 @@ impl<S: Spread> Protocol for State<S> {
     }
 
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
-        self.phi_suspended_until = cx.now + self.config.guard;
-        self.table.iter_mut().filter_map(|(_, entry)| entry.arrivals.as_mut()).for_each(|arrivals| arrivals.pause(lost));
+        self.discount_pause(cx.now, lost);
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {

@@ -30,6 +30,21 @@ pub struct StoreStatus {
     pub settled: bool,
 }
 
+/// The connection to the key-value store that holds shared keys.
+#[derive(Debug, Default)]
+pub(crate) struct StoreLink {
+    /// The status of the store, if there is one.
+    status: Option<StoreStatus>,
+    /// The last key that was checked for mirroring to members without the store.
+    mirror_cursor: Option<Key>,
+}
+
+impl StoreLink {
+    pub(crate) fn is_present(&self) -> bool {
+        self.status.is_some()
+    }
+}
+
 impl<S: Spread> State<S> {
     /// Takes the writes to shared keys that the store must be given: those made since the last call, locally or by members
     /// without the store. The first call returns all shared keys.
@@ -113,7 +128,7 @@ impl<S: Spread> State<S> {
     /// Updates the status of the store, and publishes or withdraws shared keys accordingly. Call this about once a second.
     pub fn set_store_status(&mut self, cx: &mut Context<'_, Self>, status: StoreStatus) {
         let settled = status.settled && status.without.is_empty();
-        let status = self.store_status.insert(status);
+        let status = self.store.status.insert(status);
         if !status.without.is_empty() {
             self.mirror_shared_keys(cx);
         } else if settled && self.is_running() {
@@ -158,28 +173,28 @@ impl<S: Spread> State<S> {
 
     /// Returns whether shared keys are written only to the store, because all members have it.
     pub(crate) fn uses_store_only(&self) -> bool {
-        self.store_status.as_ref().is_some_and(|status| status.without.is_empty())
+        self.store.status.as_ref().is_some_and(|status| status.without.is_empty())
     }
 
     /// Publishes keys of the store for the members that lack it. Each call checks the next batch of keys.
     fn mirror_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
         let mut checked = 0;
         let (mut unpublished, mut last) = (Vec::new(), None);
-        for (key, writer, value) in self.table.store_cache.values(self.mirror_cursor.as_ref()).take(MIRROR_BATCH) {
+        for (key, writer, value) in self.table.store_cache.values(self.store.mirror_cursor.as_ref()).take(MIRROR_BATCH) {
             (checked, last) = (checked + 1, Some(key.clone()));
             let is_current = |(_, other): (PeerId, &Value)| other.stamp >= value.stamp;
             if self.is_publisher_for(cx, writer) && !self.table.published(key).any(is_current) {
                 unpublished.push((key.clone(), value.clone()));
             }
         }
-        self.mirror_cursor = last.filter(|_| checked == MIRROR_BATCH);
+        self.store.mirror_cursor = last.filter(|_| checked == MIRROR_BATCH);
         self.republish_all(cx, &unpublished);
     }
 
     /// Returns whether this node must publish the keys of `writer`: it is the writer, or the writer is no longer a member and
     /// this node is the next in id order that has the store.
     fn is_publisher_for(&self, cx: &Context<'_, Self>, writer: PeerId) -> bool {
-        let lacks = |peer: &PeerId| self.store_status.as_ref().is_some_and(|status| status.without.binary_search(peer).is_ok());
+        let lacks = |peer: &PeerId| self.store.status.as_ref().is_some_and(|status| status.without.binary_search(peer).is_ok());
         if writer == self.me || cx.peers.is_member(writer) {
             return writer == self.me;
         }
@@ -190,7 +205,7 @@ impl<S: Spread> State<S> {
 
     /// Writes a shared key only to the store. Returns its version, or `None` if the store or the cache is full.
     pub(crate) fn write_to_store(&mut self, cx: &mut Context<'_, Self>, key: Key, write: SharedWrite) -> Option<u64> {
-        if self.store_status.as_ref().is_some_and(|status| status.full) || !self.table.store_cache.has_room(&key) {
+        if self.store.status.as_ref().is_some_and(|status| status.full) || !self.table.store_cache.has_room(&key) {
             return None;
         }
         self.apply_write(cx, &key, &write);
@@ -201,7 +216,7 @@ impl<S: Spread> State<S> {
 
     /// Returns a node, live or not, that would keep publishing `key` after its removal from the store.
     fn remaining_publisher(&self, key: &Key) -> Option<PeerId> {
-        let status = self.store_status.as_ref()?;
+        let status = self.store.status.as_ref()?;
         let lacks_store = |node| status.without.binary_search(&node).is_ok() || self.get(node, status.mark).is_none();
         self.table.published(key).map(|published| published.0).find(|node| *node != self.me && lacks_store(*node))
     }

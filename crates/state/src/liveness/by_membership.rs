@@ -6,9 +6,6 @@ use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
-/// The maximum number of recorded disagreements, of 40 bytes each.
-const MAX_DISAGREEMENTS: usize = 256;
-
 /// Liveness decided by the membership protocol, which also probes dead nodes. Disagreements with phi are only recorded.
 pub(super) struct ByMembership;
 
@@ -50,11 +47,7 @@ impl<S: Spread> Liveness<S> for ByMembership {
     }
 
     fn on_disagreement(&self, state: &mut State<S>, _: &mut Context<'_, State<S>>, disagreement: Disagreement) {
-        state.counters.disagreements += 1;
-        if state.disagreements.len() == MAX_DISAGREEMENTS {
-            state.disagreements.pop_front();
-        }
-        state.disagreements.push_back(disagreement);
+        state.record_disagreement(disagreement);
     }
 }
 
@@ -65,7 +58,7 @@ impl<S: Spread> State<S> {
         let new = self.table.get(node).is_none();
         let Some(entry) = self.table.entry(node, cx.now) else { return };
         let was_alive = entry.alive;
-        self.quarantine.remove(&node);
+        self.expiry.end_quarantine(node);
         if new {
             cx.notify(Event::Joined(node));
         }

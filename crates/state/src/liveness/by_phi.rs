@@ -36,7 +36,7 @@ impl<S: Spread> Liveness<S> for ByPhi {
     }
 
     fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
-        if state.seeds.is_empty() { state.start(cx, None) } else { state.begin_shadow(cx) }
+        if state.detection.seeds().is_empty() { state.start(cx, None) } else { state.begin_shadow(cx) }
     }
 
     fn on_peer(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>, node: PeerId, change: Change) {
@@ -64,7 +64,7 @@ impl<S: Spread> Liveness<S> for ByPhi {
         if status != Status::Running {
             return state.mark_dead(cx, node);
         }
-        state.live.retain(|peer| *peer != node);
+        state.detection.remove_live(node);
         if let Some(entry) = state.table.get_mut(node) {
             entry.alive = false;
         }

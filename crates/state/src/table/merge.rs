@@ -1,0 +1,287 @@
+//! Merges a delta into the table.
+
+use super::{LastSeen, Table};
+use crate::delta::Delta;
+use crate::endpoint::{Endpoint, Status};
+use crate::heart_beat::HeartBeat;
+use crate::value::{Key, Value};
+use bruit_proto::{PeerId, Time, mutant};
+use std::sync::Arc;
+
+/// The effect of a delta on the table's entry for its node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// The node was unknown.
+    Joined,
+    /// The node started a generation. Previously only its id or an earlier generation was known.
+    NewGeneration {
+        /// Whether an earlier generation was known.
+        restarted: bool,
+        /// The shared values of the earlier generation that the delta does not contain.
+        lost: Vec<(Key, Value)>,
+    },
+    /// The same process started a new generation to remove keys. Contains the shared values that the delta does not republish.
+    Continued(Vec<(Key, Value)>),
+    /// The known generation advanced.
+    Newer,
+    /// The node shut down gracefully.
+    Shutdown,
+    /// The node was removed.
+    Removed,
+    /// The delta contained nothing new.
+    Duplicate,
+    /// The delta skips versions. Everything above this version must be requested.
+    Gap(u64),
+    /// The delta exceeds a limit, for the given reason.
+    Refused(&'static str),
+}
+
+/// The effects of a delta on its node and on keys.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) effect: Effect,
+    pub(crate) changed: Vec<(Key, Arc<str>)>,
+    /// The keys that no longer have a value.
+    pub(crate) gone: Vec<Key>,
+}
+
+impl From<Effect> for Outcome {
+    fn from(effect: Effect) -> Self {
+        Outcome { effect, changed: Vec::new(), gone: Vec::new() }
+    }
+}
+
+impl Table {
+    /// Applies a delta if it is new and within the limits. `accept` decides which of its values are stored.
+    pub(crate) fn apply(&mut self, delta: &Delta, now: Time, accept: &mut dyn FnMut(&Key, &Value) -> bool) -> Outcome {
+        let known = self.entries.get(delta.node).is_some();
+        let held = self.entries.get(delta.node).map_or(HeartBeat::default(), |entry| entry.endpoint.heart_beat);
+        let (status, max) = self
+            .entries
+            .get(delta.node)
+            .map_or((Status::Running, 0), |entry| (entry.endpoint.status, entry.endpoint.max_version()));
+        if held.generation > 0 && delta.generation > held.generation.saturating_add(HeartBeat::MAX_GENERATION_JUMP) {
+            return Effect::Refused("generation from too far ahead").into();
+        }
+        let removes = delta.status == Status::Removed;
+        let later = delta.generation > held.generation;
+        if delta.generation < held.generation {
+            return Effect::Duplicate.into();
+        }
+        if !later && status == Status::Removed {
+            return Effect::Duplicate.into();
+        }
+        let have = if later { 0 } else { max };
+        if delta.above > have && !removes && !mutant("gaps are not seen") {
+            return Effect::Gap(have).into();
+        }
+        if !later && !removes && delta.digest().version <= max {
+            return Effect::Duplicate.into();
+        }
+        let Some(entry) = self.entry(delta.node, now) else { return Effect::Refused("more nodes than there may be").into() };
+        entry.last_seen = LastSeen::aged(delta.age, now);
+        if removes {
+            return Outcome { gone: self.mark_removed(delta.node, delta.generation), ..Effect::Removed.into() };
+        }
+        let (mut lost, same_process) = (Vec::new(), later && status == Status::Running && self.is_same_process(delta, max));
+        let discarded = if later && !same_process { self.visible_values(delta.node) } else { Vec::new() };
+        if later {
+            lost = self.start_generation(delta.node, delta.generation, same_process);
+            lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
+        }
+        let (changed, mut gone) = self.apply_values(delta, accept);
+        gone.extend(self.vanished(delta.node, discarded).into_iter().filter(|key| changed.iter().all(|new| new.0 != *key)));
+        let effect = match (known, later) {
+            (_, false) if delta.status == Status::Shutdown && status != Status::Shutdown => Effect::Shutdown,
+            (false, _) => Effect::Joined,
+            _ if same_process => Effect::Continued(lost),
+            (true, true) => Effect::NewGeneration { restarted: held.generation > 0, lost },
+            (true, false) => Effect::Newer,
+        };
+        Outcome { effect, changed, gone }
+    }
+
+    /// Returns whether a new generation appears to come from the same process: it continues the version counter, which a new
+    /// process restarts at one, or repeats a known value. A false positive loses no data.
+    fn is_same_process(&self, delta: &Delta, max: u64) -> bool {
+        let Some(entry) = self.entries.get(delta.node).filter(|entry| !entry.endpoint.is_blank()) else { return false };
+        let is_repeated = |(key, value): &(Key, Value)| entry.endpoint.get(key) == Some(value);
+        delta.status == Status::Running && (delta.digest().version > max || delta.values.iter().any(is_repeated))
+    }
+
+    /// Starts a new generation of `node`. Returns the shared values of the previous one.
+    pub(crate) fn start_generation(&mut self, node: PeerId, generation: u64, same_process: bool) -> Vec<(Key, Value)> {
+        let Some(old) = self.change(node, |endpoint| {
+            let old = endpoint.clone();
+            endpoint.start_generation(generation, same_process);
+            old
+        }) else {
+            return Vec::new();
+        };
+        if !same_process {
+            if let Some(entry) = self.entries.get_mut(node) {
+                entry.arrivals = None;
+            }
+            self.update_visible_keys(&old);
+        }
+        old.values().filter(|x| x.0.is_shared()).map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    /// Replaces the state of `node` with a tombstone for `generation` and all earlier ones. Returns the keys that lost their value.
+    pub(crate) fn mark_removed(&mut self, node: PeerId, generation: u64) -> Vec<Key> {
+        let before = self.visible_values(node);
+        self.start_generation(node, generation, false);
+        self.change(node, |endpoint| endpoint.status = Status::Removed);
+        if let Some(entry) = self.entries.get_mut(node) {
+            entry.alive = false;
+        }
+        self.vanished(node, before)
+    }
+
+    /// Stores the values and heartbeat of a delta. Returns the visible values that changed, and the keys that were removed.
+    fn apply_values(&mut self, delta: &Delta, accept: &mut dyn FnMut(&Key, &Value) -> bool) -> (Vec<(Key, Arc<str>)>, Vec<Key>) {
+        let (mut changed, mut gone) = (Vec::new(), Vec::new());
+        for (key, value) in &delta.values {
+            let old = self.entries.get(delta.node).and_then(|entry| entry.endpoint.get(key));
+            if old.is_some_and(|old| old.version >= value.version) {
+                continue;
+            }
+            let same = old.is_some_and(|old| old.value == value.value);
+            let mut put = || {
+                let first = self.put(delta.node, key, value.clone());
+                first.or_else(|_| {
+                    gone.extend(self.drop_carried_over(delta.node));
+                    self.put(delta.node, key, value.clone())
+                })
+            };
+            match accept(key, value).then(&mut put) {
+                Some(Ok(visible)) if visible && !same => changed.push((key.clone(), value.value.clone())),
+                Some(Ok(_)) => {}
+                // The value is not stored, but the version advances so that it is not requested again.
+                Some(Err(_)) | None => self.advance_version(delta.node, value.version),
+            }
+        }
+        let (node, heartbeat, status) = (delta.node, delta.heartbeat, delta.status);
+        self.change(node, |endpoint| {
+            endpoint.heart_beat.version = endpoint.heart_beat.version.max(heartbeat);
+            endpoint.status = endpoint.status.max(status);
+        });
+        // Only a complete delta has a heartbeat.
+        if heartbeat > 0 {
+            gone.extend(self.drop_carried_over(node));
+        }
+        gone.retain(|key| self.entries.get(node).is_some_and(|entry| entry.endpoint.get(key).is_none()));
+        (changed, gone)
+    }
+
+    /// Drops the carried-over values of `node` that it did not republish. Returns the keys of those that were visible.
+    fn drop_carried_over(&mut self, node: PeerId) -> Vec<Key> {
+        let mut gone = self.change(node, Endpoint::drop_carried_over).unwrap_or_default();
+        gone.retain(|key| self.hide(node, key));
+        gone
+    }
+
+    fn advance_version(&mut self, node: PeerId, version: u64) {
+        self.change(node, |endpoint| endpoint.heart_beat.version = endpoint.heart_beat.version.max(version));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::checksum_of;
+    use bruit_kit::Hlc;
+
+    const NOW: Time = Time(1_000_000);
+
+    fn delta(generation: u64, above: u64, heartbeat: u64, versions: &[u64]) -> Delta {
+        let value = |version: u64| Value { value: format!("v{version}").into(), version, stamp: None };
+        let values = versions.iter().map(|v| (Key::own(&format!("k{}", v % 10)), value(*v))).collect();
+        Delta { node: PeerId(7), generation, status: Status::Running, above, heartbeat, age: 0, values }
+    }
+
+    fn removal(generation: u64) -> Delta {
+        Delta { status: Status::Removed, ..delta(generation, 0, 0, &[]) }
+    }
+
+    fn new_generation(restarted: bool) -> Effect {
+        Effect::NewGeneration { restarted, lost: vec![] }
+    }
+
+    /// Applies `update` to a table that holds generation 5 of node 7, with value versions 3 and 4 and heartbeat 9.
+    fn check(update: Delta, effect: Effect, digest: (u64, u64)) {
+        let mut table = Table::new(2);
+        assert_eq!(table.apply(&delta(5, 0, 9, &[3, 4]), NOW, &mut |_, _| true).effect, Effect::Joined);
+        assert_eq!(table.apply(&update, NOW, &mut |_, _| true).effect, effect, "{update:?}");
+        let held = table.get(PeerId(7)).unwrap().endpoint.digest(PeerId(7));
+        assert_eq!((held.generation, held.version), digest, "{update:?}");
+        assert_eq!(table.checksum(), checksum_of(table.digests(PeerId(1), PeerId(9))), "the checksum is up to date");
+    }
+
+    #[test]
+    fn effect_of_each_kind_of_delta() {
+        // the same generation, with and without new versions
+        check(delta(5, 4, 10, &[]), Effect::Newer, (5, 10));
+        check(delta(5, 9, 0, &[13]), Effect::Newer, (5, 13));
+        check(delta(5, 0, 9, &[3, 4]), Effect::Duplicate, (5, 9));
+        check(delta(5, 0, 2, &[]), Effect::Duplicate, (5, 9));
+        // gaps
+        check(delta(5, 11, 0, &[13]), Effect::Gap(9), (5, 9));
+        check(delta(6, 2, 8, &[]), Effect::Gap(0), (5, 9));
+        // other generations
+        check(delta(6, 0, 1, &[]), new_generation(true), (6, 1));
+        check(delta(4, 0, 99, &[]), Effect::Duplicate, (5, 9));
+        check(delta(6 + HeartBeat::MAX_GENERATION_JUMP, 0, 1, &[]), Effect::Refused("generation from too far ahead"), (5, 9));
+        // shutdown, and removal of the current, an earlier and a later generation
+        check(Delta { status: Status::Shutdown, ..delta(5, 4, 10, &[]) }, Effect::Shutdown, (5, 10));
+        check(removal(5), Effect::Removed, (5, HeartBeat::REMOVED));
+        check(removal(4), Effect::Duplicate, (5, 9));
+        check(removal(6), Effect::Removed, (6, HeartBeat::REMOVED));
+    }
+
+    #[test]
+    fn removed_node_returns_only_in_a_higher_generation() {
+        let mut table = Table::new(2);
+        let mut apply = |delta: Delta| table.apply(&delta, NOW, &mut |_, _| true).effect;
+        assert_eq!(apply(removal(5)), Effect::Removed);
+        assert_eq!(apply(delta(5, 0, 99, &[3])), Effect::Duplicate);
+        assert_eq!(apply(delta(6, 0, 1, &[])), new_generation(true));
+        assert_eq!(apply(removal(5)), Effect::Duplicate);
+    }
+
+    #[test]
+    fn rejected_value_is_not_requested_again() {
+        let mut table = Table::new(2);
+        table.apply(&delta(5, 0, 0, &[3, 4]), NOW, &mut |key, _| key.name.as_ref() != "k4");
+        let endpoint = &table.get(PeerId(7)).unwrap().endpoint;
+        assert_eq!((endpoint.max_version(), endpoint.values().len()), (4, 1));
+    }
+
+    #[test]
+    fn node_limit_is_enforced() {
+        let mut table = Table::new(2);
+        let mut apply = |node| table.apply(&Delta { node: PeerId(node), ..delta(5, 0, 1, &[]) }, NOW, &mut |_, _| true).effect;
+        assert_eq!(
+            [apply(1), apply(2), apply(3)],
+            [Effect::Joined, Effect::Joined, Effect::Refused("more nodes than there may be")]
+        );
+        assert_eq!((table.len(), table.full), (2, 1));
+    }
+
+    #[test]
+    fn latest_timestamp_wins_and_id_breaks_ties() {
+        let mut table = Table::new(4);
+        let key = Key::shared("bucket", "n_val");
+        let mut put = |node: u64, stamp: u64| {
+            let value = Value { value: format!("{node}").into(), version: stamp, stamp: Some(Hlc(stamp)) };
+            let update = Delta { node: PeerId(node), values: vec![(key.clone(), value)], ..delta(5, 0, 0, &[]) };
+            table.apply(&update, NOW, &mut |_, _| true).changed.len()
+        };
+        assert_eq!([put(2, 50), put(3, 40), put(1, 50), put(4, 50)], [1, 0, 0, 1]);
+        assert_eq!(table.visible(&key).unwrap().0, PeerId(4));
+        table.remove(PeerId(4));
+        assert_eq!(table.visible(&key).unwrap().0, PeerId(2));
+        table.mark_removed(PeerId(2), 5);
+        assert_eq!(table.visible(&key).unwrap().0, PeerId(1));
+    }
+}
