@@ -2,7 +2,6 @@ use crate::digest::Digest;
 use crate::heart_beat::HeartBeat;
 use crate::value::{Key, Value};
 use bruit_proto::PeerId;
-use std::collections::BTreeMap;
 
 /// The lifecycle status of a node in its current generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -31,7 +30,8 @@ pub struct Endpoint {
 /// The values that a node has published.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 struct Values {
-    by_key: BTreeMap<Key, Value>,
+    /// Sorted by key, without spare capacity: a table holds a few values for each of thousands of nodes.
+    by_key: Vec<(Key, Value)>,
     bytes: usize,
     /// The highest version of any value. A value is only ever replaced by a later one.
     latest: u64,
@@ -65,17 +65,21 @@ impl Endpoint {
 
     /// Returns the value of `key`. Version 0 marks a value of the previous generation that has not been republished yet.
     pub fn get(&self, key: &Key) -> Option<&Value> {
-        self.values.as_ref()?.by_key.get(key)
+        self.find(&key.namespace, &key.name)
+    }
+
+    pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<&Value> {
+        let values = self.values.as_ref()?;
+        Some(&values.by_key[values.position(namespace, name).ok()?].1)
     }
 
     /// Returns all values, sorted by key.
     pub fn values(&self) -> impl ExactSizeIterator<Item = (&Key, &Value)> {
-        self.by_key().iter()
+        self.by_key().iter().map(|(key, value)| (key, value))
     }
 
-    fn by_key(&self) -> &BTreeMap<Key, Value> {
-        static NONE: BTreeMap<Key, Value> = BTreeMap::new();
-        self.values.as_ref().map_or(&NONE, |values| &values.by_key)
+    fn by_key(&self) -> &[(Key, Value)] {
+        self.values.as_ref().map_or(&[][..], |values| &values.by_key)
     }
 
     /// Returns the digest of this endpoint, which belongs to `node`.
@@ -85,19 +89,19 @@ impl Endpoint {
 
     /// Returns the highest value version that is at most `version`. A peer that has it lacks no value up to `version`.
     pub(crate) fn floor(&self, version: u64) -> u64 {
-        self.by_key().values().map(|value| value.version).filter(|v| *v <= version).max().unwrap_or(0)
+        self.values().map(|(_, value)| value.version).filter(|v| *v <= version).max().unwrap_or(0)
     }
 
     /// Returns the values above `version`, in ascending version order.
     pub(crate) fn above(&self, version: u64) -> Vec<(&Key, &Value)> {
-        let mut newer: Vec<_> = self.by_key().iter().filter(|x| x.1.version > version).collect();
+        let mut newer: Vec<_> = self.values().filter(|x| x.1.version > version).collect();
         newer.sort_by_key(|x| x.1.version);
         newer
     }
 
     /// Adds a value from the key-value store to a snapshot, without checking limits or updating versions.
     pub(crate) fn insert_unchecked(&mut self, key: &Key, value: &Value) {
-        self.values.get_or_insert_default().by_key.insert(key.clone(), value.clone());
+        self.values.get_or_insert_default().insert(key.clone(), value.clone());
     }
 
     pub(crate) fn put(&mut self, key: Key, value: Value) -> Result<(), EndpointFull> {
@@ -111,7 +115,8 @@ impl Endpoint {
         let values = self.values.get_or_insert_default();
         values.bytes = bytes;
         values.latest = values.latest.max(value.version);
-        values.by_key.insert(key, value);
+        values.by_key.reserve_exact(len - had);
+        values.insert(key, value);
         Ok(())
     }
 
@@ -133,7 +138,7 @@ impl Endpoint {
     pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
         let mut values = self.values.take().filter(|_| same_process);
         if let Some(values) = &mut values {
-            values.by_key.values_mut().for_each(|value| value.version = 0);
+            values.by_key.iter_mut().for_each(|(_, value)| value.version = 0);
             (values.latest, values.has_carried_over) = (0, true);
             values.retain(|_, _| true);
         }
@@ -151,10 +156,21 @@ impl Endpoint {
 }
 
 impl Values {
+    fn position(&self, namespace: &str, name: &str) -> Result<usize, usize> {
+        self.by_key.binary_search_by(|(key, _)| (&*key.namespace, &*key.name).cmp(&(namespace, name)))
+    }
+
+    fn insert(&mut self, key: Key, value: Value) {
+        match self.position(&key.namespace, &key.name) {
+            Ok(i) => self.by_key[i].1 = value,
+            Err(i) => self.by_key.insert(i, (key, value)),
+        }
+    }
+
     /// Keeps the values for which `keep` is true. Returns whether any were dropped.
     fn retain(&mut self, keep: impl Fn(&Key, &Value) -> bool) -> bool {
         let before = self.by_key.len();
-        self.by_key.retain(|key, value| keep(key, value));
+        self.by_key.retain(|(key, value)| keep(key, value));
         self.bytes = self.by_key.iter().map(|(key, value)| value.size(key)).sum();
         self.by_key.len() < before
     }

@@ -134,7 +134,7 @@ impl<S: Spread> State<S> {
 
     /// Returns the value of one of `node`'s own keys.
     pub fn get(&self, node: PeerId, key: &str) -> Option<&Value> {
-        self.table.get(node)?.endpoint.get(&Key::own(key))
+        self.table.get(node)?.endpoint.find("", key)
     }
 
     /// Returns the latest value of a shared key.

@@ -14,6 +14,7 @@ use crate::value::Key;
 use bruit_kit::Hlc;
 use bruit_proto::{PeerId, Time, mix};
 use std::collections::BTreeMap;
+use values::Interner;
 
 /// The state of all tracked nodes, including the local node.
 #[derive(Debug)]
@@ -23,6 +24,7 @@ pub(crate) struct Table {
     visible: BTreeMap<Key, (Hlc, PeerId)>,
     /// The shared keys of the key-value store.
     pub(crate) store_cache: StoreCache,
+    interner: Interner,
     checksum: u64,
     max: usize,
     pub(crate) full: u64,
@@ -30,7 +32,15 @@ pub(crate) struct Table {
 
 impl Table {
     pub(crate) fn new(max: usize) -> Table {
-        Table { entries: NodeMap::new(), visible: BTreeMap::new(), store_cache: StoreCache::default(), checksum: 0, max, full: 0 }
+        Table {
+            entries: NodeMap::new(),
+            visible: BTreeMap::new(),
+            store_cache: StoreCache::default(),
+            interner: Interner::default(),
+            checksum: 0,
+            max,
+            full: 0,
+        }
     }
 
     pub(crate) fn get(&self, node: PeerId) -> Option<&Entry> {

@@ -6,8 +6,30 @@ use crate::endpoint::{Endpoint, EndpointFull, Status};
 use crate::store_cache::SharedWrite;
 use crate::value::{Key, Value};
 use bruit_proto::{PeerId, mutant};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The number of keys whose text is shared between endpoints. The keys that all nodes have are among the first to be written.
+const MAX_INTERNED: usize = 32;
+
+/// The first keys that were written, each with its first value. Endpoints that have the same text share its allocation.
+#[derive(Debug, Default)]
+pub(super) struct Interner(BTreeMap<Key, Arc<str>>);
+
+impl Interner {
+    fn intern(&mut self, key: &Key, value: Value) -> (Key, Value) {
+        match self.0.get_key_value(key) {
+            Some((key, text)) if *text == value.value => (key.clone(), Value { value: Arc::clone(text), ..value }),
+            Some((key, _)) => (key.clone(), value),
+            None => {
+                if self.0.len() < MAX_INTERNED && !key.is_shared() {
+                    self.0.insert(key.clone(), Arc::clone(&value.value));
+                }
+                (key.clone(), value)
+            }
+        }
+    }
+}
 
 impl Table {
     /// Returns the writer and latest value of a shared key. The writer's id breaks ties between timestamps.
@@ -33,7 +55,8 @@ impl Table {
     pub(crate) fn put(&mut self, node: PeerId, key: &Key, value: Value) -> Result<bool, EndpointFull> {
         let (stamp, text, is_covered) =
             (value.stamp.unwrap_or_default(), Arc::clone(&value.value), self.store_cache.covers(key, &value));
-        self.change(node, |endpoint| endpoint.put(key.clone(), value)).unwrap_or(Ok(()))?;
+        let (interned, value) = self.interner.intern(key, value);
+        self.change(node, |endpoint| endpoint.put(interned, value)).unwrap_or(Ok(()))?;
         if !key.is_shared() {
             return Ok(true);
         }
