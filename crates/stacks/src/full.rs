@@ -195,7 +195,7 @@ impl Full {
     pub fn with_state(mut self, config: Arc<state::Config>, restored: &Restored) -> Full {
         let me = self.swim().me().id();
         let state_hooks = StateHooks {
-            announce: |state: &mut State, cx, (key, name)| _ = state.set(cx, key, name),
+            announce: |state: &mut State, cx, (key, name)| _ = state.advertise(cx, key, name),
             value: |state, peer, key| state.get(peer, key).map(|current| &*current.value),
             has_state: |state, peer| state.endpoint(peer).is_some_and(|endpoint| !endpoint.is_blank()),
             affected_peer: |event, keys| match event {

@@ -11,14 +11,15 @@ use crate::message::{Ack2, Message};
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::table::Effect;
+use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use bruit_kit::Hlc;
 use bruit_proto::{Context, Origin, PeerId, Time, Wall};
 
 impl<S: Spread> State<S> {
-    /// Applies a delta, and returns whether it was new. `push` is set for a pushed update, which is forwarded if it is new.
-    /// Missing versions are added to `gaps`.
+    /// Applies a delta, and returns whether it was new. A new delta is pushed on if `push` is set, and otherwise forwarded
+    /// along the tree. Missing versions are added to `gaps`.
     pub(crate) fn apply_delta(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -74,8 +75,14 @@ impl<S: Spread> State<S> {
             self.on_heartbeat(cx, node, later);
         }
         self.sweep_later(cx);
+        let above = if later { 0 } else { max };
         if push {
-            self.disseminate(cx, node, if later { 0 } else { max }, from.peer);
+            self.disseminate(cx, node, above, from.peer);
+        } else {
+            self.forward(cx, node, above, from.peer);
+        }
+        if later {
+            self.attach_soon(cx);
         }
         true
     }
@@ -186,6 +193,7 @@ impl<S: Spread> State<S> {
     /// Stops the protocol until the process restarts.
     pub(crate) fn stop(&mut self, cx: &mut Context<'_, Self>) {
         self.phase = Phase::Stopped;
+        self.tree = Tree::default();
         [Timer::Round, Timer::Shadow, Timer::Sweep, Timer::Rebuild].into_iter().for_each(|timer| cx.cancel(timer));
     }
 }

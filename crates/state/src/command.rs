@@ -16,6 +16,13 @@ const MAX_SHUTDOWN_NOTICES: usize = 1_000;
 /// The delay before an announcement is repeated. On a LAN, the first copy has reached every node well before then.
 const ANNOUNCE_REPEAT_DELAY: Duration = Duration::from_millis(100);
 
+/// The preferred way to disseminate a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Route {
+    Push,
+    Tree,
+}
+
 /// The announced keys that are waiting for their second dissemination.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats(BTreeSet<Key>);
@@ -27,7 +34,7 @@ impl<S: Spread> State<S> {
     /// Returns [`Refused`] if the key or value is invalid, the node's state is full, or the node has stopped. Nothing is changed.
     pub fn set(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
         check_name(key)?;
-        self.write(cx, Key::own(key), value)
+        self.write(cx, Key::own(key), value, Route::Push)
     }
 
     /// Sets a key like [`set`](State::set), but disseminates the value twice, so that it takes different paths.
@@ -46,11 +53,26 @@ impl<S: Spread> State<S> {
         Ok(version)
     }
 
+    /// Sets a key like [`set`](State::set), for values that many nodes publish at the same time, such as when they join.
+    ///
+    /// The value travels along a spanning tree, in one copy per node and in batches with other nodes' values. That takes a
+    /// fraction of the traffic, but tens of milliseconds longer. A node takes part in the tree from its first call. The value is
+    /// pushed like any other while heartbeats are enabled, or while some member has endpoint state but does not
+    /// [support](bruit_proto::Peers::supports) wire revision 2.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`set`](State::set).
+    pub fn advertise(&mut self, cx: &mut Context<'_, Self>, key: &str, value: &str) -> Result<u64, Refused> {
+        check_name(key)?;
+        self.enable_tree(cx);
+        self.write(cx, Key::own(key), value, Route::Tree)
+    }
+
     pub(crate) fn repeat_announcements(&mut self, cx: &mut Context<'_, Self>) {
         for key in std::mem::take(&mut self.repeats.0) {
             if let Some(value) = self.own().get(&key).map(|current| current.value.clone()) {
                 // If the repeat is refused, the value has still been disseminated once.
-                _ = self.write(cx, key, &value);
+                _ = self.write(cx, key, &value, Route::Push);
             }
         }
     }
@@ -65,10 +87,10 @@ impl<S: Spread> State<S> {
     pub fn set_in(&mut self, cx: &mut Context<'_, Self>, namespace: &str, key: &str, value: &str) -> Result<u64, Refused> {
         check_name(namespace)?;
         check_name(key)?;
-        self.write(cx, Key::shared(namespace, key), value)
+        self.write(cx, Key::shared(namespace, key), value, Route::Push)
     }
 
-    fn write(&mut self, cx: &mut Context<'_, Self>, key: Key, text: &str) -> Result<u64, Refused> {
+    fn write(&mut self, cx: &mut Context<'_, Self>, key: Key, text: &str, route: Route) -> Result<u64, Refused> {
         if matches!(self.phase, Phase::Stopped) {
             return Err(Refused::Stopped);
         }
@@ -90,7 +112,7 @@ impl<S: Spread> State<S> {
         if !same {
             cx.notify(Event::Changed { node: me, key, value: value.value });
         }
-        if self.is_running() {
+        if self.is_running() && !(route == Route::Tree && self.publish_on_tree(cx, above)) {
             self.disseminate(cx, me, above, None);
         }
         Ok(version)

@@ -113,6 +113,20 @@ impl<S: Spread> State<S> {
         self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, |entry| may_omit && is_dormant(entry));
     }
 
+    /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise with the checksum of the table.
+    pub(crate) fn start_exchange(&mut self, cx: &mut Context<'_, Self>, with: PeerId) {
+        if self.table.known(MIN_ID, MAX_ID).count() <= self.table.len().div_ceil(2) {
+            self.send_syns(cx, Destination::Peer(with), MIN_ID, MAX_ID, |_| false);
+        } else {
+            cx.send(with, self.table_checksum_message(cx.now));
+        }
+    }
+
+    /// Returns a message that makes its receiver start an exchange immediately if its table differs.
+    pub(crate) fn table_checksum_message(&self, now: Time) -> Message {
+        Message::Sums(Sums { from: MIN_ID, parts: vec![(MAX_ID, self.range_checksum(now, MIN_ID, MAX_ID))] })
+    }
+
     /// Returns a predicate for dormant nodes, which rounds omit.
     pub(crate) fn dormant_filter<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
     where
@@ -125,6 +139,9 @@ impl<S: Spread> State<S> {
     /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because the others change constantly.
     fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
         let (beats, is_dormant) = (self.config.beats(), self.dormant_filter(now));
+        if !beats && (from, to) == (MIN_ID, MAX_ID) {
+            return (self.table.checksum() >> 32) as u32;
+        }
         let compared = self.table.known(from, to).filter(|x| !beats || is_dormant(x.1));
         (checksum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
     }
@@ -145,7 +162,7 @@ impl<S: Spread> State<S> {
         self.counters.differing += 1;
         let is_propagating =
             self.config.spread && self.exchanges.last_change.is_some_and(|at| cx.now.since(at) < self.config.every / 5);
-        if !is_propagating && cx.now >= self.exchanges.next_exchange {
+        if !is_propagating && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
             self.exchanges.next_exchange = cx.now + self.config.every / 2;
             self.reconcile_range(cx, from, MIN_ID, MAX_ID);
         }
@@ -209,6 +226,7 @@ impl<S: Spread> State<S> {
             }
         }
         wants.retain(|want| !self.is_quarantined(cx, want.node, want.generation));
+        self.batch_if_linked(cx, from.peer, &mut to_send);
         let (deltas, more) = self.deltas(cx, &wants, &to_send);
         if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
             return;
@@ -222,7 +240,12 @@ impl<S: Spread> State<S> {
     }
 
     /// Returns the deltas above the given versions that fit into a message next to `wants`, and whether any data was left out.
-    fn deltas(&mut self, cx: &mut Context<'_, Self>, wants: &[Digest], to_send: &[(PeerId, u64)]) -> (Vec<Delta>, bool) {
+    pub(crate) fn deltas(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        wants: &[Digest],
+        to_send: &[(PeerId, u64)],
+    ) -> (Vec<Delta>, bool) {
         let all: Vec<Delta> = to_send.iter().filter_map(|(node, above)| self.table.delta(*node, *above, cx.now)).collect();
         let (base, count) = (base(wants, &all), all.len());
         let size = SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
@@ -243,6 +266,7 @@ impl<S: Spread> State<S> {
         }
         self.detect_legacy_peer(cx, from, &ack.deltas);
         let progress = self.apply_deltas(cx, from, &ack.deltas);
+        self.batch_if_linked(cx, from.peer, &mut to_send);
         let (deltas, more) = self.deltas(cx, &[], &to_send);
         if self.exchanges.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
             && let Some(open) = self.exchanges.pending_trace.take()
@@ -285,7 +309,7 @@ impl<S: Spread> State<S> {
     }
 
     /// Applies the deltas of a message, and requests any versions that they skip. Returns whether any delta was new.
-    fn apply_deltas(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) -> bool {
+    pub(crate) fn apply_deltas(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) -> bool {
         let mut gaps = Vec::new();
         let mut is_new = false;
         for delta in deltas {

@@ -21,6 +21,8 @@
 //!   there are no heartbeats. A six-byte checksum is piggybacked on every packet, which is the only cost while states are equal.
 //!   Nodes whose checksums differ locate the difference with range checksums, and exchange only those ranges.
 //! * **Changes** are also pushed to peers immediately, unless [`Config::spread`] is off.
+//! * **Joins** would push every node's state to every node several times. Nodes that [advertise](State::advertise) their first
+//!   keys send them in batches along a spanning tree instead.
 //! * **Removing a node** leaves a tombstone that ranks above every version of its generation. No node has to forge a version
 //!   that the owner never published, and only a higher generation can return. Copies of tombstones and dead nodes carry their
 //!   age, so all nodes drop them at about the same time and reject late copies.
@@ -65,6 +67,7 @@ mod state;
 mod store;
 mod store_cache;
 mod table;
+mod tree;
 mod validator;
 mod value;
 mod versions;

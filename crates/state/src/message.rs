@@ -48,7 +48,8 @@ pub struct Ack {
     pub deltas: Vec<Delta>,
     /// Whether more state is available than fitted into the message.
     pub more: bool,
-    /// Whether the responder is in its own shadow round, and so has no state to offer.
+    /// Whether the responder is in its own shadow round, and so has no state to offer. Without heartbeats there is no shadow
+    /// round, and the flag marks the messages of the tree that [`State::advertise`](crate::State::advertise) uses.
     pub shadow: bool,
 }
 

@@ -72,6 +72,7 @@ impl Notation for Message {
             Message::Sum(sum) => format!("state {sum:012x}"),
             Message::Sums(sums) => format!("state, sums of {} ranges", sums.parts.len()),
             Message::Syn(syn) => listed("SYN", digests(&syn.digests, name)),
+            Message::Ack(ack) if ack.shadow && !ack.deltas.is_empty() => listed("BATCH", deltas(&ack.deltas, name)),
             Message::Ack(ack) => {
                 let bar = if ack.wants.is_empty() || ack.deltas.is_empty() { Vec::new() } else { vec!["|".into()] };
                 listed("ACK", [digests(&ack.wants, name), bar, deltas(&ack.deltas, name)].concat())

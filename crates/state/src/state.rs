@@ -17,6 +17,7 @@ use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
 use crate::store::StoreLink;
 use crate::table::Table;
+use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use crate::versions::Versions;
@@ -30,7 +31,7 @@ use std::sync::Arc;
 /// A timer of [`State`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Runs the next step of a gossip round.
+    /// Runs the next step of a gossip round or, without heartbeats, sends the batches and requests that are due.
     Round,
     /// Retries the shadow round's request or, once the node is running, repeats its announcements. One variant serves both
     /// purposes because programs match on this enum exhaustively.
@@ -70,6 +71,7 @@ pub struct State<S: Spread = Relay> {
     /// The strategy that disseminates changes ahead of the exchange.
     pub(crate) spread: S,
     pub(crate) repeats: Repeats,
+    pub(crate) tree: Tree,
     pub(crate) exchanges: Exchanges,
     pub(crate) repair: Repair,
     pub(crate) rebuild: Option<Rebuild>,
@@ -108,6 +110,7 @@ impl<S: Spread> State<S> {
             validator: Validator::new(config.schemas.clone()),
             spread,
             repeats: Repeats::default(),
+            tree: Tree::default(),
             exchanges: Exchanges::default(),
             repair: Repair::default(),
             rebuild: None,
@@ -180,7 +183,7 @@ impl<S: Spread> State<S> {
 
     /// Returns whether no change is waiting to be sent.
     pub fn is_quiet(&self) -> bool {
-        self.spread.is_quiet()
+        self.spread.is_quiet() && self.tree.is_quiet()
     }
 
     /// Returns the total number of entries in the internal tables, as a measure of memory use.
@@ -211,9 +214,11 @@ impl<S: Spread> State<S> {
 
     /// Pushes the state of `node` above a version to a few peers, and queues it for piggybacking.
     pub(crate) fn disseminate(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
-        if !self.config.spread {
+        let is_own = node == self.me;
+        if !self.config.spread || (is_own && self.tree.is_withholding() && cx.peers.is_empty()) {
             return;
         }
+        let above = if is_own && self.tree.release() { 0 } else { above };
         let (live, mut out) = (Sorted(self.detection.live()), Vec::new());
         let peers = self.liveness().peers(&live, cx.peers);
         let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
@@ -245,8 +250,8 @@ impl<S: Spread> State<S> {
             fits
         });
         // The checksum goes last, so that the receiver applies the changes before comparing. Heartbeats would make it always
-        // differ.
-        if !config.beats() && !mutant("no sum is said") {
+        // differ. A node that is waiting for a link in the tree gets the table from there.
+        if !config.beats() && !self.tree.is_withholding() && !mutant("no sum is said") {
             let _ = room.offer(Message::Sum(table.checksum() & crate::wire::SUM_MASK));
         }
     }
@@ -256,6 +261,7 @@ impl<S: Spread> State<S> {
             Message::Sum(sum) => self.on_sum(cx, from, sum),
             Message::Sums(sums) => self.on_sums(cx, from, &sums),
             Message::Syn(syn) => self.on_syn(cx, from, &syn),
+            Message::Ack(ack) if ack.shadow && self.tree.is_enabled() => self.on_tree_message(cx, from, &ack),
             Message::Ack(ack) => self.on_ack(cx, from, ack),
             Message::Ack2(ack2) => self.on_ack2(cx, from, ack2),
             Message::News(delta) => self.on_push(cx, from, &delta),
@@ -301,6 +307,7 @@ impl<S: Spread> Protocol for State<S> {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
+            Timer::Round if self.tree.is_enabled() => self.on_tree_timer(cx),
             Timer::Round => self.round(cx),
             Timer::Shadow if self.is_running() => self.repeat_announcements(cx),
             Timer::Shadow => self.retry_shadow(cx),
@@ -313,8 +320,11 @@ impl<S: Spread> Protocol for State<S> {
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         if peer != self.me {
             self.liveness().on_peer(self, cx, peer, change);
-            if change == Change::Up && self.is_running() {
-                self.audit_new_peer(cx, peer);
+            if self.is_running() {
+                self.update_tree(cx, peer, change);
+                if change == Change::Up {
+                    self.audit_new_peer(cx, peer);
+                }
             }
         }
     }

@@ -161,7 +161,7 @@ pub(crate) fn digest_size(digest: &Digest, base: u64) -> usize {
     8 + varint_size(digest.generation - base) + varint_size(digest.version)
 }
 
-fn delta_size(delta: &Delta, base: u64) -> usize {
+pub(crate) fn delta_size(delta: &Delta, base: u64) -> usize {
     delta.header(base) + delta.values.iter().map(|(key, value)| value.size(key)).sum::<usize>()
 }
 

@@ -30,6 +30,8 @@ fn samples() -> Vec<Message> {
         Message::Syn(Syn { from: PeerId(2), to: PeerId(2), digests: vec![] }),
         Message::Ack(Ack { wants: all(), deltas: vec![delta(2, 1, 40)], more: true, shadow: false }),
         Message::Ack(Ack { shadow: true, ..Ack::default() }),
+        Message::Ack(Ack { shadow: true, more: true, ..Ack::default() }),
+        Message::Ack(Ack { shadow: true, deltas: vec![delta(2, 4, 6), gone(3), delta(78, 1, 2)], ..Ack::default() }),
         Message::Ack2(Ack2 { deltas: vec![delta(3, 2, 4), gone(4)], more: true }),
         Message::Echo(1),
         Message::Echoed(1),
@@ -74,7 +76,10 @@ fn passes_conformance_tests_in_a_stack() {
     let subject = ConformanceTest {
         ids: (1..=5).map(PeerId).collect(),
         make: &|site| Node::new(PeerId(site.into()), 1, config.clone(), None),
-        greet: &|_, node: &mut Node, cx| {
+        greet: &|site, node: &mut Node, cx| {
+            if site % 2 == 1 {
+                node.in_state(cx, |state, cx| state.advertise(cx, "role", "test")).expect("the write is within the limits");
+            }
             node.in_state(cx, |state, cx| state.set_in(cx, "greetings", "hello", "world").map(drop))
                 .expect("the write is within the limits");
             node.on_peer(cx, PeerId(2), Change::Left);

@@ -1,0 +1,265 @@
+//! A spanning tree that carries the state of joining nodes, with one copy per node and many nodes' updates per packet.
+//!
+//! A node links to a parent with a lower id, so the links form a tree even if member lists differ. The two then reconcile their
+//! tables, and from then on forward to each other whatever they learn, except for pushed updates, which reach every node anyway.
+//! A link lasts until one of its nodes fails, leaves or restarts. The exchange repairs whatever the tree misses.
+//!
+//! The tree is used only while every member that has endpoint state supports it. Otherwise a node pushes its state like any other
+//! change. The messages are ACKs with the shadow flag, which has no other use without heartbeats, and which earlier releases
+//! ignore:
+//!
+//! ```text
+//!   no deltas              a request to link if it comes from a higher id, and its acceptance if from a lower one
+//!   no deltas, and `more`  the sender has no link to the receiver
+//!   deltas                 a batch of updates to apply and forward
+//! ```
+
+mod batch;
+
+use crate::message::{Ack, Ack2, Message, Syn};
+use crate::spread::Spread;
+use crate::state::{State, Timer};
+use batch::Link;
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Rng, Time};
+use std::collections::BTreeMap;
+
+/// The wire revision that adds the tree.
+const REVISION: u8 = 2;
+/// The number of children of a node if all nodes join at once.
+const FAN_OUT: usize = 8;
+/// The maximum number of links. In a cluster that grows one node at a time, the root gets about 8 ln n children. A node that is
+/// refused tries another parent.
+const MAX_LINKS: usize = 64;
+/// The delay before a parent is chosen, in which the rest of the member list arrives.
+const ATTACH_DELAY: Duration = Duration::from_millis(3);
+/// The interval between requests to link. A parent ignores them until it has joined and has the sender in its member list.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of requests to the preferred parent. Later ones go to random candidates.
+const PREFERRED_ATTEMPTS: u32 = 3;
+/// The number of requests, half a second's worth, after which a node pushes its state instead and retries only once per round.
+const MAX_FAST_ATTEMPTS: u32 = 25;
+/// The number of requests after which a node stays without a parent until a member with a lower id joins.
+const MAX_ATTEMPTS: u32 = 50;
+
+/// The local node's place in the tree.
+#[derive(Debug, Default)]
+pub(crate) struct Tree {
+    is_enabled: bool,
+    /// Whether the local node's state is waiting for a link instead of being pushed.
+    is_withholding: bool,
+    parent: Option<PeerId>,
+    /// The last parent. If it has restarted, each of its children would have to send it the whole table.
+    former_parent: Option<PeerId>,
+    /// The links to the parent and the children.
+    links: BTreeMap<PeerId, Link>,
+    attempts: u32,
+    attach_at: Option<Time>,
+    flush_at: Option<Time>,
+    check_at: Option<Time>,
+    /// The earliest time of the next flush.
+    next_flush: Time,
+}
+
+impl Tree {
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    pub(crate) fn is_withholding(&self) -> bool {
+        self.is_withholding
+    }
+
+    /// Stops withholding the local node's state. Returns whether it was withheld.
+    pub(crate) fn release(&mut self) -> bool {
+        std::mem::take(&mut self.is_withholding)
+    }
+
+    /// Returns whether no update is waiting to be forwarded.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.flush_at.is_none()
+    }
+}
+
+fn pick(rng: &mut Rng, peers: &[PeerId]) -> Option<PeerId> {
+    (!peers.is_empty()).then(|| peers[rng.below(peers.len() as u32) as usize])
+}
+
+fn link_message() -> Message {
+    Message::Ack(Ack { shadow: true, ..Ack::default() })
+}
+
+fn unlink_message() -> Message {
+    Message::Ack(Ack { shadow: true, more: true, ..Ack::default() })
+}
+
+impl<S: Spread> State<S> {
+    /// Takes part in the tree from now on, if the settings allow it.
+    pub(crate) fn enable_tree(&mut self, cx: &mut Context<'_, Self>) {
+        if self.tree.is_enabled || self.config.beats() || !self.config.spread || !self.is_running() {
+            return;
+        }
+        self.tree.is_enabled = true;
+        if cx.peers.is_empty() {
+            self.tree.is_withholding = true;
+            self.spread.forget(self.me);
+        } else {
+            self.attach_soon(cx);
+        }
+    }
+
+    /// Sends the local node's state above a version along the tree. Returns `false` if the tree may not reach all nodes.
+    pub(crate) fn publish_on_tree(&mut self, cx: &mut Context<'_, Self>, above: u64) -> bool {
+        let is_attached = self.tree.parent.is_some() || (self.rank_by_id() == 0 && !self.tree.links.is_empty());
+        let is_usable = self.tree.is_withholding || (is_attached && self.legacy_member(cx).is_none());
+        if is_usable {
+            self.forward(cx, self.me, above, None);
+        }
+        is_usable
+    }
+
+    /// Schedules a search for a parent, unless the node has one or is searching.
+    pub(crate) fn attach_soon(&mut self, cx: &mut Context<'_, Self>) {
+        if self.tree.is_enabled && self.tree.parent.is_none() && self.tree.attach_at.is_none() {
+            self.tree.attach_at = Some(cx.now + ATTACH_DELAY);
+            self.set_tree_timer(cx);
+        }
+    }
+
+    pub(crate) fn update_tree(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        match change {
+            Change::Up => {
+                if peer < self.me {
+                    self.tree.attempts = 0;
+                }
+                self.attach_soon(cx);
+            }
+            Change::Down | Change::Left => self.unlink(cx, peer),
+            // A restart changes the member's record.
+            Change::Changed | Change::Suspected if self.tree.parent == Some(peer) => self.unlink(cx, peer),
+            Change::Changed | Change::Suspected => {}
+        }
+    }
+
+    pub(crate) fn on_tree_timer(&mut self, cx: &mut Context<'_, Self>) {
+        let now = cx.now;
+        if self.tree.attach_at.take_if(|at| *at <= now).is_some() {
+            self.attach(cx);
+        }
+        if self.tree.flush_at.take_if(|at| *at <= now).is_some() {
+            self.flush_links(cx);
+        }
+        if self.tree.check_at.take_if(|at| *at <= now).is_some() {
+            self.check_links(cx);
+        }
+        self.set_tree_timer(cx);
+    }
+
+    fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
+        if let Some(at) = [self.tree.attach_at, self.tree.flush_at, self.tree.check_at].into_iter().flatten().min() {
+            cx.set(Timer::Round, at.since(cx.now));
+        }
+    }
+
+    /// Returns the number of live peers with lower ids.
+    fn rank_by_id(&self) -> usize {
+        self.detection.live().partition_point(|peer| *peer < self.me)
+    }
+
+    /// Returns a live member that has endpoint state but does not take part in the tree.
+    fn legacy_member(&self, cx: &Context<'_, Self>) -> Option<PeerId> {
+        let known = self.table.iter().filter(|(node, entry)| *node != self.me && entry.alive && !entry.endpoint.is_blank());
+        known.map(|(node, _)| node).find(|node| !cx.peers.supports(*node, REVISION))
+    }
+
+    /// Sends the next request to link, or falls back to pushing the local node's state.
+    fn attach(&mut self, cx: &mut Context<'_, Self>) {
+        if self.detection.live().is_empty() {
+            return;
+        }
+        let (is_mixed, is_late) = (self.legacy_member(cx).is_some(), self.tree.attempts >= MAX_FAST_ATTEMPTS);
+        if self.tree.is_withholding && (is_mixed || is_late) {
+            self.disseminate(cx, self.me, 0, None);
+        }
+        let Some(peer) = self.candidate(cx, is_late).filter(|_| !is_mixed) else { return };
+        if peer < self.me {
+            cx.send(peer, link_message());
+        }
+        if !cx.peers.supports(peer, REVISION) {
+            // Every release responds with its own state, which shows whether it supports the tree.
+            self.counters.syns += 1;
+            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
+        }
+        self.tree.attempts += 1;
+        self.tree.attach_at = Some(cx.now + if is_late { self.config.every } else { RETRY_INTERVAL });
+    }
+
+    /// Selects the peer to contact: a parent or, for a root that is waiting for its first child, any peer.
+    fn candidate(&self, cx: &mut Context<'_, Self>, is_late: bool) -> Option<PeerId> {
+        let (live, rank) = (self.detection.live(), self.rank_by_id());
+        let lower = &live[..rank];
+        if is_late {
+            // Members without endpoint state never respond.
+            let supporters: Vec<PeerId> = lower.iter().copied().filter(|peer| cx.peers.supports(*peer, REVISION)).collect();
+            return pick(cx.rng, &supporters).filter(|_| self.tree.attempts < MAX_ATTEMPTS);
+        }
+        if lower.is_empty() {
+            return pick(cx.rng, live).filter(|_| self.tree.is_withholding);
+        }
+        if self.tree.attempts >= PREFERRED_ATTEMPTS {
+            return pick(cx.rng, lower);
+        }
+        let preferred = &lower[(rank - 1) / FAN_OUT..];
+        preferred.iter().find(|peer| Some(**peer) != self.tree.former_parent).or(preferred.first()).copied()
+    }
+
+    pub(crate) fn on_tree_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: &Ack) {
+        let Some(peer) = from.peer else { return };
+        if message.more {
+            return self.unlink(cx, peer);
+        }
+        // The checksum that follows in the packet is expected to differ.
+        self.exchanges.record_change(cx.now);
+        if peer > self.me && message.deltas.is_empty() {
+            return self.on_link_request(cx, from, peer);
+        }
+        // A batch also counts as an acceptance, which may have been lost.
+        if peer < self.me && self.tree.parent.is_none() {
+            self.link_to_parent(cx, peer);
+        } else if !self.tree.links.contains_key(&peer) {
+            cx.reply(from.path, unlink_message());
+        }
+        self.on_batch(cx, from, &message.deltas);
+    }
+
+    /// Accepts a child. In a cluster that cannot use the tree, responds with the state of a member that shows why.
+    fn on_link_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, child: PeerId) {
+        if let Some(legacy) = self.legacy_member(cx) {
+            let (deltas, _) = self.deltas(cx, &[], &[(legacy, 0)]);
+            self.counters.ack2s += 1;
+            cx.reply(from.path, Message::Ack2(Ack2 { deltas, more: false }));
+        } else if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
+            self.tree.links.entry(child).or_default();
+            self.tree.is_withholding &= self.rank_by_id() > 0;
+            cx.reply(from.path, link_message());
+        }
+    }
+
+    fn link_to_parent(&mut self, cx: &mut Context<'_, Self>, parent: PeerId) {
+        // The time since the first request is at least a round trip.
+        let round_trip = RETRY_INTERVAL * self.tree.attempts.saturating_sub(1).min(MAX_FAST_ATTEMPTS);
+        (self.tree.parent, self.tree.attach_at, self.tree.is_withholding) = (Some(parent), None, false);
+        self.tree.links.insert(parent, Link::unchecked());
+        self.start_exchange(cx, parent);
+        self.postpone_check(cx.now + round_trip);
+        self.set_tree_timer(cx);
+    }
+
+    fn unlink(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.tree.links.remove(&peer);
+        if self.tree.parent == Some(peer) {
+            (self.tree.parent, self.tree.former_parent, self.tree.attempts) = (None, Some(peer), 0);
+        }
+        // The peer may also have been the last member that kept the cluster from using the tree.
+        self.attach_soon(cx);
+    }
+}

@@ -1,0 +1,139 @@
+//! Forwards updates over the links of the tree in batches, and checks each link afterwards.
+
+use crate::delta::{Delta, fit};
+use crate::message::{Ack, Message};
+use crate::spread::Spread;
+use crate::state::State;
+use crate::wire::delta_size;
+use bruit_proto::{Context, Duration, Origin, PeerId, Time};
+use std::collections::BTreeMap;
+
+/// The minimum interval between flushes. A lone update is forwarded immediately, and those of a burst share packets.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(15);
+/// The maximum number of packets per link and flush: a third of what Linux's default socket buffer holds.
+const MAX_PACKETS_PER_FLUSH: usize = 32;
+/// The time without batches after which a node compares checksums over the links that it has sent on, to detect lost packets.
+const CHECK_DELAY: Duration = Duration::from_millis(50);
+/// The maximum size of a batch without its deltas: tag, flags, base, two counts.
+const BATCH_HEADER_SIZE: usize = 1 + 1 + 7 + 1 + 2;
+/// The number of deltas above which an exchange with a neighbour in the tree continues in batches. Fewer usually fit into a
+/// packet.
+const MAX_DIRECT_DELTAS: usize = 16;
+
+/// The sending side of a link.
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    /// The nodes whose state must be sent, each with the version to send above. At most one entry per known node.
+    queue: BTreeMap<PeerId, u64>,
+    /// Whether anything was sent since the last check.
+    is_unchecked: bool,
+}
+
+impl Link {
+    pub(super) fn unchecked() -> Link {
+        Link { is_unchecked: true, ..Link::default() }
+    }
+
+    fn enqueue(&mut self, node: PeerId, above: u64) {
+        self.queue.entry(node).and_modify(|queued| *queued = above.min(*queued)).or_insert(above);
+    }
+}
+
+impl<S: Spread> State<S> {
+    /// Queues the state of `node` above a version for all neighbours in the tree, except the one that it came `from`.
+    pub(crate) fn forward(&mut self, cx: &mut Context<'_, Self>, node: PeerId, above: u64, from: Option<PeerId>) {
+        let mut is_queued = false;
+        for (peer, link) in &mut self.tree.links {
+            if Some(*peer) == from {
+                link.queue.remove(&node);
+            } else if *peer != node {
+                link.enqueue(node, above);
+                is_queued = true;
+            }
+        }
+        if is_queued {
+            self.flush_soon(cx);
+        }
+    }
+
+    /// Moves the deltas of an exchange to the queue of the link to `peer`, if there is such a link and they are many.
+    pub(crate) fn batch_if_linked(&mut self, cx: &mut Context<'_, Self>, peer: Option<PeerId>, to_send: &mut Vec<(PeerId, u64)>) {
+        if to_send.len() > MAX_DIRECT_DELTAS
+            && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
+        {
+            to_send.drain(..).for_each(|(node, above)| link.enqueue(node, above));
+            self.flush_soon(cx);
+        }
+    }
+
+    pub(super) fn on_batch(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) {
+        if self.tree.check_at.is_some() {
+            self.postpone_check(cx.now);
+        }
+        self.apply_deltas(cx, from, deltas);
+    }
+
+    fn flush_soon(&mut self, cx: &mut Context<'_, Self>) {
+        if self.tree.flush_at.is_none() {
+            self.tree.flush_at = Some(self.tree.next_flush.max(cx.now));
+            self.set_tree_timer(cx);
+        }
+    }
+
+    pub(super) fn flush_links(&mut self, cx: &mut Context<'_, Self>) {
+        let mut links = std::mem::take(&mut self.tree.links);
+        for (peer, link) in &mut links {
+            let mut remainders = Vec::new();
+            for _ in 0..MAX_PACKETS_PER_FLUSH {
+                let deltas = self.next_batch(cx, link, &mut remainders);
+                if deltas.is_empty() {
+                    break;
+                }
+                link.is_unchecked = true;
+                self.counters.relayed += deltas.len() as u64;
+                cx.send(*peer, Message::Ack(Ack { deltas, shadow: true, ..Ack::default() }));
+            }
+            // The rest of a split delta waits for the next flush. If it overtook the first part, the receiver would drop it.
+            link.queue.extend(remainders);
+        }
+        self.tree.next_flush = cx.now + FLUSH_INTERVAL;
+        self.tree.flush_at = links.values().any(|link| !link.queue.is_empty()).then_some(self.tree.next_flush);
+        self.tree.links = links;
+        self.postpone_check(cx.now);
+    }
+
+    /// Takes as many deltas from the queue of a link as fit into a packet. A delta that fits into no packet is split, and
+    /// its rest is added to `remainders`.
+    fn next_batch(&self, cx: &mut Context<'_, Self>, link: &mut Link, remainders: &mut Vec<(PeerId, u64)>) -> Vec<Delta> {
+        let (mut batch, mut room) = (Vec::new(), self.config.packet - BATCH_HEADER_SIZE);
+        while let Some((node, above)) = link.queue.pop_first() {
+            let Some(delta) = self.table.delta(node, above, cx.now) else { continue };
+            if let Some(left) = room.checked_sub(delta_size(&delta, 0)) {
+                room = left;
+                batch.push(delta);
+            } else if batch.is_empty() {
+                let (head, _) = fit(vec![delta], 0, room, &self.config, cx.rng);
+                remainders.extend(head.first().map(|head| (node, head.digest().version)));
+                return head;
+            } else {
+                link.queue.insert(node, above);
+                break;
+            }
+        }
+        batch
+    }
+
+    /// Schedules the check for no earlier than [`CHECK_DELAY`] after `activity`.
+    pub(super) fn postpone_check(&mut self, activity: Time) {
+        self.tree.check_at = self.tree.check_at.max(Some(activity + CHECK_DELAY));
+    }
+
+    pub(super) fn check_links(&mut self, cx: &mut Context<'_, Self>) {
+        let check = self.table_checksum_message(cx.now);
+        for (peer, link) in &mut self.tree.links {
+            if std::mem::take(&mut link.is_unchecked) {
+                cx.send(*peer, check.clone());
+            }
+        }
+    }
+}
