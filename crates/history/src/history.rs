@@ -4,6 +4,7 @@ use crate::entry::{Entry, EntryId, Operation, Refused};
 use crate::entry_log::EntryLog;
 use crate::journal::{self, Journal};
 use crate::message::Message;
+use crate::push::Push;
 use crate::session::{self, SyncSessions};
 use bruit_kit::{Lamport, Seen};
 use bruit_proto::{
@@ -17,7 +18,7 @@ use std::sync::Arc;
 pub enum Timer {
     /// Sends the digest to a random peer, and retries pending replication and failed writes.
     Compare,
-    /// Closes the sync sessions that have nothing left to send.
+    /// Closes the sync sessions that have nothing left to send, and pushes the entries that are due.
     Finish,
 }
 
@@ -48,6 +49,7 @@ pub struct History {
     pub(crate) journal: Journal,
     pub(crate) counters: Counters,
     pub(crate) sessions: SyncSessions,
+    pub(crate) push: Push,
     /// Whether the history has matched a peer's at least once since startup.
     pub(crate) synced: bool,
     clock: Lamport,
@@ -59,6 +61,8 @@ pub struct History {
     pending: Vec<(Receipt, Arc<Entry>)>,
     /// The newest local entry, until it has been sent to a peer.
     pub(crate) unreplicated: Option<EntryId>,
+    /// The stream of the last outbound session, and the entry that was unreplicated when it opened.
+    pub(crate) replicating: Option<(StreamId, EntryId)>,
 }
 
 impl History {
@@ -75,6 +79,7 @@ impl History {
             journal: Journal::default(),
             counters: Counters::default(),
             sessions: session::sessions(me, &config),
+            push: Push::default(),
             synced: false,
             clock: Lamport::default(),
             serial: (mix(session) >> 32) as u32,
@@ -82,6 +87,7 @@ impl History {
             digest_sent_at: Time::ZERO,
             pending: Vec::new(),
             unreplicated: None,
+            replicating: None,
             config,
         };
         history.restore(restored);
@@ -204,7 +210,7 @@ impl History {
 
     /// Adds a local entry to the history once it is persisted, or discards it if the write failed.
     fn on_local_entry_stored(&mut self, cx: &mut Context<'_, Self>, entry: Arc<Entry>, outcome: Result<(), PersistError>) {
-        let id = entry.id;
+        let (id, is_join) = (entry.id, entry.what == Operation::Join);
         if outcome.is_err() {
             self.counters.lost += 1;
             return cx.notify(Event::Lost(id));
@@ -218,17 +224,29 @@ impl History {
             self.on_folded(id);
         }
         self.counters.stored += 1;
+        let is_only_unreplicated = self.unreplicated.is_none();
         self.unreplicated = self.unreplicated.max(Some(id));
         cx.notify(Event::Stored(id));
-        // Replicate now instead of at the next comparison, because the caller may stop this node immediately.
-        self.replicate_local_entries(cx);
+        // Replicate reliably now, because the caller may stop this node immediately. A node that has just joined can wait for its
+        // entry to come back down the tree, which saves a session per node when many join at once.
+        let is_pushed = self.push_local_entry(cx, id, is_only_unreplicated);
+        if !(is_pushed && is_join && is_only_unreplicated) {
+            self.replicate_local_entries(cx);
+        }
         self.flush(cx);
+    }
+
+    /// Records that a peer has a local entry and all earlier ones.
+    pub(crate) fn on_replicated(&mut self, cx: &mut Context<'_, Self>, id: EntryId) {
+        if self.unreplicated.take_if(|newest| *newest == id).is_some() {
+            cx.notify(Event::Shared(id));
+        }
     }
 
     /// Starts a sync session if the newest local entry has not been sent to any peer.
     ///
     /// Sending a digest is not enough: it relies on the peer to start the session, and the peer may be in backoff.
-    fn replicate_local_entries(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn replicate_local_entries(&mut self, cx: &mut Context<'_, Self>) {
         if self.unreplicated.is_none_or(|id| self.log.get(&id).is_none()) {
             return;
         }
@@ -243,6 +261,10 @@ impl History {
 
     /// Sends the digest to one random peer. This is the only traffic while histories are equal.
     fn send_digest(&mut self, cx: &mut Context<'_, Self>) {
+        cx.set(Timer::Compare, self.config.compare * 3 / 2);
+        if self.push.suspends_comparison(cx.now, self.digest_sent_at) {
+            return;
+        }
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
         for peer in out {
@@ -250,14 +272,14 @@ impl History {
             self.counters.compared += 1;
         }
         self.digest_sent_at = cx.now;
-        cx.set(Timer::Compare, self.config.compare * 3 / 2);
     }
 
     /// Piggybacks the digest on an outgoing packet if a comparison is due.
     ///
     /// The failure detector probes a random member every second, so the digest normally needs no packet or wakeup of its own.
     fn piggyback_digest(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {
-        let due = cx.now.since(self.digest_sent_at) >= self.config.compare * 9 / 10;
+        let due = cx.now.since(self.digest_sent_at) >= self.config.compare * 9 / 10
+            && !self.push.suspends_comparison(cx.now, self.digest_sent_at);
         if due && cx.peers.is_member(to) && room.offer(Message::Digest(short_digest(self.log.digest(), self.me, to))).is_ok() {
             self.counters.compared += 1;
             self.digest_sent_at = cx.now;
@@ -274,9 +296,12 @@ impl History {
         };
         if digest == short_digest(self.log.digest(), peer, self.me) || mutant("histories compare equal always") {
             self.synced = true;
+            self.push.on_digest_match();
         } else {
             self.counters.differed += 1;
-            self.start_session(cx, peer, false);
+            if !(self.synced && self.push.explains_mismatch(cx.now)) {
+                self.start_session(cx, peer, false);
+            }
         }
     }
 }
@@ -297,6 +322,7 @@ impl Protocol for History {
         match (from.path.stream(), message) {
             (Some(stream), message) => self.on_stream_message(cx, from, stream, message),
             (None, Message::Digest(digest)) => self.on_digest(cx, from, digest),
+            (None, Message::Entry(entry)) => self.on_pushed_entry(cx, from, entry),
             (None, _) => cx.reject(from, "part of a conversation by datagram"),
         }
     }
@@ -305,10 +331,15 @@ impl Protocol for History {
         match timer {
             Timer::Compare => {
                 self.send_digest(cx);
-                self.replicate_local_entries(cx);
+                if !self.push.has_outstanding() {
+                    self.replicate_local_entries(cx);
+                }
                 self.flush(cx);
             }
-            Timer::Finish => self.sessions.finish(|stream| cx.close(stream)),
+            Timer::Finish => {
+                self.sessions.finish(|stream| cx.close(stream));
+                self.advance_push(cx);
+            }
         }
     }
 

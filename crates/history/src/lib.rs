@@ -8,6 +8,8 @@
 //!   append(..) ──persist──> on_stored: success ──> EntryLog ──> Event::Stored: acknowledge the request
 //!                                      failure ──> Event::Lost: the entry is discarded
 //!
+//!   a stored entry ──datagram──> the root of a spanning tree ──batches──> all nodes that support wire revision 2
+//!
 //!   Message::Digest, piggybacked each second to one random peer:  match      nothing to do
 //!                                                                 mismatch   the receiver starts a sync session
 //!
@@ -23,6 +25,8 @@
 //!   explains why both converge, and why a peer's checkpoint cannot remove an entry.
 //! * **Persistence.** Writes are asynchronous and may fail. A local entry becomes part of the history only once it is persisted.
 //!   Received entries are added in memory immediately and written in batches, which are retried until they succeed.
+//! * **Push.** Dynamo has only the periodic comparison, which takes a connection per node for every entry. Here new entries are
+//!   also pushed, in one copy per node, and a node suspends the comparison while it knows of entries in flight.
 //! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000 entries, finding the newest takes
 //!   281 bytes in two turns, and finding any other takes 1.2 KB in six (`docs/papers/dynamo.md`).
 //! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all versions support. Also,
@@ -41,6 +45,7 @@ mod history;
 mod journal;
 mod message;
 mod notation;
+mod push;
 mod reconcile;
 mod session;
 mod wire;

@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 use crate::entry::EntryId;
-use crate::history::{Event, History, Timer};
+use crate::history::{History, Timer};
 use crate::message::{Message, Turn};
 use crate::reconcile::Response;
 use bruit_kit::{Limits, Session, Sessions};
@@ -57,6 +57,7 @@ impl History {
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
             queue_turn(session, Response::opening(&self.log));
+            self.replicating = self.unreplicated.map(|id| (stream, id));
             cx.wake(stream);
         }
     }
@@ -99,6 +100,7 @@ impl History {
         if turn.is_last() {
             session.end();
             cx.set(Timer::Finish, Duration::ZERO);
+            self.on_reconciled(cx, stream);
         } else {
             queue_turn(session, Response::to_turn(&self.log, turn));
             cx.wake(stream);
@@ -124,10 +126,20 @@ impl History {
         let sent = session.fill(room, turn, |id| log.get(id).cloned().map(Message::Entry));
         if session.is_done() {
             cx.set(Timer::Finish, Duration::ZERO);
+            if session.has_peer_responded() {
+                self.on_reconciled(cx, stream);
+            }
         }
         self.counters.given += sent.len() as u64;
-        if let Some(id) = self.unreplicated.take_if(|id| sent.contains(id)) {
-            cx.notify(Event::Shared(id));
+        if let Some(id) = self.unreplicated.filter(|id| sent.contains(id)) {
+            self.on_replicated(cx, id);
+        }
+    }
+
+    /// Handles the last turn of a session. The peer has the local entries even if they were not sent, because a push was faster.
+    fn on_reconciled(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        if let Some((_, id)) = self.replicating.take_if(|(replicating, _)| *replicating == stream) {
+            self.on_replicated(cx, id);
         }
     }
 

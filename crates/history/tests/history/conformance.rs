@@ -111,7 +111,8 @@ fn messages_from_non_members_or_on_the_wrong_transport_are_rejected() {
         cluster.net.rejected(1).last().copied().unwrap_or_default()
     };
     assert_eq!(rejection(77, None, Message::Digest(1)), "digest of a stranger");
-    assert_eq!(rejection(2, None, entry(1)), "part of a conversation by datagram");
+    assert_eq!(rejection(77, None, entry(1)), "history entry from a node that is not a member");
+    assert_eq!(rejection(2, None, Message::Turn(Turn::default())), "part of a conversation by datagram");
     assert_eq!(rejection(2, Some(1_000), entry(1)), "an entry in no conversation");
     assert_eq!(rejection(2, Some(1_000), Message::Digest(1)), "part of a packet in a conversation");
     assert_eq!(rejection(2, Some(1_000), Message::Busy), "busy, but nobody asked");

@@ -5,6 +5,7 @@ mod carrier;
 mod core;
 mod custom_protocol;
 mod full;
+mod join_traffic;
 mod partial_aggregation;
 mod partial_membership;
 mod shared_keys;

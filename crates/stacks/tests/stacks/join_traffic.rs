@@ -1,0 +1,284 @@
+//! The traffic that endpoint state and the history cause when nodes join, measured on encrypted nodes in the simulator.
+#![cfg(feature = "state")]
+
+use bruit_aggregate::Aggregate;
+use bruit_kv::Kv;
+use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
+use bruit_proto::{Duration, NoPeers, Peers, Record, Tags, mix};
+use bruit_sim::{Links, ProcessStart, World, id, name};
+use bruit_stacks::beside::Event;
+use bruit_stacks::history::{self, Operation};
+use bruit_stacks::{CoreConfig, Full};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The interval at which the library retries recording a join.
+const RECORD_RETRY: Duration = Duration::from_millis(100);
+const STEP: Duration = Duration::from_millis(10);
+/// The time after which a cluster is idle again.
+const WINDOW: Duration = Duration::from_secs(12);
+
+/// The protocols that a node runs. Each level includes the previous ones.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+enum Level {
+    Membership,
+    /// Endpoint state without announcements. To its peers, such a node looks like an agent of an earlier release.
+    Legacy,
+    /// Endpoint state with the announcements of the wire revision and of aggregation.
+    State,
+    /// The node records its join.
+    History,
+    Store,
+}
+
+fn node(birth: &ProcessStart<'_>, level: Level) -> Node<Full> {
+    let (seed, counter, restored) = (birth.seed, AtomicU64::new(0), birth.disk.restored());
+    let record = Arc::new(Record::new(&name(birth.node), seed, vec![birth.address], Tags::default()).unwrap());
+    let mut full = Full::full(seed, CoreConfig::default(), history::Config::default(), record.clone(), &restored);
+    if level >= Level::Legacy {
+        full = full.with_state(Arc::default(), &restored);
+    }
+    if level >= Level::State {
+        full = full.with_aggregate(Aggregate::new(record.clone(), Arc::default()).unwrap(), Box::new(drop));
+    }
+    if level >= Level::Store {
+        let kv = Kv::new(record.id(), Arc::default(), Full::take_kv(&mut birth.disk.restored())).unwrap();
+        full = full.with_kv(kv, Box::new(drop));
+    }
+    let fresh = Arc::new(move || mix(seed ^ mix(1 + counter.fetch_add(1, Ordering::Relaxed))));
+    let encryption = Some(EncryptionConfig { mode: Mode::Require, keys: KeyRing::generate([7; 32]), session: seed, fresh });
+    Node::new(Settings { encryption, ..Settings::new(record.id(), seed) }, full, Box::new(NoPeers))
+}
+
+/// The cost of a change to the cluster, without idle traffic.
+#[derive(Clone, Copy, Debug, Default)]
+struct Cost {
+    bytes: u64,
+    connections: u64,
+    /// The time from the last start until all nodes had all members, all announcements and equal histories, respectively.
+    members: Duration,
+    announced: Duration,
+    recorded: Duration,
+}
+
+struct Cluster {
+    world: World<Full>,
+    levels: Vec<Level>,
+    /// The nodes that have yet to record their join, with the time of their next attempt.
+    unrecorded: BTreeMap<u32, Duration>,
+}
+
+impl Cluster {
+    fn new(levels: Vec<Level>, seed: u64, links: Links) -> Cluster {
+        let of = levels.clone();
+        let world = World::new(levels.len() as u32, seed, links, move |birth| node(&birth, of[birth.node as usize]));
+        Cluster { world, levels, unrecorded: BTreeMap::new() }
+    }
+
+    fn running(&self, least: Level) -> impl Iterator<Item = u32> {
+        (0..self.world.len()).filter(move |i| self.world.is_up(*i) && self.levels[*i as usize] >= least)
+    }
+
+    fn start(&mut self, i: u32) {
+        self.world.start(i);
+        let seed = self.running(Level::Membership).find(|seed| *seed != i);
+        if let Some(seed) = seed {
+            let contact = self.world.contact(i, seed);
+            self.world.command(i, |full, cx| full.join(cx, &[contact]));
+            if self.levels[i as usize] >= Level::History {
+                self.unrecorded.insert(i, Duration::ZERO);
+            }
+        }
+    }
+
+    fn step(&mut self) {
+        self.world.run(STEP);
+        self.world.take_events();
+        let (now, world) = (self.world.now(), &mut self.world);
+        self.unrecorded.retain(|i, due| {
+            if now < *due || world.protocol(*i).swim().is_empty() {
+                return true;
+            }
+            *due = now + RECORD_RETRY;
+            world.command(*i, |full, cx| full.append(cx, Operation::Join, &name(*i), &name(*i))).is_err()
+        });
+    }
+
+    fn has_members(&self) -> bool {
+        let n = self.running(Level::Membership).count() as u32;
+        self.running(Level::Membership).all(|i| self.world.protocol(i).swim().len() == n - 1)
+    }
+
+    fn has_announcements(&self) -> bool {
+        let endpoint =
+            |i, of| self.world.protocol(i).state().and_then(|state| state.endpoint(id(of))).map(|it| it.digest(id(of)));
+        self.running(Level::Legacy).all(|i| self.running(Level::State).all(|of| endpoint(i, of) == endpoint(of, of)))
+    }
+
+    fn has_history(&self) -> bool {
+        let digest = |i| self.world.protocol(i).history().log().digest();
+        let is_stored = |i| self.world.protocol(i).history().is_quiet();
+        self.unrecorded.is_empty() && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
+    }
+
+    /// Starts the given nodes, `gap` apart, and runs until the cluster is idle.
+    fn join(&mut self, nodes: std::ops::Range<u32>, gap: Duration) -> Cost {
+        let (before, begin) = (self.world.total_traffic(), self.world.now());
+        for (k, i) in (0..).zip(nodes) {
+            while self.world.now() < begin + gap * k {
+                self.step();
+            }
+            self.start(i);
+        }
+        let (start, mut times) = (self.world.now(), [None; 3]);
+        while self.world.now() < start + WINDOW {
+            self.step();
+            for (time, is_done) in times.iter_mut().zip([Self::has_members, Self::has_announcements, Self::has_history]) {
+                if time.is_none() && is_done(self) {
+                    *time = Some(self.world.now() - start);
+                }
+            }
+        }
+        let busy = self.world.total_traffic();
+        self.world.run(WINDOW);
+        let idle = self.world.total_traffic().bytes() - busy.bytes();
+        assert!(self.has_members() && self.has_announcements() && self.has_history(), "the cluster converges");
+        let [members, announced, recorded] = times.map(|time| time.unwrap_or(WINDOW));
+        let bytes = (busy.bytes() - before.bytes()).saturating_sub(idle);
+        Cost { bytes, connections: busy.dials - before.dials, members, announced, recorded }
+    }
+}
+
+fn lossy() -> Links {
+    Links { udp_loss_ppm: 50_000, ..Links::default() }
+}
+
+/// Returns the cost of starting `n` nodes at once, and that of one more joiner.
+fn measure(level: Level, n: u32, seed: u64, links: Links) -> [Cost; 2] {
+    let mut cluster = Cluster::new(vec![level; n as usize + 1], seed, links);
+    [cluster.join(0..n, Duration::ZERO), cluster.join(n..n + 1, Duration::ZERO)]
+}
+
+/// Prints the cost with each level of protocols. Run it with `--ignored --nocapture`.
+#[test]
+#[ignore = "prints measurements"]
+fn report() {
+    let wide_area = Links { floor_us: 50_000, spread_us: 5_000, ..Links::default() };
+    let networks = [(64, "no loss", Links::default()), (64, "5 % loss", lossy()), (64, "100 ms round trip", wide_area)];
+    for (n, network, links) in networks.into_iter().chain([(200, "no loss", Links::default())]) {
+        for level in [Level::Membership, Level::State, Level::History, Level::Store] {
+            let [cold, one] = measure(level, n, 1, links.clone());
+            println!("{n} nodes, {network}, {level:?}\n  cold start {cold:?}\n  one joiner {one:?}");
+        }
+    }
+    for gap in [2, 20].map(Duration::from_millis) {
+        for level in [Level::Membership, Level::State, Level::History] {
+            println!(
+                "64 nodes {gap:?} apart, {level:?}: {:?}",
+                Cluster::new(vec![level; 64], 1, Links::default()).join(0..64, gap)
+            );
+        }
+    }
+}
+
+/// Returns how many more bytes each change takes with the protocols of `level` than with those of `base`.
+fn added_bytes(level: [Cost; 2], base: [Cost; 2]) -> [u64; 2] {
+    [0, 1].map(|i| level[i].bytes.saturating_sub(base[i].bytes))
+}
+
+#[test]
+fn joins_cost_about_one_copy_per_node() {
+    let n = 64;
+    let [membership, state, history] =
+        [Level::Membership, Level::State, Level::History].map(|level| measure(level, n, 1, Links::default()));
+    let n = u64::from(n);
+    let [cold, one] = added_bytes(state, membership);
+    assert!(cold < 80 * n * n && one < 400 * n, "endpoint state: {cold} B for a cold start, {one} B for a joiner");
+    let [cold, one] = added_bytes(history, state);
+    assert!(cold < 65 * n * n && one < 250 * n, "history: {cold} B for a cold start, {one} B for a joiner");
+    assert!(history[0].connections < membership[0].connections + 2 * n && history[1].connections <= 3, "{history:?}");
+    for cost in history {
+        assert!(cost.announced < cost.members + Duration::from_millis(300), "{cost:?}");
+        assert!(cost.recorded < Duration::from_secs(1), "{cost:?}");
+    }
+}
+
+#[test]
+fn lost_batches_are_repaired() {
+    for seed in 1..=4 {
+        for cost in measure(Level::History, 32, seed, lossy()) {
+            assert!(cost.announced < Duration::from_secs(3) && cost.recorded < WINDOW, "seed {seed}: {cost:?}");
+        }
+    }
+}
+
+#[test]
+fn announcements_are_pushed_to_members_outside_the_tree() {
+    for others in [Level::Legacy, Level::Membership] {
+        for n in 2..10 {
+            let mut levels: Vec<Level> = (0..n).map(|i| if i % 3 == 0 { others } else { Level::History }).collect();
+            levels.push(Level::History);
+            let mut cluster = Cluster::new(levels, n.into(), Links::default());
+            cluster.join(0..n, Duration::ZERO);
+            let cost = cluster.join(n..n + 1, Duration::ZERO);
+            assert!(cost.announced < Duration::from_millis(600) && cost.recorded < WINDOW, "{n} nodes, {others:?}: {cost:?}");
+        }
+    }
+}
+
+/// Restarts every node, the root and the other parents among them, and then replaces a third of the nodes.
+#[test]
+fn tree_survives_restarts_and_failures() {
+    let mut cluster = Cluster::new(vec![Level::State; 40], 1, Links::default());
+    cluster.join(0..30, Duration::ZERO);
+    for i in 0..30 {
+        cluster.world.kill(i);
+        cluster.start(i);
+        let took = (1..=500).find(|_| {
+            cluster.step();
+            cluster.has_members() && cluster.has_announcements()
+        });
+        assert!(took.is_some_and(|steps| STEP * steps < Duration::from_secs(1)), "node {i}: {took:?} steps");
+        cluster.world.run(Duration::from_millis(600));
+    }
+    (1..=10).for_each(|i| cluster.world.kill(i));
+    cluster.world.run(WINDOW);
+    for i in 30..40 {
+        let cost = cluster.join(i..i + 1, Duration::ZERO);
+        assert!(cost.announced < cost.members + Duration::from_millis(100), "node {i}: {cost:?}");
+    }
+}
+
+/// A node that leaves waits for this confirmation. The peer of its session may already have the entry from the push.
+#[test]
+fn pushed_entry_is_confirmed_as_replicated() {
+    let mut cluster = Cluster::new(vec![Level::History; 3], 1, Links::default());
+    cluster.join(0..3, Duration::ZERO);
+    for (i, operation) in (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3])) {
+        let entry = cluster.world.command(i, |full, cx| full.append(cx, operation, "node", "ops")).unwrap();
+        cluster.world.run(Duration::from_millis(if operation == Operation::Join { 450 } else { 150 }));
+        let events = cluster.world.take_events();
+        assert!(events.iter().any(|it| it.event == Event::Own(history::Event::Shared(entry))), "{operation} on node {i}");
+        cluster.world.run(Duration::from_secs(1));
+        assert!(cluster.has_history());
+    }
+}
+
+#[test]
+fn joiner_receives_states_that_exceed_a_packet() {
+    let mut cluster = Cluster::new(vec![Level::State; 25], 1, Links::default());
+    cluster.join(0..24, Duration::ZERO);
+    for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
+        let value = "x".repeat(500);
+        cluster.world.command(i, |full, cx| full.in_also(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap()));
+        cluster.step();
+    }
+    cluster.world.run(WINDOW);
+    let cost = cluster.join(24..25, Duration::ZERO);
+    assert!(cost.announced < Duration::from_millis(300) && cost.bytes < 2 * (3 * 20 * 500), "{cost:?}");
+    assert_eq!(
+        cluster.world.protocol(24).state().unwrap().endpoint(id(0)),
+        cluster.world.protocol(0).state().unwrap().endpoint(id(0))
+    );
+}
